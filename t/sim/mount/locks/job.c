@@ -269,7 +269,7 @@ void job_close(struct job *job, struct handle *handle)
         holds_begin(&ask, owner, handle);
     }
     if (handle->stamp_count > 0 || owner) {
-        site_aim(host_of(job), handle->stamp_count > 0 ? AIM_STORE : AIM_LOCK);
+        site_aim(host_of(job), handle->stamp_count > 0 ? AIM_STORE : AIM_UNLOCK);
     }
     int result = vfs_close(handle->open);
     handle->file->open_counts[host_number(host_of(job))] -= is_last;
@@ -437,7 +437,8 @@ static enum aim aim_of(const struct job *job, const struct owner *owner, const s
         is_change |= owner->cells[cell].must != LEVEL_NONE &&
                      (ask->level != LEVEL_NONE || cell < ask->first || cell > ask->last);
     }
-    return job->process.leader ? AIM_THREAD : is_change ? AIM_CHANGE : AIM_LOCK;
+    enum aim whole = ask->level == LEVEL_NONE ? AIM_UNLOCK : AIM_LOCK;
+    return job->process.leader ? AIM_THREAD : is_change ? AIM_CHANGE : whole;
 }
 
 bool job_lock(struct job *job, struct handle *handle, struct ask ask, uint64_t alarm_us)

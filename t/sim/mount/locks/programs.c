@@ -342,7 +342,7 @@ static bool use_data_file(struct job *job)
     if (!handle || !(is_shell ? run_child(job, take_lock, handle) : take_lock(job, handle))) {
         return false;
     }
-    bool is_mapped = !area->uses_flock && !job->family->uses_ofd && one_in(job, 3);
+    bool is_mapped = !area->uses_flock && !job->family->uses_ofd && one_in(job, 2);
     if (is_mapped) {
         job_map(job, handle);
     }
@@ -351,8 +351,9 @@ static bool use_data_file(struct job *job)
         is_well = is_shell ? rewrite(job, area->data) : change_locked_file(job, handle);
         work(job);
     }
-    if (is_well && level_held(job, 0) == LEVEL_EXCLUSIVE && one_in(job, 5)) {
-        is_well = job_lock(job, handle, whole(LEVEL_SHARED, false), 0);
+    if (is_well && level_held(job, 0) == LEVEL_EXCLUSIVE && one_in(job, 3)) {
+        is_well = job_lock(job, handle, whole(LEVEL_SHARED, false), 0) ||
+                  job_lock(job, handle, whole(LEVEL_EXCLUSIVE, false), 0);
         work(job);
     }
     if (one_in(job, 8)) {
@@ -361,7 +362,8 @@ static bool use_data_file(struct job *job)
     maybe_unlock(job, handle);
     if (is_mapped) {
         job_close(job, handle);
-        work(job);
+        fiber_sleep(&job->process.fiber,
+                    draw_below(job, job->family->has_failed ? 3 * SECOND_US : 10 * MS_US));
     }
     return is_well;
 }

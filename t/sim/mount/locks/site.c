@@ -161,11 +161,12 @@ static void draw_load(struct site *site)
     struct random *shape = &site->run->shape;
     site->is_busy = site->run->is_calm && random_one_in(shape, 4);
     site->unlocked_percent = site->is_busy ? 0 : unlocked_percents[random_below(shape, 6)];
-    site->think_us = site->is_busy ? 100 : (100 * MS_US) << random_below(shape, 4);
+    site->think_us = site->is_busy ? 100 : (75 * MS_US) << random_below(shape, 4);
     site->favorite_step = (uint32_t)random_u64(shape);
+    site->spares_stopped = !random_one_in(shape, 3);
     site->has_slow_editors = random_one_in(shape, site->run->is_calm ? 2 : 8);
     draw_area(site, site->is_busy ? AREA_LOCK_FILE : kinds[random_below(shape, 8)]);
-    if (!site->is_busy && random_one_in(shape, 3)) {
+    if (!site->is_busy && random_one_in(shape, 2)) {
         draw_area(site, kinds[random_below(shape, 8)]);
     }
     site->log = stamps_new_file(site, FILE_LOG, NULL, "log");
@@ -192,10 +193,10 @@ void site_bend(struct run *run)
     run->timeout_ms = run->is_calm || random_one_in(shape, 8) ? 5000
                       : random_one_in(shape, 8)               ? 30000
                                                               : 1000;
-    uint64_t seconds = run->is_calm ? 8 : random_between(shape, 15, 30);
+    uint64_t seconds = run->is_calm ? 8 : random_between(shape, 20, 35);
     world->trouble_us =
         (world->options->fault_seconds ? world->options->fault_seconds : seconds) * SECOND_US;
-    world->node_count = world->replicas = random_one_in(shape, 2) ? 1 : 3;
+    world->node_count = world->replicas = random_one_in(shape, 3) ? 3 : 1;
     world->watch_bytes = RING_BYTES;
     world->on_applied = on_applied;
     machine_on_rescue = on_rescue;
@@ -231,7 +232,9 @@ static void worker_main(struct fiber *fiber)
         if (site->run->is_ending) {
             return;
         }
-        if (site_now_us(site) < site->rest_until_us || life_has_ended(worker->host->life)) {
+        bool is_stopped = worker->host->machine->caller.env->paused_until_us > site_now_us(site);
+        if (site_now_us(site) < site->rest_until_us || life_has_ended(worker->host->life) ||
+            (is_stopped && site->spares_stopped)) {
             continue;
         }
         if (random_one_in(random, 30)) {

@@ -84,7 +84,8 @@ enum aim {
     AIM_PATH,   /* opens and removals */
     AIM_DATA,   /* reads and writes */
     AIM_STORE,  /* those that store a file */
-    AIM_LOCK,   /* a first lock, or the last unlock */
+    AIM_LOCK,   /* a first lock */
+    AIM_UNLOCK, /* the last unlock, or a close in its place */
     AIM_CHANGE, /* a lock call of an owner that has a lock and keeps one */
     AIM_THREAD, /* one beside another thread's */
     AIMS
@@ -254,6 +255,7 @@ struct site {
     bool is_busy;                                     /* all jobs queue for one exclusive lock */
     bool has_slow_editors;
     uint32_t own_outputs;
+    bool spares_stopped;    /* no job starts on a host whose mount is stopped */
     uint64_t rest_until_us; /* no job starts before */
     struct list jobs, workers;
     pid_t last_pid;
@@ -262,6 +264,7 @@ struct site {
     /* site_faults.c */
     uint32_t faults; /* a bit for each kind that may strike */
     uint32_t strike_us, long_faults_left;
+    bool stacks_faults; /* a long one may strike a host that has not recovered */
     int next_fault;
     bool is_aiming; /* that fault waits for a system call of this kind */
     enum aim aim;

@@ -26,7 +26,7 @@ enum fault {
 
 enum {
     LONG_MIN_US = 8 * SECOND_US,
-    LONG_MAX_US = 20 * SECOND_US,
+    LONG_MAX_US = 24 * SECOND_US,
     /* After a fault, a host needs as long again to reconnect, within these limits. */
     RECOVERY_MIN_US = 1200 * MS_US,
     RECOVERY_MAX_US = 5 * SECOND_US,
@@ -36,8 +36,8 @@ enum {
     GIVE_UP_US = 5500 * MS_US, /* the same for a mount that gives up after 8 s */
     REST_US = 17 * SECOND_US,  /* in which nobody looks at a dead host's locks */
     QUOTA_LAG_US = 12 * SECOND_US,
-    AIM_MAX_US = 3 * SECOND_US, /* then a fault strikes without the call */
-    SENDS_MAX_US = 300 * MS_US, /* or without the messages */
+    AIM_MAX_US = SECOND_US,     /* then another fault is drawn */
+    SENDS_MAX_US = 300 * MS_US, /* then a fault strikes without its messages */
 };
 
 static uint64_t max_us(uint64_t a, uint64_t b)
@@ -314,7 +314,7 @@ static bool is_long(enum fault fault)
     return fault == LONG_CUT || fault == LONG_STOP || fault == OUTAGE || fault == QUOTA;
 }
 
-/* A long fault may follow another at once. Short ones must not add up to an excuse. */
+/* Short faults must not add up to an excuse. */
 static bool can_strike(const struct host *host, enum fault fault)
 {
     const struct site *site = host->site;
@@ -326,13 +326,16 @@ static bool can_strike(const struct host *host, enum fault fault)
         return !site->has_quota;
     }
     return !env->is_dead && env->paused_until_us <= site_now_us(site) &&
-           !schedule_is_waiting(&host->heal) && (is_long(fault) || !host_is_troubled(host));
+           !schedule_is_waiting(&host->heal) &&
+           ((is_long(fault) && site->stacks_faults) || !host_is_troubled(host));
 }
 
 static void strike(struct site *site, struct host *host, enum fault fault)
 {
     struct run *run = site->run;
-    uint64_t long_us = random_between(&run->nemesis, LONG_MIN_US, LONG_MAX_US);
+    uint64_t long_us =
+        random_between(&run->nemesis, LONG_MIN_US,
+                       random_between(&run->nemesis, LONG_MIN_US + 4 * SECOND_US, LONG_MAX_US));
     /* Half of the short faults just outlast the short timeout. */
     uint64_t short_us = random_one_in(&run->nemesis, 2)
                             ? random_between(&run->nemesis, 1000 * MS_US, 1600 * MS_US)
@@ -372,9 +375,10 @@ static void strike(struct site *site, struct host *host, enum fault fault)
 static void site_strike(struct schedule_event *event)
 {
     struct site *site = container_of(event, struct site, strike);
+    bool has_missed = site->is_aiming; /* no such call came */
     site->is_aiming = false;
     site->sends_left = 0;
-    if (can_strike(site->target, (enum fault)site->next_fault)) {
+    if (!has_missed && can_strike(site->target, (enum fault)site->next_fault)) {
         strike(site, site->target, (enum fault)site->next_fault);
     }
     schedule_in(site, &site->draw, random_below(&site->run->nemesis, 2ull * site->strike_us));
@@ -382,15 +386,16 @@ static void site_strike(struct schedule_event *event)
 
 void site_aim(struct host *host, enum aim aim)
 {
-    static const uint32_t sends[] = { 0, 1, 1, 1, 2, 2, 3, 4 };
+    static const uint32_t sends[] = { 0, 0, 1, 1, 1, 1, 2, 3 };
     struct site *site = host->site;
     struct random *random = &site->run->nemesis;
     site->seen_aims |= 1U << aim;
     if (site->is_aiming && aim == site->aim && can_strike(host, (enum fault)site->next_fault) &&
-        random_one_in(random, 2)) {
+        !random_one_in(random, 3)) {
         site->is_aiming = false;
         site->target = host;
-        site->sends_left = sends[random_below(random, 8)] + (aim == AIM_THREAD ? 1 : 0);
+        site->sends_left = aim == AIM_THREAD ? (uint32_t)random_between(random, 1, 5)
+                                             : sends[random_below(random, 8)];
         schedule_in(site, &site->strike, site->sends_left > 0 ? SENDS_MAX_US : 0);
     }
 }
@@ -411,6 +416,9 @@ static void site_draw(struct schedule_event *event)
         [SHORT_CUT] = 16, [LONG_CUT] = 4, [SHORT_STOP] = 2, [LONG_STOP] = 4, [KILL] = 1,
         [BREAK] = 3,      [SLOW] = 2,     [OUTAGE] = 2,     [NODE] = 1,      [QUOTA] = 3
     };
+    static const enum aim aims[] = { AIM_PATH,   AIM_DATA,   AIM_STORE,  AIM_STORE,  AIM_LOCK,
+                                     AIM_LOCK,   AIM_UNLOCK, AIM_CHANGE, AIM_CHANGE, AIM_CHANGE,
+                                     AIM_THREAD, AIM_THREAD, AIM_THREAD };
     struct site *site = container_of(event, struct site, draw);
     struct random *random = &site->run->nemesis;
     uint32_t sums[FAULTS], sum = 0;
@@ -426,23 +434,37 @@ static void site_draw(struct schedule_event *event)
         site->next_fault++;
     }
     site->target = &site->hosts[random_below(random, SITE_HOSTS)];
-    site->is_aiming = site->seen_aims != 0 && random_percent(random, 90);
+    site->is_aiming = site->seen_aims != 0 && !random_one_in(random, site->stacks_faults ? 3 : 30);
     do {
-        site->aim = (enum aim)random_below(random, AIMS);
+        site->aim = aims[random_below(random, sizeof aims / sizeof aims[0])];
     } while (site->is_aiming && !(site->seen_aims >> site->aim & 1));
     schedule_in(site, &site->strike, site->is_aiming ? AIM_MAX_US : 0);
 }
 
+/* A run with few kinds of faults has room for many of them. */
 void site_draw_faults(struct site *site)
 {
     struct random *shape = &site->run->shape;
-    while (!site->run->is_calm && site->faults == 0) {
+    uint64_t kind = random_below(shape, 10);
+    if (site->run->is_calm) {
+        return;
+    }
+    site->strike_us = 100 * MS_US;
+    site->long_faults_left = UINT32_MAX;
+    if (kind < 4) {
+        site->faults = 1U << SHORT_CUT | (uint32_t)random_one_in(shape, 4) << BREAK;
+    } else if (kind < 6) {
+        site->faults = 1U << LONG_STOP | (uint32_t)random_one_in(shape, 2) << LONG_CUT;
+    } else {
+        site->strike_us <<= random_between(shape, 1, 5);
+        site->long_faults_left = (uint32_t)random_between(shape, 1, 4);
+        site->stacks_faults = true;
+    }
+    while (site->faults == 0) {
         for (enum fault fault = 0; fault < FAULTS; fault++) {
-            site->faults |= (uint32_t)random_percent(shape, fault == SHORT_CUT ? 60 : 25) << fault;
+            site->faults |= (uint32_t)random_percent(shape, 35) << fault;
         }
     }
-    site->strike_us = (200 * MS_US) << random_below(shape, 5);
-    site->long_faults_left = (uint32_t)random_between(shape, 1, 4);
 }
 
 void site_begin_faults(struct site *site)
