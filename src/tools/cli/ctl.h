@@ -243,6 +243,7 @@ int ctl_index_remove(struct ctl *ctl);
 int ctl_watch(struct ctl *ctl);
 int ctl_sync(struct ctl *ctl);
 int ctl_lock(struct ctl *ctl);
+int ctl_locks(struct ctl *ctl);
 int ctl_history_keep(struct ctl *ctl);
 int ctl_history_list(struct ctl *ctl);
 int ctl_history_stop(struct ctl *ctl);

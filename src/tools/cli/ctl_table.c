@@ -529,6 +529,22 @@ const struct ctl_command ctl_commands[] = {
         },
     },
     {
+        .name = "locks",
+        .group = group_watches,
+        .summary = "show who holds a file's locks on the mounts, and who waits",
+        .arguments = "KEY|PATH",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_locks,
+        .details =
+            "Lists the file's flock and fcntl locks on all mounts, and then the requests that wait "
+            "for another host's lock, oldest first. A PATH on a mount begins with / or ./. "
+            "HEARTBEAT is the age of the mount's last heartbeat, by this host's clock. A mount "
+            "sends one every 2 seconds; after 12 seconds, the next request for its lock takes it "
+            "over. For the holder of a lock of `cairn lock`, run `cairn get NAME`.",
+        .examples = { "cairn put jobs/nightly.lock '' && cairn locks jobs/nightly.lock" },
+    },
+    {
         .name = "history keep",
         .group = group_history,
         .summary = "keep the old versions of the keys under a prefix",
@@ -1171,7 +1187,8 @@ const struct ctl_command ctl_commands[] = {
         },
         .details =
             "Shows for each connection its unanswered requests (OPEN), watches, cache leases, "
-            "read snapshots (SNAPS) and row locks (LOCKS); those that hold most come first. "
+            "read snapshots (SNAPS) and row locks of SQL (ROWLOCKS); those that hold most come "
+            "first. File locks belong to no connection; `cairn locks` shows them. "
             "A program has a connection to each node that it uses. HTTP and gRPC clients have "
             "lines of their own; the gateway's connections for them have the program \"http\". "
             "Only an administrator sees other users, and may close a connection. Most programs "

@@ -158,11 +158,11 @@ static void print_lines(const json_t *lines)
     int address = column_width(lines, "address", 8);
     const json_t *line;
     size_t i, size;
-    printf("%-*s  %-*s  %-*s  %-5s %5s %7s %6s %5s %5s  %s\n", id, "ID", user, "USER", address,
-           "ADDRESS", "VIA", "OPEN", "WATCHES", "LEASES", "SNAPS", "LOCKS", "PROGRAM");
+    printf("%-*s  %-*s  %-*s  %-5s %5s %7s %6s %5s %8s  %s\n", id, "ID", user, "USER", address,
+           "ADDRESS", "VIA", "OPEN", "WATCHES", "LEASES", "SNAPS", "ROWLOCKS", "PROGRAM");
     json_array_foreach(lines, i, line)
     {
-        printf("%-*s  %-*s  %-*s  %-5s %5lld %7lld %6lld %5lld %5lld  ", id,
+        printf("%-*s  %-*s  %-*s  %-5s %5lld %7lld %6lld %5lld %8lld  ", id,
                text_or(line, "id", "-"), user, text_or(line, "user", "-"), address,
                text_or(line, "address", "(closed)"), text_or(line, "protocol", "-"),
                cluster_number(line, counts[0]), cluster_number(line, counts[1]),

@@ -39,7 +39,9 @@ struct translation {
 
 int path_argument_of(const struct ctl_command *command)
 {
-    if (command->group != ctl_find_command("log")->group || command->is_raw) {
+    bool takes_paths =
+        command->group == ctl_find_command("log")->group || command->run == ctl_locks;
+    if (!takes_paths || command->is_raw) {
         return -1;
     }
     for (int i = 0; i < 2; i++) {
