@@ -151,7 +151,6 @@ static void record_read(struct op *op, struct cairn_result *result)
     }
 }
 
-/* If a commit before this step has failed, close will report that. */
 static void read_record(struct op *op, int error)
 {
     struct placing *self = OP_STATE(struct placing, op);
@@ -167,6 +166,18 @@ static void read_record(struct op *op, int error)
                                   .key = file.key,
                                   .key_size = file.key_size };
     op_request(op, &read, record_read);
+}
+
+/* Other hosts cannot find the place of a file that has a name here but no record. Any other failure
+ * of the commit is for close to report. */
+static void committed(struct op *op, int error)
+{
+    struct placing *self = OP_STATE(struct placing, op);
+    if (error != 0 && self->data->is_created && data_needs_commit(self->data)) {
+        self->placed(op, error);
+    } else {
+        read_record(op, 0);
+    }
 }
 
 void op_find_lock_place(struct placing *self, bool may_give_number, op_step placed)
@@ -192,7 +203,7 @@ void op_find_lock_place(struct placing *self, bool may_give_number, op_step plac
         place_by_number(self, xattr_id(&self->inode->meta));
     } else if (has_data &&
                (data->is_created || (data->changes.attributes.mask & CAIRN_ATTR_FLAGS))) {
-        op_data(&self->op, data, DATA_COMMIT, read_record); /* only this host knows the record */
+        op_data(&self->op, data, DATA_COMMIT, committed); /* only this host knows the record */
     } else {
         read_record(&self->op, 0);
     }
