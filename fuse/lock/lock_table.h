@@ -8,7 +8,7 @@
 
 /* A lock that is held or requested. */
 struct lock {
-    uint64_t session;     /* the mount's (session.h) */
+    uint64_t session;     /* the mount's (lock_session.h) */
     uint64_t owner;       /* the kernel's id of the process, or of the description */
     uint64_t first, last; /* bytes, both included; UINT64_MAX: to the end of the file */
     int32_t pid;          /* on the mount's host */

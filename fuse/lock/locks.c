@@ -305,7 +305,7 @@ static bool is_busy(const struct locks *locks)
     LIST_FOR(link, &locks->active)
     {
         const struct lock_object *object = OBJECT(link, in_active);
-        if (object->state == OBJECT_READING || object->state == OBJECT_WRITING ||
+        if (object_is_busy(object) ||
             (object->current != NULL && request_is_release(object->current))) {
             return true;
         }

@@ -6,7 +6,7 @@
 #include "base/list.h"
 #include "lock_table.h"
 #include "locker.h"
-#include "session.h"
+#include "lock_session.h"
 
 /* The directory of all lock records, which listings hide. */
 #define LOCKS_FOLDER ".cairn-locks"

@@ -13,6 +13,8 @@
  *       | +---- a request needs a newer table ----> READING <--- a pause --+  |
  *       +------------------- read ------------------+     +---- any failure --+
  *
+ * A waiter whose writes keep failing passes from STALE through KNOCKING to READING (waiters.c).
+ *
  * A new object is CURRENT with no record. That is a guess, which the condition of the first write
  * checks. So an uncontended lock costs one write and no read, and so does its release.
  *
@@ -41,6 +43,7 @@
 
 enum {
     PAUSE_FIRST_US = 1000, /* both pauses double each time */
+    POLL_PAUSE_BUSY_US = 4000,
     POLL_PAUSE_LAST_US = 100 * 1000,
     RETRY_PAUSE_LAST_US = 1000 * 1000,
     ENDED_MAX = 64, /* sessions whose lines one write removes */
@@ -202,7 +205,13 @@ static bool has_nothing_to_keep(const struct lock_object *object)
 /* Returns 0 or an errno. */
 static int take_table(struct lock_object *object, struct cairn_result *result)
 {
+    uint64_t version = object->stored.text != NULL ? object->version : 0;
     forget_table(object);
+    /* A table that changes is polled more often, because a lock is idle until its next holder looks. */
+    if (version != (result->status == 0 ? result->meta.version : 0) &&
+        object->poll_pause_us > POLL_PAUSE_BUSY_US) {
+        object->poll_pause_us = POLL_PAUSE_BUSY_US;
+    }
     if (result->status == 0) {
         object->version = result->meta.version;
         object->stored.size = result->value_size;
@@ -215,6 +224,9 @@ static int take_table(struct lock_object *object, struct cairn_result *result)
                  object->place.table);
         forget_table(object);
         return ENOLCK;
+    }
+    if (result->status == 0) {
+        waiters_note_knock(object, &result->meta);
     }
     become_current(object);
     return 0;
@@ -272,10 +284,11 @@ static void note_write(struct lock_object *object, int status, uint64_t version)
         object->stored = object->sent;
         object->sent = old;
         object->version = version;
-        object->retry_pause_us = object->poll_pause_us = 0;
+        object->retry_pause_us = object->poll_pause_us = object->losing_us = 0;
         become_current(object);
     } else if (status == CAIRN_EXISTS || status == CAIRN_CONDITION_FAILED ||
                status == CAIRN_NOT_FOUND) {
+        object->losing_us = object->losing_us != 0 ? object->losing_us : clock_now_us();
         become_stale(object, false);
     } else if (status == CAIRN_DENIED && !object->is_reader) {
         object->is_reader = true;
@@ -304,8 +317,10 @@ static void table_transacted(void *object, struct cairn_outcome *outcome)
 
 static void begin_exchange(struct lock_object *object, enum object_state state)
 {
-    CHECK(object->state == OBJECT_CURRENT ||
-          (object->state == OBJECT_STALE && state == OBJECT_READING)); /* L2 */
+    CHECK(state == OBJECT_READING
+              ? object->state != OBJECT_READING && object->state != OBJECT_WRITING
+          : state == OBJECT_WRITING ? object->state == OBJECT_CURRENT
+                                    : object->state == OBJECT_STALE); /* L2 */
     object->state = state;
     object->exchanges++;
 }
@@ -324,12 +339,25 @@ static void read_table(struct lock_object *object)
     submit(object, (struct cairn_request){ .verb = CAIRN_GET }, table_read);
 }
 
+static void knocked(void *arg, struct cairn_result *result)
+{
+    struct lock_object *object = arg;
+    CHECK(object->state == OBJECT_KNOCKING);
+    /* If the table was absent just then, the next failed write brings another knock. */
+    object->losing_us = result->status == CAIRN_NOT_FOUND ? object->losing_us : 0;
+    if (result->status == CAIRN_CANCELLED) {
+        become_stale(object, true);
+    } else {
+        read_table(object);
+    }
+}
+
 static void transact(struct lock_object *object, struct cairn_request write,
                      const struct ended *ended)
 {
     char keys[ENDED_MAX][INTERNAL_KEY_BYTES];
     write = lock_record_request(object->place.table, write);
-    struct cairn_check checks[1 + ENDED_MAX] = { {
+    struct cairn_check checks[2 + ENDED_MAX] = { {
         .key = write.key,
         .key_size = write.key_size,
         .condition = object->stored.text != NULL ? CAIRN_IF_VALUE : CAIRN_IF_ABSENT,
@@ -342,8 +370,15 @@ static void transact(struct lock_object *object, struct cairn_request write,
                                               .key_size = strlen(keys[i]),
                                               .condition = CAIRN_IF_ABSENT };
     }
+    size_t count = 1 + ended->count;
+    if (object->stored.text != NULL && object_may_announce(object)) { /* to notice a knock */
+        checks[count++] = (struct cairn_check){ .key = write.key,
+                                                .key_size = write.key_size,
+                                                .condition = CAIRN_IF_VERSION,
+                                                .version = object->version };
+    }
     struct cairn_transaction transaction = { .checks = checks,
-                                             .check_count = 1 + ended->count,
+                                             .check_count = count,
                                              .writes = &write,
                                              .write_count = 1,
                                              .timeout_ms = UINT32_MAX };
@@ -418,7 +453,14 @@ static uint64_t read_due_us(const struct lock_object *object)
 uint64_t object_reconcile(struct lock_object *object, uint64_t now_us)
 {
     struct ended ended = { .count = 0 };
-    if (object->state == OBJECT_READING || object->state == OBJECT_WRITING) {
+    struct cairn_request knock;
+    if (object_is_busy(object)) {
+        return UINT64_MAX;
+    }
+    if (object->state == OBJECT_STALE && object->retry_pause_us == 0 &&
+        waiters_knock(object, now_us, &knock)) {
+        begin_exchange(object, OBJECT_KNOCKING);
+        submit(object, knock, knocked);
         return UINT64_MAX;
     }
     if (object->state == OBJECT_CURRENT) {
@@ -428,7 +470,7 @@ uint64_t object_reconcile(struct lock_object *object, uint64_t now_us)
             write_table(object, &ended);
             return UINT64_MAX;
         }
-        object->retry_pause_us = 0;
+        object->retry_pause_us = object->losing_us = 0;
     }
     uint64_t due_us = object->state == OBJECT_STALE ? object->retry_us : read_due_us(object);
     if (now_us < due_us) {

@@ -21,7 +21,7 @@ struct locks {
 };
 
 /* object.c has the diagram. */
-enum object_state { OBJECT_CURRENT, OBJECT_READING, OBJECT_WRITING, OBJECT_STALE };
+enum object_state { OBJECT_CURRENT, OBJECT_READING, OBJECT_WRITING, OBJECT_STALE, OBJECT_KNOCKING };
 
 /* Times are monotonic. */
 struct lock_object {
@@ -45,10 +45,17 @@ struct lock_object {
     uint64_t progress_us;
     uint64_t poll_us, poll_pause_us;   /* the next read for requests in REQUEST_POLLING */
     uint64_t retry_us, retry_pause_us; /* with OBJECT_STALE; the pause is 0 unless one has failed */
-    bool is_reader;                    /* the user may not write the file */
+    uint64_t losing_us; /* since when other mounts have been ahead of each write; or 0 */
+    bool is_reader;     /* the user may not write the file */
 };
 
 #define REQUEST(link_) container_of(link_, struct lock_request, link)
+
+/* Whether a request to the cluster is in flight. */
+static inline bool object_is_busy(const struct lock_object *object)
+{
+    return object->state != OBJECT_CURRENT && object->state != OBJECT_STALE;
+}
 
 static inline bool request_is_release(const struct lock_request *request)
 {
@@ -98,10 +105,14 @@ void waiters_watch(struct lock_object *object);
 /* Whether another mount has waited longer for a conflicting lock, which it could have now. */
 bool waiters_precede(const struct lock_object *object, const struct lock_request *request);
 bool waiters_include(const struct lock_object *object, const struct lock_request *request);
+/* Returns true, and fills in the request, if a mount that cannot add its line should knock. */
+bool waiters_knock(const struct lock_object *object, uint64_t now_us, struct cairn_request *out);
+/* Takes in the attributes of the table that was just read. */
+void waiters_note_knock(struct lock_object *object, const struct cairn_meta *meta);
 
-/* --- deadlock.c */
+/* --- cycles.c */
 
 /* Whether the owner of the local lock waits, perhaps through others, for the request's owner. */
-bool deadlock_would_follow(const struct lock_request *request, const struct lock *obstacle);
+bool cycles_would_close(const struct lock_request *request, const struct lock *obstacle);
 
 #endif

@@ -104,8 +104,8 @@ static bool meet_local_lock(struct lock_request *request, const struct lock *loc
         request->obstacle = *lock;
         return refuse(request, EAGAIN);
     }
-    return deadlock_would_follow(request, lock) ? refuse(request, EDEADLK)
-                                                : step_aside(request, REQUEST_BLOCKED, now_us);
+    return cycles_would_close(request, lock) ? refuse(request, EDEADLK)
+                                             : step_aside(request, REQUEST_BLOCKED, now_us);
 }
 
 /* A request that does not wait for holders still waits to learn whether there is one. */

@@ -1,6 +1,6 @@
 /* A session is ended by a delete that is conditional on the version of its last heartbeat. The delete
  * must not be applied within twelve seconds of that heartbeat, because its owner relies on it for
- * eight (session.c). Time in which the cluster took no heartbeats should not count either.
+ * eight (lock_session.c). Time in which the cluster took no heartbeats should not count either.
  *
  * From feature level 15 the primary sees to both, so the rival sends the delete at once, and repeats
  * it while the heartbeat is overdue. Below that level the rival watches the record for twelve

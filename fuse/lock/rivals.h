@@ -3,7 +3,7 @@
 #define FUSE_RIVALS_H
 
 #include "base/list.h"
-#include "session.h"
+#include "lock_session.h"
 
 enum rival_verdict {
     RIVAL_UNKNOWN, /* not asked lately */

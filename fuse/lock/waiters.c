@@ -6,12 +6,20 @@
  * could be granted now, for at most a second (queue.c). It does not yield to a waiter that is still
  * blocked: that would deadlock a process that holds a shared lock and needs a second one.
  *
+ * A distant mount cannot add its line while near ones change the table more than once in a round trip.
+ * It then *knocks*: an unconditional SETATTR puts its session into the table's mtime. That fails the
+ * next conditional write, whose mount reads the table, and adds a line on behalf of the distant one.
+ *
  * The lines exclude nobody, so losing one is harmless, and its mount adds it again. Any write drops
  * the lines of mounts whose heartbeat is overdue. */
 #include "base/lock_line.h"
+#include "client/file_access.h"
 #include "object.h"
 
-enum { OWN_LINES_MAX = 32 }; /* further requests wait behind these anyway */
+enum {
+    OWN_LINES_MAX = 32, /* further requests wait behind these anyway */
+    KNOCK_US = 200 * 1000,
+};
 
 static bool is_waiter(const struct lock *line)
 {
@@ -100,6 +108,45 @@ void waiters_watch(struct lock_object *object)
         if (is_waiter(line) && !is_own(object, line)) {
             rivals_watch(&object->locks->rivals, line->owner);
         }
+    }
+}
+
+/* --- Knocking */
+
+/* Sessions have their highest bit set, so a knock is a time that no node would set. */
+bool waiters_knock(const struct lock_object *object, uint64_t now_us, struct cairn_request *out)
+{
+    const struct session *session = &object->locks->session;
+    bool waits = false;
+    LIST_FOR(link, &object->queue)
+    {
+        waits |= REQUEST(link)->waits && REQUEST(link)->state != REQUEST_BLOCKED;
+    }
+    *out = (struct cairn_request){
+        .verb = CAIRN_SETATTR,
+        .attributes = { .mask = CAIRN_ATTR_MTIME, .mtime_us = session->id },
+    };
+    return waits && object->losing_us != 0 && now_us >= object->losing_us + KNOCK_US &&
+           session_has_begun(session) && file_access_judges_sessions(session->cairn);
+}
+
+/* A knock does not say which lock is wanted, so its lines ask for the whole file. */
+void waiters_note_knock(struct lock_object *object, const struct cairn_meta *meta)
+{
+    struct lock_table *lines = &object->stored.lines;
+    struct lock line = { .session = LOCK_WAITER_SESSION,
+                         .owner = meta->attributes.mtime_us,
+                         .last = UINT64_MAX,
+                         .is_write = true };
+    bool is_new = (meta->attributes.mask & CAIRN_ATTR_MTIME) && line.owner > INT64_MAX &&
+                  !is_own(object, &line) && lines->count + 2 <= LOCK_TABLE_MAX;
+    for (size_t i = 0; is_new && i < lines->count; i++) {
+        is_new = !is_waiter(&lines->locks[i]) || lines->locks[i].owner != line.owner;
+    }
+    if (is_new) {
+        lock_table_add(lines, &line);
+        line.is_flock = true;
+        lock_table_add(lines, &line);
     }
 }
 

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows `cairn locks` and the waiters of a file lock, for users who may only read the file: they
-# announce their waits, get the lock in the order of arrival, and take a dead host's lock at the first
-# attempt. Released mounts are in t/upgrade/443_released_locks.t.
+# announce their waits, get the lock in the order of arrival, also from far away, and take a dead
+# host's lock at the first attempt. Released mounts are in t/upgrade/443_released_locks.t.
 #
 # Tier: gate
 use strict;
@@ -10,6 +10,7 @@ use Fcntl qw(:DEFAULT :flock :seek);
 use File::Temp qw(tempdir);
 use JSON::PP qw(decode_json);
 use Sys::Hostname qw(hostname);
+use POSIX ();
 use Test::More;
 use Time::HiRes qw(time);
 use Cairn::Cluster qw(wait_until);
@@ -19,7 +20,7 @@ use Cairn::Timing qw(timing_ok);
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 delete @ENV{ grep { /^CAIRN_(TOKEN|USER)/ } keys %ENV };
 my $tokens  = tempdir('cairn-waiters-XXXXXX', DIR => '/tmp', CLEANUP => 1);
-my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
+my $cluster = Cairn::Cluster->new(nodes => 1, delay => 0, args => [qw(--partitions 16)]);
 
 sub as { my ($user, @words) = @_; return $cluster->cairn('--token-file', "$tokens/$user", @words) }
 
@@ -30,8 +31,14 @@ as(qw(root user add eve --read other/ --write other/ --save), "$tokens/eve");
 as(qw(root user remove anonymous));
 as(qw(root put), "app/$_", '') for qw(lock unnumbered);
 
-my @mounts = map { Cairn::Mount->new(source => $cluster->endpoints, options => "credentials=$tokens/$_") }
-    qw(alice bob bob);
+my $hosts  = 0;
+my @mounts = map {
+    Cairn::Mount->new(
+        source   => $cluster->endpoints,
+        options  => "credentials=$tokens/$_",
+        launcher => $cluster->host_launcher(++$hosts),
+    )
+} qw(alice bob bob);
 my ($alice, $bob, $bob_too) = map { $_->path('app') } @mounts;
 
 sub opened { my ($path, $mode) = @_; open my $file, $mode // '<', $path or die "$path: $!"; return $file }
@@ -87,6 +94,25 @@ subtest 'the waiters' => sub {
     }
     like((as(qw(bob put .cairn-locks/mount-ffffffffffffffff/ x --if-absent)))[2],
         qr/ERR_DENIED/, "nobody can create the waiters' session");
+};
+
+# Starts a process that locks and unlocks as fast as it can.
+sub hog {
+    my ($path) = @_;
+    my $pid = fork // die "fork: $!";
+    return $pid if $pid != 0;
+    if (open my $file, '<', $path) { 1 while flock $file, LOCK_EX and flock $file, LOCK_UN }
+    return POSIX::_exit(1);
+}
+
+subtest 'a distant waiter' => sub {
+    my @hogs = map { hog("$_/lock") } ($alice, $bob) x 3;
+    $cluster->host_link(3, ms => 60);
+    is(system(qw(flock -w 15), "$bob_too/lock", 'true'), 0, "gets turn $_ beside two busy hosts") for 1 .. 3;
+    $cluster->host_link(3);
+    is(scalar(grep { waitpid($_, POSIX::WNOHANG) == 0 } @hogs), 6, 'whose calls all succeed');
+    kill KILL => @hogs;
+    waitpid $_, 0 for @hogs;
 };
 
 subtest 'a dead host' => sub {

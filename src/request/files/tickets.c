@@ -46,7 +46,7 @@ enum {
     TICKET_ALL = TICKET_READ | TICKET_WRITE,
     PROOF_MOVED = 4, /* never in a ticket: the request may refer to the record, and no more */
     /* A mount that cannot renew its session gives up its locks after 8 s. Other mounts wait 12 s
-     * before they remove the session (fuse/lock/locks.c). */
+     * before they remove the session (fuse/lock/rivals.c). */
     SESSION_STALE_US = 10 * 1000 * 1000,
     SESSION_VALUE_BYTES_MAX = 512,
     LOCK_BATCH_ITEMS_MAX = 128,
@@ -371,6 +371,13 @@ static bool is_plain_marker(const struct batch_item *write)
             (attributes->mask == ATTRIBUTE_FLAGS && attributes->flags == RECORD_DIRECTORY));
 }
 
+/* T5. A waiter may set the mtime of a lock table, to ask for a line (fuse/lock/waiters.c). */
+static bool is_knock(const struct batch_item *write)
+{
+    return write->kind == BATCH_SETATTR && write->fence == 0 &&
+           write->attributes.mask == ATTRIBUTE_MTIME;
+}
+
 /* A user must not charge chunks to another's quota. The name may have been cut within a grant. */
 static bool may_charge(const struct rights_user *user, struct span temporary_key)
 {
@@ -391,6 +398,9 @@ bool tickets_allow_write(const struct request *request, const struct batch_item 
         struct span final = quota_announced_key(write);
         return (final.size == 0 || rights_allow(user_of(request), RIGHTS_WRITE, final)) &&
                (write->kind == BATCH_DELETE || may_charge(user_of(request), write->key));
+    }
+    if (kind == INTERNAL_LOCK_TABLE && secret_of(request) && is_knock(write)) {
+        return rights_on(request, write->key) & TICKET_READ;
     }
     if (kind == INTERNAL_NONE || !secret_of(request) ||
         (kind != INTERNAL_CONTENT && !is_plain_marker(write))) {

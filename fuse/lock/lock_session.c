@@ -15,7 +15,7 @@
  * Invariants:
  * S1. A lost session never returns: its record is created once, and heartbeats require it to exist.
  * S2. An outage alone ends no session. */
-#include "session.h"
+#include "lock_session.h"
 
 #include <errno.h>
 #include <limits.h>
@@ -199,7 +199,7 @@ void session_start(struct session *session)
         return;
     }
     while (session->id == 0 || session->id == LOCK_WAITER_SESSION) {
-        session->id = host_random();
+        session->id = host_random() | (uint64_t)1 << 63; /* see waiters_knock */
     }
     session->state = SESSION_STARTING;
     write_record(session);

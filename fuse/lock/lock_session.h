@@ -1,6 +1,6 @@
 /* The record that shows other mounts that this one is alive. Its locks last as long as it does. */
-#ifndef FUSE_SESSION_H
-#define FUSE_SESSION_H
+#ifndef FUSE_LOCK_SESSION_H
+#define FUSE_LOCK_SESSION_H
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -16,7 +16,7 @@ struct lock_times {
 };
 extern const struct lock_times lock_times_usual;
 
-/* session.c has the diagram. */
+/* lock_session.c has the diagram. */
 enum session_state { SESSION_NONE, SESSION_STARTING, SESSION_LIVE, SESSION_SUSPENDED };
 
 enum session_event {

@@ -33,7 +33,7 @@ static const struct lock *find_awaited(const struct locks *locks, uint64_t owner
     return NULL;
 }
 
-bool deadlock_would_follow(const struct lock_request *request, const struct lock *obstacle)
+bool cycles_would_close(const struct lock_request *request, const struct lock *obstacle)
 {
     if (request->lock.is_flock || has_release(request->object)) {
         return false;
