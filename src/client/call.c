@@ -34,7 +34,7 @@
 #include "client/core_private.h"
 #include "client/cache/cache.h"
 #include "client/files/ticket_cache.h"
-#include "client/session.h"
+#include "client/write_session.h"
 #include "client/write_outcome.h"
 
 enum {

@@ -9,7 +9,7 @@
  *   I2  After a step every operation that isn't done has its timer armed, so that it ends by its
  *       deadline whatever the servers do. Until then a new one stands among the ready.
  *   I3  A write keeps its session number and client time while it may have been applied
- *       (write_outcome.h), and the `lowest` of its session is not above that number (session.h).
+ *       (write_outcome.h), and the `lowest` of its session is not above that number.
  */
 #include "client/core.h"
 
@@ -27,7 +27,7 @@
 #include "client/cache/cache.h"
 #include "client/files/ticket_cache.h"
 #include "client/read_quorum.h"
-#include "client/session.h"
+#include "client/write_session.h"
 #include "client/write_outcome.h"
 #include "client/history/undo.h"
 

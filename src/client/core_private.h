@@ -1,7 +1,7 @@
 /* What the files of the client's heart share; nobody else includes it but the simulated clients (t/sim/env/caller.c).
  *
  *   core.c     open, close, step, timers, errors for people
- *   session.c  the numbers of writes
+ *   write_session.c  the numbers of writes
  *   write_outcome.c  whether a write may be sent again, and what became of it
  *   link.c     one link a node: connecting, hello, frames in and out, what waits for which answer
  *   bulk.c     a second link for bulk data, and what counts as progress
@@ -425,7 +425,7 @@ struct operation {
     struct span ancestors;  /* packed, and aligned like the caller's array */
     uint64_t fence;
     uint64_t number, client_time; /* session; number 0: not yet routed; client_time 0: not yet sent */
-    /* The low half of its session's id, and the `lowest` to send once that is retired (session.c). */
+    /* The low half of its session's id, and the `lowest` to send once that is retired. */
     uint64_t session_low, session_lowest;
     uint64_t not_after_us; /* its guard's deadline for the next attempt; 0: none */
     uint64_t held_at;      /* the node that may have kept its payload; 0: none */

@@ -5,7 +5,7 @@
 #include "base/hlc.h"
 #include "base/level.h"
 #include "client/cache/cache.h"
-#include "client/session.h"
+#include "client/write_session.h"
 
 /* The times of store/session.h, less a margin. All releases have the same. */
 enum {

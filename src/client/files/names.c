@@ -40,7 +40,7 @@
 #include "client/files/names.h"
 #include "client/files/record_move.h"
 #include "client/files/side_records.h"
-#include "client/session.h"
+#include "client/write_session.h"
 #include "client/write_outcome.h"
 
 enum {

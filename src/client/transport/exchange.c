@@ -14,7 +14,7 @@
 #include "base/level.h"
 #include "client/core_private.h"
 #include "client/files/ticket_cache.h"
-#include "client/session.h"
+#include "client/write_session.h"
 #include "client/snapshot/tentative.h"
 #include "client/write_outcome.h"
 #include "wire/attributes_message.h"

@@ -41,7 +41,7 @@
 #include "client/core_private.h"
 #include "client/files/names.h"
 #include "client/files/side_records.h"
-#include "client/session.h"
+#include "client/write_session.h"
 #include "client/txn/range.h"
 #include "client/txn/stage.h"
 #include "client/files/ticket_cache.h"

@@ -1,5 +1,5 @@
-/* See session.h. */
-#include "client/session.h"
+/* See write_session.h. */
+#include "client/write_session.h"
 
 enum {
     BLOCKED_US = 500 * 1000, /* a full window that does not move for so long is blocked */

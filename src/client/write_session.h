@@ -8,8 +8,8 @@
  * A few writes that stay unanswered, as those to a lost partition do, must not stop all others. So
  * a session whose window is blocked in that way is *retired*: its writes are resent under their old
  * id, and new writes get a new id. Numbers keep growing across sessions. */
-#ifndef CLIENT_SESSION_H
-#define CLIENT_SESSION_H
+#ifndef CLIENT_WRITE_SESSION_H
+#define CLIENT_WRITE_SESSION_H
 
 #include "client/core_private.h"
 
