@@ -36,6 +36,7 @@ enum {
     GENERATIONS_MAX = 64, /* from a process to the one that opened the file */
     ROUNDS_MAX = 16,      /* of searching the processes that were forked during the search */
     KNOWN_THREADS = 256,
+    SEARCHED_MAX = 64, /* descriptors of an opener that are always read for a rewrite */
     /* Pids wrap around at 32,768 or later. That takes over this many forks, and over this time. */
     WRAP_FORKS = 16384,
     WRAP_US = 250 * 1000,
@@ -292,11 +293,12 @@ static bool younger_holds(const struct holders *holders, const struct held_file 
 
 /* Reading a descriptor takes about 7 microseconds, and a server can have thousands. So they are not
  * all read if the opener has one fewer than after the open. A copy must then have taken the place of
- * another descriptor. Before the first write that is usual: a shell does it for `>`. */
+ * another descriptor. Before the first write that is usual: a shell does it for `>`. A rewrite must
+ * appear whole, so it is worth the search unless there are many. */
 static bool has_no_more_descriptors(const struct holders *holders, pid_t closing,
                                     const struct held_file *file)
 {
-    return file->position > 0 && holders->descriptors > 0 &&
+    return file->position > 0 && holders->descriptors > (file->is_rewritten ? SEARCHED_MAX : 0) &&
            count_descriptors(closing) + 1 == holders->descriptors;
 }
 

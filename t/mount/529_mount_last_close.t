@@ -32,6 +32,17 @@ is(read_bytes($there), 'old', 'even after O_APPEND was set, as make does with it
 ok(close($file), 'the last close');
 is(read_bytes($there), 'new', 'stores the file');
 
+{
+    open my $spare, '<', '/dev/null' or die "/dev/null: $!";
+    my $fd = POSIX::open($here, O_WRONLY | O_TRUNC) // die "$here: $!";
+    POSIX::write($fd, 'half', 4);
+    POSIX::dup2($fd, fileno $spare);
+    POSIX::close($fd);
+    is(read_bytes($there), 'new', "a copy is found that took another descriptor's place");
+    close $spare;
+    is(read_bytes($there), 'half', 'and its close is the last');
+}
+
 # A stat by a process that does not see the draft gives the kernel the size of the old file. That
 # takes a cached name, so this comes before the other mount's first write.
 write_bytes($here, 'old and longer;');
