@@ -108,14 +108,14 @@ struct core_content {
     uint8_t upload[REFERENCE_UPLOAD_BYTES];
     uint32_t next_number, granted;
     uint64_t asked_us; /* when the upload was last announced */
-    bool is_asking;
     const struct content_shelf *shelf; /* may be NULL */
     uint32_t resend_from;              /* UINT32_MAX unless an upload is being repeated */
+    bool is_asking;
     bool has_restarted;                /* during this store */
     struct list transfers;
     uint32_t sending;
-    int error;
     uint64_t error_us;
+    int error;
     bool is_upload_error;
     bool is_lost; /* the cluster has discarded staged chunks; the error is permanent */
     bool is_opening;
@@ -445,6 +445,7 @@ static void take_from_shelf(struct core_content *content, uint32_t index)
     if (!cell->copy || cell->bytes || cell->state != CELL_IDLE || !make_resident(content, index)) {
         return;
     }
+    CHECK(cell->bytes);
     if (!content->shelf->get(cell->copy, cell->bytes, cell->stored)) {
         content->shelf->drop(cell->copy);
         cell->copy = NULL;
