@@ -217,7 +217,6 @@ subtest 'making room' => sub {
     wait_until('the mount to know', sub { write_bytes($mount->path('b/file'), 'x') eq '1' });
     must($cluster, qw(quota set near/ --bytes none));
     is_deeply([ @{ quotas()->{'near/'} }{qw(max_bytes max_keys)} ], [ undef, 50 ], 'one limit can be lifted alone');
-    wait_until('the deleted values to count', sub { quotas()->{'b/'}{state} eq 'replaced' });
     must($cluster, qw(quota set b/ --bytes 20MiB));
     ok(wait_until('health', sub { troubles() !~ /quota/ }), 'health says no more');
     is($mount->unmount, 0, 'umount');

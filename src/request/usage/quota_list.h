@@ -24,7 +24,6 @@ struct quota_list {
     size_t count, exceeded_count, nearly_full_count, replaced_exceeded_count;
     size_t inode_count;         /* listed by all quotas together */
     struct span marks;          /* of the exceeded quotas (base/quota.h) */
-    uint64_t summed_us;
     uint64_t replaced_until_us; /* the items' sums may be used until then */
     struct quota_item items[];
 };

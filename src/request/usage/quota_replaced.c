@@ -15,9 +15,6 @@ enum {
     REUSE_US_MAX = 10 * 1000 * 1000,
     /* Most uploads end sooner, and have written far less than they have reserved. */
     STALLED_MS = 5000,
-    /* A report marks the excess first, unless that was done so recently. Two rounds of the meter are
-     * further apart, so they cannot both see values that are about to be freed. */
-    REPORT_AFTER_US = 50 * 1000,
     /* Beyond this size, a report leaves out further inodes, and beyond twice this size, names. */
     REPORT_BYTES = 1 << 20,
 };
@@ -229,7 +226,6 @@ bool quota_replaced_update(struct requests *requests)
     mem_free(summing.candidates);
     uint64_t count = summing.survey.count;
     uint64_t reuse_us = count > FEW_ITEMS ? count * REUSE_US_PER_ITEM : 0;
-    list->summed_us = now_us;
     list->replaced_until_us = now_us + (reuse_us < REUSE_US_MAX ? reuse_us : REUSE_US_MAX);
     return summing.has_work;
 }
@@ -326,8 +322,9 @@ int quota_replaced_report(const struct request *request, struct store_replica *s
         list_is_empty(&store_replica_txns(store)->uploads)) {
         return 0;
     }
-    if (!list_is_empty(&store_replica_txns(store)->notes) &&
-        env_now_us(request->host->env) > list->summed_us + REPORT_AFTER_US) {
+    /* The meter must not see an excess that this node is about to mark. */
+    const struct list *notes = &store_replica_txns(store)->notes;
+    if (!list_is_empty(notes) && container_of(notes->prev, struct large_item, link)->seen_ms == 0) {
         quota_replaced_update(request_owner(request));
     }
     struct reporting reporting = {

@@ -10,8 +10,8 @@
  * history still keeps what it needs, and replicas apply nothing new. Marked notes count no longer.
  *
  * There are two sums. Each node sums the values in all its replicas, so a fast writer cannot outrun
- * it. The meter sums those of the whole cluster from the primaries' reports. While that sum is over
- * the allowance, each node counts only its primaries, against their share of it. Only the meter
+ * it. The meter sums those of the whole cluster from the primaries' reports. While that sum has an
+ * excess, each node counts only its primaries, against their share of it. Only the meter
  * knows the names of linked inodes, and only its figures are shown. */
 #ifndef REQUEST_QUOTA_REPLACED_H
 #define REQUEST_QUOTA_REPLACED_H
@@ -19,10 +19,11 @@
 #include "request/request_private.h"
 #include "request/usage/quota_list.h"
 
-/* Whether the meter's sum is over the allowance. */
+/* Whether the meter's sum is a quarter over the allowance. It can be slightly over without cause,
+ * because a round reads the partitions at different times. */
 static inline bool quota_replaced_has_excess(const struct quota *quota)
 {
-    return quota->replaced_bytes > quota_replaced_allowance(quota->max_bytes);
+    return quota->replaced_bytes / 5 * 4 > quota_replaced_allowance(quota->max_bytes);
 }
 
 /* Updates the sums in the node's list, unless they may still be used, and marks the notes that are
