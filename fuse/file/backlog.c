@@ -11,8 +11,8 @@
  * B4  No other turn's commit begins before the untold turns ahead of it have ended (writeback.c,
  *     W3). A turn is no longer untold once writeback.c has recorded its loss.
  * B5  While the backlog is full, writes that make a file grow wait.
- * B6  A file that has lost bytes is *damaged* until this mount replaces its contents. It cannot be
- *     renamed over another. The mount remembers the last BACKLOG_DAMAGED_MAX such files.
+ * B6  A file that has lost bytes is *damaged* (damage.c). If the nodes have refused a closed file
+ *     for good, the directories above it are incomplete too (writeback.c, W5).
  *
  * Turns and waits end only in backlog_tick, so no caller meets a callback or a freed data. */
 #include "backlog.h"
@@ -24,6 +24,7 @@
 #include "background.h"
 #include "base/check.h"
 #include "base/mem.h"
+#include "damage.h"
 #include "fuse/op/errors.h"
 #include "task.h"
 #include "writeback.h"
@@ -162,20 +163,13 @@ void backlog_note_late_change(struct data *data)
     }
 }
 
-static void forget_damage(struct backlog *self, uint64_t id)
-{
-    for (size_t i = 0; i < self->damaged_count && i < BACKLOG_DAMAGED_MAX; i++) {
-        self->damaged[i] = self->damaged[i] == id ? 0 : self->damaged[i];
-    }
-}
-
 void backlog_note_stored(struct data *data, bool is_replacement)
 {
     if (data->sent_serial > data->stored_serial) {
         data->stored_serial = data->sent_serial;
     }
     if (is_replacement) {
-        forget_damage(&data->mount->pool.backlog, data->inode->id);
+        damage_forget(data->mount, data->inode);
     }
     if (is_replacement && data->role == DATA_DRAFT && !data->is_conflicted && data->turns == 0) {
         cancel_closed_drafts(data);
@@ -204,29 +198,6 @@ void backlog_note_dropped(struct data *data, int error)
         writeback_note_loss(data, error);
         mount_tick_at(data->mount, 0);
     }
-}
-
-/* --- Damage. After a mere conflict, an older file has another host's version, which is whole. */
-
-void backlog_note_saved(const struct data *data)
-{
-    struct backlog *self = &data->mount->pool.backlog;
-    self->has_saved_at_end |= self->is_ending;
-    if ((data->is_new || data->changes.kind == DATA_REPLACED || data->store_error != 0) &&
-        !backlog_is_damaged(data->mount, data->inode)) {
-        self->damaged[self->damaged_count++ % BACKLOG_DAMAGED_MAX] = data->inode->id;
-    }
-}
-
-bool backlog_is_damaged(const struct mount *mount, const struct inode *inode)
-{
-    const struct backlog *self = &mount->pool.backlog;
-    for (size_t i = 0; i < self->damaged_count && i < BACKLOG_DAMAGED_MAX; i++) {
-        if (self->damaged[i] == inode->id && inode->id != 0) {
-            return true;
-        }
-    }
-    return false;
 }
 
 /* --- Waits */
@@ -383,6 +354,7 @@ static void settle_refusal(struct turn *turn)
     bool has_writers = data->writers > 0 && !data->mount->pool.backlog.is_ending;
     backlog_note_dropped(data, error);
     if (!has_writers && (is_pressed || !error_lacks_room(error))) {
+        writeback_note_gap(data);
         data_abandon(data, reason);
     } else if (is_pressed) {
         data_save(data, reason);

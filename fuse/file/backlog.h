@@ -25,13 +25,9 @@ void backlog_note_stored(struct data *data, bool is_replacement);
 void backlog_note_superseded(struct data *data);
 /* The changes are about to be dropped for this errno. */
 void backlog_note_dropped(struct data *data, int error);
-/* The bytes have gone to the rescue directory. */
-void backlog_note_saved(const struct data *data);
 
 /* --- Questions and waits */
 
-/* Whether the stored file lacks bytes that were written to it, and was not replaced since (B6). */
-bool backlog_is_damaged(const struct mount *mount, const struct inode *inode);
 /* Whether writes must wait (B5). Every data's `progress` is woken when that ends. */
 bool backlog_blocks_writes(struct mount *mount);
 /* Visits the files at or below `inode` that were closed no later than the pool's serial `last`.

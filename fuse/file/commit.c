@@ -1,7 +1,7 @@
 /* Stores the changes of an open file.
  *
  * A commit is one put of the whole value, or one SETATTR. It is conditional on a version of the
- * file, so it cannot touch a file that has taken the name. If the condition fails, merge.c decides.
+ * file, so it cannot touch a file that has taken the name. If the condition fails, merge_changes.c decides.
  *
  * A new file is put if absent, with the ids of its ancestors. rmdir leaves no note that would
  * refuse the put, so the directory is verified afterwards, under a lease from the cache. If it is

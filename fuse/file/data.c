@@ -27,6 +27,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "client/file_access.h"
+#include "damage.h"
 #include "description.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
@@ -968,7 +969,8 @@ void data_save(struct data *data, const char *reason)
                  reason);
     }
     if (has_bytes || data->torn_error != 0) {
-        backlog_note_saved(data);
+        damage_note(data);
+        data->mount->pool.backlog.has_saved_at_end |= data->mount->pool.backlog.is_ending;
     }
 }
 

@@ -5,8 +5,6 @@
 #include "base/list.h"
 #include "buffer.h"
 
-enum { BACKLOG_DAMAGED_MAX = 256 };
-
 /* backlog.c */
 struct backlog {
     struct list turns, waits; /* oldest first */
@@ -15,8 +13,12 @@ struct backlog {
     uint64_t progress_us; /* monotonic: when a turn last ended */
     bool has_blocked_writes;
     bool is_ending, has_saved_at_end;
-    uint64_t damaged[BACKLOG_DAMAGED_MAX]; /* the ids of files that have lost bytes; a ring */
-    unsigned damaged_count;                /* ever */
+};
+
+/* damage.c */
+struct damage {
+    uint64_t *ids; /* ascending */
+    size_t count;
 };
 
 /* writeback.c */
@@ -34,6 +36,7 @@ struct data_pool {
     uint64_t due_us;           /* no file is due for a commit earlier; monotonic */
     uint64_t check_us;         /* when open files are checked for renames; 0: none is open */
     struct backlog backlog;
+    struct damage damage;
     struct writeback writeback;
 };
 

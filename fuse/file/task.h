@@ -112,7 +112,7 @@ void commit_start(struct data *data);
 /* Sends the changes, over the version that the data has now. */
 void commit_send(struct data *data);
 
-/* --- merge.c */
+/* --- merge_changes.c */
 
 /* Reads the record that is in the commit's way. Continues with commit_send, or ends the task. */
 void merge_start(struct data *data);

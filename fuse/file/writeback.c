@@ -18,6 +18,8 @@
  * W5  A directory above a lost file cannot be renamed or synced, until this mount has stored other
  *     contents under the file's name, or until its directory is removed. A removal that came first
  *     has caused the loss, and does not end it: the rest of the new tree still lacks the file.
+ *     Without the option, a closed file that the nodes refuse for good leaves a *gap*. That is a
+ *     loss that only prevents such renames, and that also ends when the file is removed.
  *
  * Nothing here depends on a lease. The kernel's lookup has just found the name absent, and W2 makes
  * it safe if that is no longer true. The store begins at FLUSH, because RELEASE can arrive after the
@@ -48,7 +50,7 @@ struct loss {
     uint64_t serial, data_serial;
     uid_t user;
     int error; /* to report: EDQUOT or EIO */
-    bool was_empty, is_reported, is_ended;
+    bool was_empty, is_reported, is_ended, is_gap;
     char name[];
 };
 
@@ -84,9 +86,8 @@ static bool belongs_in(const struct loss *loss, const struct inode *directory)
            (is_removed(loss->directory) && strcmp(loss->directory->path, directory->path) == 0);
 }
 
-void writeback_note_loss(struct data *data, int error)
+static struct loss *add_loss(struct data *data)
 {
-    uid_t user = data->creator.uid;
     struct writeback *self = &data->mount->pool.writeback;
     const struct inode *inode = data->inode;
     size_t size = strlen(inode->name) + 1;
@@ -95,17 +96,32 @@ void writeback_note_loss(struct data *data, int error)
     loss->serial = ++data->mount->pool.last_serial;
     loss->data_serial = data->serial;
     loss->was_empty = data_size(data) == 0;
-    loss->user = user;
-    loss->error = error == EDQUOT ? EDQUOT : EIO;
     memcpy(loss->name, inode->name, size);
     list_append(&self->losses, &loss->link);
     self->loss_count++;
+    return loss;
+}
+
+void writeback_note_gap(struct data *data)
+{
+    if (data_has_bytes_to_store(data) && (data->is_new || data->changes.kind == DATA_REPLACED)) {
+        struct loss *loss = add_loss(data);
+        loss->is_gap = loss->is_reported = true;
+    }
+}
+
+void writeback_note_loss(struct data *data, int error)
+{
+    uid_t user = data->creator.uid;
+    struct loss *loss = add_loss(data);
+    loss->user = user;
+    loss->error = error == EDQUOT ? EDQUOT : EIO;
     host_log(
         LOG_ERR,
         "a closed file was not stored path=%s uid=%u error=\"%s\" advice=\"this user's renames "
         "and removals fail until `sync MOUNTPOINT` has reported it; then write the file again "
         "or remove its directory\"",
-        inode->path, (unsigned)user, strerror(error));
+        data->inode->path, (unsigned)user, strerror(error));
 }
 
 static bool is_missed(const struct loss *loss)
@@ -144,6 +160,10 @@ bool writeback_is_incomplete(struct mount *mount, const struct inode *directory)
     LIST_FOR(link, &mount->pool.writeback.losses)
     {
         if (is_missed(LOSS(link)) && inode_is_within(LOSS(link)->directory, directory)) {
+            host_log(LOG_ERR,
+                     "a directory that lacks a file cannot be renamed path=%s missing=%s/%s "
+                     "advice=\"write that file again\"",
+                     directory->path, LOSS(link)->directory->path, LOSS(link)->name);
             return true;
         }
     }
@@ -156,7 +176,7 @@ int writeback_report(struct mount *mount, const struct inode *directory)
     forget_settled(mount);
     LIST_FOR(link, &mount->pool.writeback.losses)
     {
-        if (inode_is_within(LOSS(link)->directory, directory)) {
+        if (!LOSS(link)->is_gap && inode_is_within(LOSS(link)->directory, directory)) {
             LOSS(link)->is_reported = true;
             error = error == EIO ? EIO : LOSS(link)->error;
         }
@@ -171,7 +191,8 @@ struct inode *writeback_next_holder(const struct mount *mount, const struct inod
     LIST_FOR(link, &mount->pool.writeback.losses)
     {
         const struct loss *loss = LOSS(link);
-        if (loss->serial > *cursor && is_missed(loss) && inode_is_within(loss->holder, directory)) {
+        if (loss->serial > *cursor && !loss->is_gap && is_missed(loss) &&
+            inode_is_within(loss->holder, directory)) {
             *cursor = loss->serial;
             return loss->holder;
         }
@@ -196,6 +217,18 @@ static void end_losses(struct mount *mount, const struct inode *directory, const
         loss->is_ended |= (loss->was_empty || !only_empty) && belongs_in(loss, directory) &&
                           strcmp(loss->name, name) == 0;
     }
+    forget_settled(mount);
+}
+
+void writeback_note_unlink(struct mount *mount, const struct inode *directory, const char *name)
+{
+    LIST_FOR(link, &mount->pool.writeback.losses)
+    {
+        struct loss *loss = LOSS(link);
+        loss->is_ended |=
+            loss->is_gap && loss->directory == directory && strcmp(loss->name, name) == 0;
+    }
+    forget_settled(mount);
 }
 
 void writeback_note_name(struct mount *mount, const struct inode *directory, const char *name)

@@ -31,7 +31,11 @@ void op_check_writeback(struct op *op, op_step step);
 
 /* The store of this closed file has failed, and no program has been told. */
 void writeback_note_loss(struct data *data, int error);
-/* Whether a file below this directory is lost. Accepts NULL, and files. */
+/* The nodes have refused this closed file for good, with or without the option. */
+void writeback_note_gap(struct data *data);
+/* This mount has removed the name. */
+void writeback_note_unlink(struct mount *mount, const struct inode *directory, const char *name);
+/* Whether a file below this directory is lost, which is logged. Accepts NULL, and files. */
 bool writeback_is_incomplete(struct mount *mount, const struct inode *directory);
 /* For fsync of the directory: returns EIO and counts the losses below it as reported, or 0. */
 int writeback_report(struct mount *mount, const struct inode *directory);

@@ -6,6 +6,7 @@
  * file moves to the new path as after a rename. */
 #include <errno.h>
 
+#include "fuse/file/damage.h"
 #include "fuse/file/pages.h"
 #include "fuse/file/writeback.h"
 #include "fuse/inode/known.h"
@@ -107,6 +108,7 @@ static void link_send(struct op *op, int error)
         return;
     }
     error = error == ESTALE ? ENOENT : error;
+    error = error != 0 ? error : damage_check(op->mount, self->file.inode);
     error = error != 0 ? error : name_check_new(&self->name, op->mount, false);
     error = error != 0 ? error : inode_key(&op->mount->inodes, self->file.inode, &file);
     if (error == 0 && name->key[name->key_size - 1] == '/') {

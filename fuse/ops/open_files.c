@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include "fsformat/xattr_list.h"
+#include "fuse/file/damage.h"
 #include "fuse/file/description.h"
 #include "fuse/file/pages.h"
 #include "fuse/file/background.h"
@@ -145,6 +146,7 @@ void file_removed(struct op *op, struct file_keep *keep, struct inode *inode,
     struct mount *mount = op->mount;
     struct cairn_attributes number = { .mask = CAIRN_ATTR_FLAGS, .flags = xattr_id(meta) };
     if (inode != NULL) {
+        damage_forget(mount, inode);
         inode_detach(&mount->inodes, inode);
         for (struct data *data = NULL; (data = data_next(inode, data)) != NULL;) {
             data->is_local = true;

@@ -45,6 +45,7 @@ static void removal_finish(struct op *op)
 static void removal_reply(struct removal *self)
 {
     dentry_change_removed(self->op.mount, &self->name);
+    writeback_note_unlink(self->op.mount, self->name.directory, self->name.text);
     parent_left(&self->op, &self->name);
     op_fail(&self->op, 0);
 }

@@ -15,7 +15,7 @@
 
 #include "base/check.h"
 #include "dentry_change.h"
-#include "fuse/file/backlog.h"
+#include "fuse/file/damage.h"
 #include "fuse/file/writeback.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
@@ -391,19 +391,6 @@ static int check_place(const struct resolve *from, const struct resolve *to)
     return target->key_size >= CAIRN_KEY_BYTES_MAX ? ENAMETOOLONG : 0;
 }
 
-/* `job >tmp && mv tmp report` must not replace the report by a part of the job's output. */
-static bool is_damaged(const struct rename *self, const struct side *side)
-{
-    bool has_lost_bytes = side->inode != NULL && backlog_is_damaged(self->op.mount, side->inode);
-    if (has_lost_bytes) {
-        host_log(LOG_ERR,
-                 "a file that has lost bytes cannot replace another path=%s advice=\"write it "
-                 "again, or remove the other file first\"",
-                 side->inode->path);
-    }
-    return has_lost_bytes;
-}
-
 static int check_names(const struct rename *self)
 {
     const struct resolve *from = &self->from.name.found, *to = &self->to.name.found;
@@ -418,8 +405,8 @@ static int check_names(const struct rename *self)
     if (kind != RESOLVE_NONE && (self->flags & RENAME_NOREPLACE)) {
         return EEXIST;
     }
-    if (kind == RESOLVE_FILE &&
-        (is_damaged(self, &self->from) || (is_exchange(self) && is_damaged(self, &self->to)))) {
+    if (damage_check(self->op.mount, self->from.inode) != 0 ||
+        (is_exchange(self) && damage_check(self->op.mount, self->to.inode) != 0)) {
         return EIO;
     }
     if (is_exchange(self)) {

@@ -835,6 +835,10 @@ static void release_single(struct host *host, struct fuse_file_info *file)
 static void end_single(struct host *host)
 {
     stop_host(host);
+    free(host->mount.pool.damage.ids);
+    for (struct list *loss; (loss = list_take_first(&host->mount.pool.writeback.losses)) != NULL;) {
+        free(loss); /* the link is its first member */
+    }
     locks_free(host->mount.locks);
     cairn_close(host->mount.cairn);
     knode_table_fini(&host->mount);
@@ -1711,7 +1715,7 @@ static void test_a_late_store_yields_to_other_hosts(void **state)
         pass_seconds(host, 5);
         assert_file(host, 0, change == REMOVED ? "-" : "theirs");
         assert_int_equal(host->mount.pool.backlog.turn_count, 0);
-        assert_int_equal(host->mount.pool.backlog.damaged_count, 1); /* it was saved */
+        assert_int_equal(host->mount.pool.damage.count, 1); /* it was saved */
         end_single(host);
     }
 }
@@ -1734,7 +1738,7 @@ static void test_a_later_local_change_cancels_a_late_store(void **state)
         refusal = 0;
         pass_seconds(host, 5);
         assert_file(host, 0, results[change]);
-        assert_int_equal(host->mount.pool.backlog.damaged_count, 0);
+        assert_int_equal(host->mount.pool.damage.count, 0);
         end_single(host);
     }
 }
@@ -1813,11 +1817,11 @@ static void test_an_unlock_outlasts_an_outage_but_not_a_quota(void **state)
     refusal = 0;
     pass_seconds(host, 5);
     assert_file(host, 0, "old");
-    assert_int_equal(host->mount.pool.backlog.damaged_count, 1);
+    assert_int_equal(host->mount.pool.damage.count, 1);
     end_single(host);
 }
 
-static void test_a_file_that_has_lost_bytes_replaces_no_other(void **state)
+static void test_a_file_that_has_lost_bytes_gets_no_new_name(void **state)
 {
     struct host *host = begin_refusing(CAIRN_DENIED);
     assert_int_equal(write_and_close(host, create_single(host, INODE_ROOT, "b"), "+new"), EACCES);
@@ -1826,11 +1830,41 @@ static void test_a_file_that_has_lost_bytes_replaces_no_other(void **state)
     mount_operations.rename(&host->request, INODE_ROOT, "b", INODE_ROOT, "a", 0);
     assert_int_equal(await_result(&host->request), EIO);
     assert_file(host, 0, "old");
+    mount_operations.rename(&host->request, INODE_ROOT, "b", INODE_ROOT, "c", 0);
+    assert_int_equal(await_result(&host->request), EIO);
+    mount_operations.link(&host->request, host->node, INODE_ROOT, "c");
+    assert_int_equal(await_result(&host->request), EIO);
     assert_int_equal(rewrite(host, "again"), 0);
     mount_operations.rename(&host->request, INODE_ROOT, "b", INODE_ROOT, "a", 0);
     await_reply(&host->request);
     assert_file(host, 0, "again");
     end_single(host);
+}
+
+static void test_a_directory_that_lacks_a_file_is_not_renamed(void **state)
+{
+    for (int is_removed = 0; is_removed < 2; is_removed++) {
+        struct host *host = begin_refusing(CAIRN_DENIED);
+        mount_operations.mkdir(&host->request, INODE_ROOT, "d", 0755);
+        await_reply(&host->request);
+        fuse_ino_t directory = host->request.entry.ino;
+        assert_int_equal(write_and_close(host, create_single(host, directory, "f"), "+"), EACCES);
+        pass_seconds(host, 1);
+        mount_operations.fsyncdir(&host->request, directory, false, NULL);
+        await_reply(&host->request);
+        mount_operations.rename(&host->request, INODE_ROOT, "d", INODE_ROOT, "e", 0);
+        assert_int_equal(await_result(&host->request), EIO);
+        if (is_removed) {
+            mount_operations.unlink(&host->request, directory, "f");
+            await_reply(&host->request);
+        } else {
+            assert_int_equal(rewrite(host, "again"), 0);
+        }
+        assert_int_equal(host->mount.pool.damage.count + host->mount.pool.writeback.loss_count, 0);
+        mount_operations.rename(&host->request, INODE_ROOT, "d", INODE_ROOT, "e", 0);
+        await_reply(&host->request);
+        end_single(host);
+    }
 }
 
 static void test_a_full_backlog_stops_writes(void **state)
@@ -1944,7 +1978,8 @@ int main(void)
         cmocka_unit_test(test_calls_time_out_while_a_put_goes_on),
         cmocka_unit_test(test_a_directory_is_not_renamed_without_its_closed_files),
         cmocka_unit_test(test_an_unlock_outlasts_an_outage_but_not_a_quota),
-        cmocka_unit_test(test_a_file_that_has_lost_bytes_replaces_no_other),
+        cmocka_unit_test(test_a_file_that_has_lost_bytes_gets_no_new_name),
+        cmocka_unit_test(test_a_directory_that_lacks_a_file_is_not_renamed),
         cmocka_unit_test(test_a_full_backlog_stops_writes),
         cmocka_unit_test(test_an_edit_is_stored_within_25_seconds_but_no_draft),
         cmocka_unit_test(test_the_past_of_an_overlong_path_is_refused),

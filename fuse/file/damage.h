@@ -1,0 +1,14 @@
+/* Files that have lost bytes. They get no new name, because that would publish them as complete. */
+#ifndef FUSE_DAMAGE_H
+#define FUSE_DAMAGE_H
+
+#include "data.h"
+
+/* The data's changes are saved instead of stored. */
+void damage_note(const struct data *data);
+/* This mount has replaced the file's contents, or has removed the file. */
+void damage_forget(struct mount *mount, const struct inode *inode);
+/* Before a rename or link: logs and returns EIO if the file is damaged, else 0. Accepts NULL. */
+int damage_check(const struct mount *mount, const struct inode *inode);
+
+#endif
