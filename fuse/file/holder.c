@@ -55,7 +55,7 @@ static void lost(void *mount)
 static void abandon_if_lost(const struct holder *holder)
 {
     if (holder->locker.state == LOCKER_LOST && data_is_dirty(data_of(holder))) {
-        data_abandon(data_of(holder), "lock lost");
+        data_abandon(data_of(holder), "lock-lost");
     }
 }
 
