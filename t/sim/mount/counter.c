@@ -1,8 +1,8 @@
 /* The workload `counter`: all hosts increment two counters in one file, under flock, under an fcntl
  * lock on the whole file, or under a lock on the counter's own bytes.
  *
- * Checks: a holder reads at least the last acknowledged count, so no increment is lost; and without
- * a fault, two processes never hold conflicting locks. */
+ * Check: a holder reads at least the last acknowledged count, so no increment is lost, and so does a
+ * reader without a lock. This mixes locks with the other workloads; locks/ checks the locks' rules. */
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/file.h>
@@ -16,7 +16,6 @@ enum lock_style { STYLE_FLOCK, STYLE_WHOLE, STYLE_RANGE, STYLES };
 struct counter_file {
     enum lock_style style;
     uint32_t acknowledged[COUNTERS], attempts[COUNTERS];
-    pid_t holders[COUNTERS];
 };
 
 static const char path[] = "/locks/counters";
@@ -69,11 +68,6 @@ static void acknowledge(struct counter_file *counters, struct actor *actor, int 
 static uint32_t increment(struct counter_file *counters, struct actor *actor, struct vfs_file *file,
                           int number, uint32_t least)
 {
-    pid_t *holder = &counters->holders[counters->style == STYLE_RANGE ? number : 0];
-    if (*holder != 0 && actor->run->is_calm) {
-        run_fail(actor->run, "counter: pids %d and %d hold the lock", *holder, actor->process.pid);
-    }
-    *holder = actor->process.pid;
     uint32_t count = 0;
     bool is_well = read_count(counters, actor, file, number, least, &count);
     if (is_well) {
@@ -84,7 +78,6 @@ static uint32_t increment(struct counter_file *counters, struct actor *actor, st
         is_well =
             has_succeeded(actor, vfs_pwrite(file, bytes, sizeof bytes, number * COUNTER_BYTES));
     }
-    *holder = 0;
     return is_well ? count : 0;
 }
 

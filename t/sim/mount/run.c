@@ -32,6 +32,7 @@ enum {
     FILES_EVERY = 10,     /* seeds: 5, 15 and so on */
     INPLACE_EVERY = 50,   /* seeds: 25, 75 and so on */
     WRITEBACK_EVERY = 20, /* seeds: 20, 40 and so on */
+    LOCKS_EVERY = 20,     /* seeds: 4, 24 and so on */
     FILES_MAX_S = 3600,   /* with all replays */
     LINUX_6_1_EVERY = 3,  /* seeds: 2, 5 and so on */
 };
@@ -93,7 +94,8 @@ static void run_bend(struct world *world)
     if (options->bias == BIAS_LOST) {
         lose_partitions(run);
     }
-    run->checks_locks = options->bias == BIAS_LOCKS;
+    run->checks_locks =
+        options->bias == BIAS_LOCKS || (options->bias == BIAS_DRAWN && like % LOCKS_EVERY == 4);
     if (run->checks_locks) {
         run->is_scripted = run->checks_files = run->is_inplace = run->writes_back = false;
         site_bend(run);
