@@ -36,7 +36,8 @@ static void job_alarm(struct schedule_event *event)
 static void job_enter(struct fiber *fiber)
 {
     struct job *job = container_of(fiber, struct job, process.fiber);
-    job->has_succeeded = job->main(job, job->argument);
+    job->has_succeeded = job->main(job, job->argument) && !job->is_killed;
+    schedule_remove(&job->site->run->world->schedule, &job->alarm);
     for (size_t i = 0; i < JOB_HANDLES_MAX; i++) {
         if (job->handles[i]) {
             job_close(job, job->handles[i]);
@@ -137,6 +138,12 @@ void job_detach(struct job *job)
     job->is_awaited = false;
 }
 
+void job_kill_in(struct job *job, uint64_t delay_us)
+{
+    job->is_alarm_fatal = true;
+    schedule_add(&job->site->run->world->schedule, &job->alarm, site_now_us(job->site) + delay_us);
+}
+
 /* --- Errors */
 
 /* A call that stores data may also report what went wrong since the job began. */
@@ -157,6 +164,8 @@ static bool check(struct job *job, int result, const char *call, bool stores)
     bool is_explained = false;
     if (result == -EIO) {
         is_explained = is_former || (has_fault && !host->is_hard);
+    } else if (result == -EINTR) {
+        is_explained = job->is_killed;
     } else if (result == -EDQUOT) {
         is_explained = site->had_quota;
     } else if (result == -ESTALE) { /* a conflict, which locks rule out unless there are faults */
@@ -344,6 +353,9 @@ bool job_read(struct job *job, struct handle *handle)
 bool job_truncate(struct job *job, struct handle *handle)
 {
     CHECK(handle->stamp_count == 0);
+    if (job->is_killed) {
+        return false;
+    }
     handle->is_draft = true;
     stamps_note_replacement(handle, guard_of(job, handle));
     return check_handle(job, handle, vfs_ftruncate(handle->open, 0), "ftruncate", false);
@@ -351,6 +363,9 @@ bool job_truncate(struct job *job, struct handle *handle)
 
 bool job_fsync(struct job *job, struct handle *handle)
 {
+    if (job->is_killed) {
+        return false;
+    }
     site_aim(host_of(job), AIM_STORE);
     bool is_synced = check_handle(job, handle, vfs_fsync(handle->open), "fsync", true);
     if (!handle->has_failed) {
@@ -363,6 +378,9 @@ bool job_fsync(struct job *job, struct handle *handle)
 bool job_rename(struct job *job, struct handle *temporary)
 {
     char path[RUN_PATH_BYTES];
+    if (job->is_killed) {
+        return false;
+    }
     name_temporary(temporary, path);
     stamps_note_replacement(temporary, NULL);
     site_aim(host_of(job), AIM_STORE);
@@ -376,6 +394,9 @@ bool job_rename(struct job *job, struct handle *temporary)
 void job_discard(struct job *job, struct handle *temporary)
 {
     char path[RUN_PATH_BYTES];
+    if (job->is_killed) {
+        return;
+    }
     name_temporary(temporary, path);
     stamps_note_discard(temporary);
     int result = vfs_unlink(&job->process, path);
@@ -462,7 +483,9 @@ bool job_lock(struct job *job, struct handle *handle, struct ask ask, uint64_t a
     }
     int result = call_lock(job, handle, &ask);
     bool is_signalled = alarm_us != 0 && !schedule_is_waiting(&job->alarm);
-    schedule_remove(schedule, &job->alarm);
+    if (alarm_us != 0) {
+        schedule_remove(schedule, &job->alarm);
+    }
     bool is_refused = (result == -EAGAIN && !ask.waits && ask.level != LEVEL_NONE) ||
                       (result == -EINTR && is_signalled) ||
                       (result == -EDEADLK && ask.waits && !family->area->uses_flock);
@@ -491,6 +514,9 @@ void job_remove_lock(struct job *job, struct handle *handle)
 {
     struct area *area = job->family->area;
     struct ask ask = { .level = LEVEL_NONE, .last = LOCK_CELLS - 1 };
+    if (job->is_killed) {
+        return;
+    }
     holds_begin(&ask, job->family->guard, handle);
     site_aim(host_of(job), AIM_PATH);
     int result = vfs_unlink(&job->process, area->lock->path);

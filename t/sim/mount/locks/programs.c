@@ -47,7 +47,7 @@ static void await_probe(struct job *job)
 }
 
 /* The time between two calls. Some jobs are long enough to outlast a fault of their host, and some
- * work on after an error until the mount's retries are over. */
+ * work on after an error until the mount's retries are over. Some are killed in an outage. */
 static void work(struct job *job)
 {
     static const uint32_t typical_us[] = { 10, 10, 10, 300, 300, 3000, 3000, 60000 };
@@ -60,6 +60,10 @@ static void work(struct job *job)
         for_us = draw_below(job, 3 * SECOND_US);
     } else if (one_in(job, 400)) {
         for_us = draw_below(job, 7 * SECOND_US);
+    }
+    if (end_us > now_us && (!family->area || family->area->kind != AREA_RANGES) &&
+        one_in(job, 12)) {
+        job_kill_in(job, draw_below(job, 2 * SECOND_US));
     }
     family->has_failed = false;
     fiber_sleep(&job->process.fiber, for_us);
@@ -280,6 +284,10 @@ static bool use_lock_file(struct job *job)
     struct handle *handle = job_open(job, area->lock, flags | O_CREAT);
     if (!handle || !(way == 1 ? run_child(job, take_lock, handle) : take_lock(job, handle))) {
         return false;
+    }
+    if (area->uses_flock && one_in(job, 8)) { /* a daemon, which outlives the process that locked */
+        job_detach(job_fork(job, use_files, NULL));
+        return true;
     }
     bool is_well =
         way == 0 || one_in(job, 2) ? run_child(job, use_files, NULL) : use_files(job, NULL);

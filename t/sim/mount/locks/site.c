@@ -316,9 +316,10 @@ void site_run(struct run *run)
     run_alone(&site->hosts[0], NULL, program_prepare);
     site->tick.run = site_tick;
     site_tick(&site->tick);
-    LOG_INFO(&world->logger, "world: nodes=%u area=%d flock=%d areas=%u unlocked=%u%% faults=%#x",
-             world->node_count, site->areas[0].kind, site->areas[0].uses_flock, site->area_count,
-             site->unlocked_percent, site->faults);
+    LOG_INFO(&world->logger,
+             "world: timeout_ms=%u nodes=%u area=%d flock=%d areas=%u unlocked=%u%% faults=%#x",
+             run->timeout_ms, world->node_count, site->areas[0].kind, site->areas[0].uses_flock,
+             site->area_count, site->unlocked_percent, site->faults);
     start_workers(site);
     site_begin_faults(site);
     world_run_until(world, site_now_us(site) + world->trouble_us, NULL);

@@ -351,6 +351,8 @@ struct job *job_clone(struct job *creator, job_main main, struct handle *argumen
 /* Blocks the running fiber, and returns the result of the job's main function. */
 bool job_wait(struct job *job);
 void job_detach(struct job *job);
+/* SIGKILL for a process without threads. From then on its calls fail, and it only closes its files. */
+void job_kill_in(struct job *job, uint64_t delay_us);
 
 /* NULL on failure. */
 struct handle *job_open(struct job *job, struct site_file *file, int flags);

@@ -18,6 +18,7 @@ enum fault {
     KILL,
     BREAK,  /* its connections, with the replies that are under way */
     SLOW,   /* its links */
+    CLOCK,  /* its wall clock jumps, and both clocks drift */
     OUTAGE, /* of all nodes */
     NODE,   /* one crashes or stops */
     QUOTA,
@@ -36,6 +37,7 @@ enum {
     GIVE_UP_US = 5500 * MS_US, /* the same for a mount that gives up after 8 s */
     REST_US = 17 * SECOND_US,  /* in which nobody looks at a dead host's locks */
     QUOTA_LAG_US = 12 * SECOND_US,
+    DRIFT_PPM = 20000,
     AIM_MAX_US = SECOND_US,     /* then another fault is drawn */
     SENDS_MAX_US = 300 * MS_US, /* then a fault strikes without its messages */
 };
@@ -209,6 +211,17 @@ static void slow_down(struct host *host)
     note_noise(site, for_us + RECOVERY_MIN_US);
 }
 
+/* This excuses nothing. */
+static void upset_clocks(const struct host *host)
+{
+    struct random *random = &host->site->run->nemesis;
+    struct env_sim *env = host->machine->caller.env;
+    LOG_INFO(&host->site->run->world->logger, "world: the clocks of %s go wrong",
+             host->machine->name);
+    env->wall_offset_us = (int64_t)random_below(random, 120ULL * SECOND_US) - 60LL * SECOND_US;
+    env_sim_drift(env, (int64_t)random_below(random, 2ULL * DRIFT_PPM) - DRIFT_PPM);
+}
+
 /* --- Faults of nodes */
 
 static void set_nodes_apart(struct world *world, bool are_apart)
@@ -361,6 +374,9 @@ static void strike(struct site *site, struct host *host, enum fault fault)
     case SLOW:
         slow_down(host);
         break;
+    case CLOCK:
+        upset_clocks(host);
+        break;
     case OUTAGE:
     case NODE:
         strike_nodes(site, fault == OUTAGE, fault == OUTAGE ? long_us + 2 * SECOND_US : short_us);
@@ -413,8 +429,9 @@ static void on_send(struct machine *machine)
 static void site_draw(struct schedule_event *event)
 {
     static const uint32_t weights[FAULTS] = {
-        [SHORT_CUT] = 16, [LONG_CUT] = 4, [SHORT_STOP] = 2, [LONG_STOP] = 4, [KILL] = 1,
-        [BREAK] = 3,      [SLOW] = 2,     [OUTAGE] = 2,     [NODE] = 1,      [QUOTA] = 3
+        [SHORT_CUT] = 16, [LONG_CUT] = 4, [SHORT_STOP] = 2, [LONG_STOP] = 4,
+        [KILL] = 1,       [BREAK] = 3,    [SLOW] = 2,       [CLOCK] = 1,
+        [OUTAGE] = 2,     [NODE] = 1,     [QUOTA] = 3
     };
     static const enum aim aims[] = { AIM_PATH,   AIM_DATA,   AIM_STORE,  AIM_STORE,  AIM_LOCK,
                                      AIM_LOCK,   AIM_UNLOCK, AIM_CHANGE, AIM_CHANGE, AIM_CHANGE,
