@@ -79,7 +79,15 @@ bool session_has_begun(const struct session *session)
 
 bool session_is_confirmed(const struct session *session)
 {
-    return session->state == SESSION_LIVE && clock_boot_us() < session->until_boot_us;
+    return session_left_us(session) > 0;
+}
+
+uint64_t session_left_us(const struct session *session)
+{
+    uint64_t now_us = clock_boot_us();
+    return session->state == SESSION_LIVE && now_us < session->until_boot_us
+               ? session->until_boot_us - now_us
+               : 0;
 }
 
 uint64_t session_nodes_now_us(const struct session *session)

@@ -50,6 +50,8 @@ uint64_t session_tick(struct session *session, uint64_t now_us);
 bool session_has_begun(const struct session *session);
 /* Whether it is certain that the record still exists. */
 bool session_is_confirmed(const struct session *session);
+/* For how much longer that is certain; 0 if it is not. */
+uint64_t session_left_us(const struct session *session);
 /* An estimate of the nodes' present time; 0 before the first heartbeat. */
 uint64_t session_nodes_now_us(const struct session *session);
 

@@ -78,7 +78,8 @@ struct lock_request {
     void (*prepare)(struct lock_request *request);
     /* A release has run out of patience. It stays in the queue. */
     void (*overdue)(struct lock_request *request);
-    /* The request has left the queue. A LOCK_TAKE that fails has changed nothing. The errors:
+    /* The request has left the queue. A LOCK_TAKE that fails has changed nothing, except that a
+     * downgrade of a suspended lock may be in force after EINTR. The errors:
      * EAGAIN   another owner has a conflicting lock, which is `obstacle`
      * EDEADLK  processes of this mount would wait for each other
      * EINTR    see lock_request_interrupt

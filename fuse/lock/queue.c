@@ -26,6 +26,7 @@ enum {
     ANNOUNCE_US = 100 * 1000, /* shorter waits are not worth two more writes */
     YIELD_US = 1000 * 1000,
     INTERRUPTED_US = 1000 * 1000,
+    REPORT_MARGIN_US = 1000 * 1000,
 };
 
 static void finish(struct lock_request *request, int error)
@@ -259,11 +260,20 @@ static bool release(struct lock_request *request)
 }
 
 /* A downgrade is in force even if other hosts cannot see it yet. Its caller must not be left to
- * believe in the write lock, so it succeeds. */
-static void finish_publishing(struct lock_request *request, int error)
+ * believe in the write lock, so it never fails for that. But like any grant it is reported only while
+ * the session is confirmed. Returns false if it has to wait. */
+static bool finish_publishing(struct lock_request *request, int error)
 {
-    error = request->verb == LOCK_TAKE ? 0 : error;
-    finish(request, request->locker->state == LOCKER_LOST ? EIO : error);
+    if (request->locker->state == LOCKER_LOST) {
+        finish(request, EIO);
+    } else if (request_is_release(request)) {
+        finish(request, error);
+    } else if (session_is_confirmed(&request->object->locks->session)) {
+        finish(request, 0);
+    } else {
+        return false;
+    }
+    return true;
 }
 
 static bool advance(struct lock_request *request, uint64_t now_us)
@@ -283,8 +293,7 @@ static bool advance(struct lock_request *request, uint64_t now_us)
             return false;
         }
         object->progress_us = now_us;
-        finish_publishing(request, 0);
-        return true;
+        return finish_publishing(request, 0);
     default:
         CHECK(request->state == REQUEST_PREPARING);
         return false;
@@ -303,9 +312,21 @@ static uint64_t later(uint64_t a_us, uint64_t b_us)
     return a_us > b_us ? a_us : b_us;
 }
 
+/* A downgrade stops waiting for the table while it can still be reported. If the mount has stood still
+ * beyond that, only a signal ends the wait for the next heartbeat. */
+static uint64_t downgrade_expiry_us(const struct lock_request *request, uint64_t end_us,
+                                    uint64_t now_us)
+{
+    uint64_t left_us = session_left_us(&request->object->locks->session);
+    if (left_us == 0 || end_us == UINT64_MAX) {
+        return UINT64_MAX;
+    }
+    return earlier(end_us, now_us + (left_us > REPORT_MARGIN_US ? left_us - REPORT_MARGIN_US : 0));
+}
+
 /* When the request gives up. Patience counts only while nothing moves. The preparation of a lock has
  * time limits of its own, which also serve the requests behind it. */
-static uint64_t expiry_us(const struct lock_request *request)
+static uint64_t expiry_us(const struct lock_request *request, uint64_t now_us)
 {
     const struct lock_object *object = request->object;
     const struct lock_request *current = object->current;
@@ -318,6 +339,9 @@ static uint64_t expiry_us(const struct lock_request *request)
             moved_us = later(moved_us, object->locks->hooks.stored_us(object->locks->arg));
         }
         end_us = moved_us + request->patience_us;
+    }
+    if (request->verb == LOCK_TAKE && request->state == REQUEST_PUBLISHING) {
+        end_us = downgrade_expiry_us(request, end_us, now_us);
     }
     if (request->interrupted_us != 0 && request->state != REQUEST_PREPARING) {
         bool waits_for_owner = request->waits && (request->state == REQUEST_BLOCKED ||
@@ -332,16 +356,19 @@ static bool expire_one(struct lock_object *object, uint64_t now_us)
     LIST_FOR(link, &object->queue)
     {
         struct lock_request *request = REQUEST(link);
-        if (now_us < expiry_us(request)) {
+        if (now_us < expiry_us(request, now_us)) {
             continue;
         }
         if (request_is_release(request)) {
             request->patience_us = UINT64_MAX;
             request->overdue(request);
-        } else if (request->state == REQUEST_PUBLISHING) {
-            finish_publishing(request, 0);
-        } else {
+        } else if (request->state != REQUEST_PUBLISHING) {
             finish(request, request->interrupted_us != 0 ? EINTR : EIO);
+        } else if (!finish_publishing(request, 0)) {
+            if (request->interrupted_us == 0) {
+                continue;
+            }
+            finish(request, EINTR);
         }
         return true;
     }
@@ -353,7 +380,7 @@ static uint64_t due_us(const struct lock_request *request, uint64_t now_us)
     const struct session *session = &request->object->locks->session;
     const uint64_t times_us[] = { request->announce_us, request->yield_until_us,
                                   session->state == SESSION_NONE ? session->due_us : 0 };
-    uint64_t next_us = expiry_us(request);
+    uint64_t next_us = expiry_us(request, now_us);
     for (size_t i = 0; i < sizeof times_us / sizeof *times_us; i++) {
         next_us = times_us[i] > now_us ? earlier(next_us, times_us[i]) : next_us;
     }
@@ -403,9 +430,8 @@ static struct lock_request *find_refusable(const struct lock_object *object)
     LIST_FOR(link, &object->queue)
     {
         struct lock_request *request = REQUEST(link);
-        if (request->state == REQUEST_PUBLISHING ||
-            (!request_is_release(request) && request->state <= REQUEST_CLAIMING &&
-             request->state != REQUEST_BLOCKED)) {
+        if (!request_is_release(request) && request->state <= REQUEST_CLAIMING &&
+            request->state != REQUEST_BLOCKED) {
             return request;
         }
     }
@@ -414,7 +440,10 @@ static struct lock_request *find_refusable(const struct lock_object *object)
 
 void queue_refuse_all(struct lock_object *object, int error)
 {
+    if (object->current != NULL && object->current->state == REQUEST_PUBLISHING) {
+        finish_publishing(object->current, error);
+    }
     for (struct lock_request *request; (request = find_refusable(object)) != NULL;) {
-        (request->state == REQUEST_PUBLISHING ? finish_publishing : finish)(request, error);
+        finish(request, error);
     }
 }

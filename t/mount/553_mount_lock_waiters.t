@@ -105,19 +105,24 @@ sub hog {
     return POSIX::_exit(1);
 }
 
+# The range lock keeps the table from ever being absent, which would let the distant host in by chance.
 subtest 'a distant waiter' => sub {
+    my $file = opened("$alice/lock");
+    fcntl $file, F_SETLK, my $range = pack 's s x4 q q l x4', F_RDLCK, SEEK_SET, 0, 1, 0 or die $!;
     my @hogs = map { hog("$_/lock") } ($alice, $bob) x 3;
-    $cluster->host_link(3, ms => 60);
-    is(system(qw(flock -w 15), "$bob_too/lock", 'true'), 0, "gets turn $_ beside two busy hosts") for 1 .. 3;
+    $cluster->host_link(3, ms => 100);
+    is(system(qw(flock -w 15), "$bob_too/lock", 'true'), 0, "gets turn $_ beside two busy hosts") for 1 .. 2;
     $cluster->host_link(3);
     is(scalar(grep { waitpid($_, POSIX::WNOHANG) == 0 } @hogs), 6, 'whose calls all succeed');
     kill KILL => @hogs;
     waitpid $_, 0 for @hogs;
+    close $file;
 };
 
 subtest 'a dead host' => sub {
     my $held = opened("$alice/lock");
     flock $held, LOCK_EX or die $!;
+    wait_until('the last release', sub { summary('app/lock') eq "held $$" });
     kill KILL => $mounts[0]->pid;
     wait_until('an old heartbeat', sub { locks('app/lock')->[0]{heartbeat_age_ms} > 9000 });
     my ($file, $since) = (opened("$bob/lock"), time);

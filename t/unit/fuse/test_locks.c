@@ -523,6 +523,29 @@ static void test_a_downgrade_that_others_cannot_see_yet_counts(void **state)
     assert_int_equal(now(a, 1, 'w'), EAGAIN);
 }
 
+/* The mount stands still while it tells the cluster. */
+static void test_a_downgrade_of_a_lost_lock_is_not_reported(void **state)
+{
+    assert_int_equal(now(a, 1, 'w'), 0);
+    struct call *downgrade = ask(a, 1, 'r');
+    locks_run(a->locks);
+    a->is_stopped = true;
+    assert_int_equal(now(b, 1, 'W'), 0);
+    a->is_stopped = false;
+    cairn_step(a->cairn);
+    assert_int_equal(settle(downgrade), EIO);
+}
+
+static void test_a_downgrade_is_reported_before_the_suspension(void **state)
+{
+    assert_int_equal(now(a, 1, 'w'), 0);
+    cut_off(a, true);
+    struct call *downgrade = ask(a, 1, 'r');
+    downgrade->request.patience_us = 20 * SECOND;
+    pass(lock_times_usual.trusted_us);
+    assert_int_equal(downgrade->answer, 0);
+}
+
 static void test_a_refused_session_fails_the_lock(void **state)
 {
     fake_cairn_fail(a->cairn, 0, 1, CAIRN_DENIED, false);
@@ -663,6 +686,8 @@ int main(void)
         TEST(test_a_failed_preparation_changes_nothing),
         TEST(test_an_overdue_release_comes_later),
         TEST(test_a_downgrade_that_others_cannot_see_yet_counts),
+        TEST(test_a_downgrade_of_a_lost_lock_is_not_reported),
+        TEST(test_a_downgrade_is_reported_before_the_suspension),
         TEST(test_a_refused_session_fails_the_lock),
         TEST(test_an_outage_ends_no_lock),
         TEST(test_a_living_holder_refuses_at_once),
