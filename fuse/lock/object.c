@@ -339,17 +339,30 @@ static void read_table(struct lock_object *object)
     submit(object, (struct cairn_request){ .verb = CAIRN_GET }, table_read);
 }
 
-static void knocked(void *arg, struct cairn_result *result)
+static void knocked(void *arg, struct cairn_outcome *outcome)
 {
     struct lock_object *object = arg;
     CHECK(object->state == OBJECT_KNOCKING);
     /* If the table was absent just then, the next failed write brings another knock. */
-    object->losing_us = result->status == CAIRN_NOT_FOUND ? object->losing_us : 0;
-    if (result->status == CAIRN_CANCELLED) {
+    object->losing_us = outcome->status == 0 ? 0 : object->losing_us;
+    if (outcome->status == CAIRN_CANCELLED) {
         become_stale(object, true);
     } else {
         read_table(object);
     }
+}
+
+/* A single SETATTR cannot name the lock place, by which the nodes judge the user's rights. */
+static void knock(struct lock_object *object, struct cairn_request write)
+{
+    write = lock_record_request(object->place.table, write);
+    struct cairn_transaction transaction = { .writes = &write,
+                                             .write_count = 1,
+                                             .timeout_ms = UINT32_MAX };
+    begin_exchange(object, OBJECT_KNOCKING);
+    int status =
+        cairn_submit_transaction(object->locks->session.cairn, &transaction, knocked, object);
+    CHECK(status == 0);
 }
 
 static void transact(struct lock_object *object, struct cairn_request write,
@@ -453,14 +466,13 @@ static uint64_t read_due_us(const struct lock_object *object)
 uint64_t object_reconcile(struct lock_object *object, uint64_t now_us)
 {
     struct ended ended = { .count = 0 };
-    struct cairn_request knock;
+    struct cairn_request setattr;
     if (object_is_busy(object)) {
         return UINT64_MAX;
     }
     if (object->state == OBJECT_STALE && object->retry_pause_us == 0 &&
-        waiters_knock(object, now_us, &knock)) {
-        begin_exchange(object, OBJECT_KNOCKING);
-        submit(object, knock, knocked);
+        waiters_knock(object, now_us, &setattr)) {
+        knock(object, setattr);
         return UINT64_MAX;
     }
     if (object->state == OBJECT_CURRENT) {
