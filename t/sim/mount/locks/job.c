@@ -230,7 +230,10 @@ static struct handle *open_handle(struct job *job, struct site_file *file, int f
     site_aim(host_of(job), AIM_PATH);
     int result =
         vfs_open(&job->process, is_temporary ? temporary : file->path, flags, &handle->open);
-    if (!check(job, result, "open", false)) {
+    /* Even with O_CREAT, an open can fail if another host removes the file meanwhile. */
+    const struct area *area = job->family->area;
+    bool may_be_removed = area && area->kind == AREA_REMOVED && file == area->lock;
+    if ((result == -ENOENT && may_be_removed) || !check(job, result, "open", false)) {
         return NULL;
     }
     *find_slot(job, NULL) = handle;
