@@ -41,7 +41,6 @@ struct buffer {
 struct buffer_digest {
     bool is_known;
     uint64_t size, hash;
-    uint64_t mtime_us; /* that a put of these bytes has set, or 0 */
 };
 
 /* Frees the bytes, which leaves an empty file. */
