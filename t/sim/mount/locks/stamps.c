@@ -28,7 +28,7 @@ static const char *host_name(const struct stamp *stamp)
 }
 
 #define FOR_STAMPS(each, file)                                                                     \
-    for (struct stamp *each = container_of((file)->stamps.next, struct stamp, in_file);            \
+    for (struct stamp * (each) = container_of((file)->stamps.next, struct stamp, in_file);         \
          &(each)->in_file != &(file)->stamps;                                                      \
          (each) = container_of((each)->in_file.next, struct stamp, in_file))
 
@@ -388,7 +388,7 @@ void stamps_note_stored(struct site *site, const struct ledger_change *change)
         if (stamp) {
             stamp->is_stored = true;
         }
-        if (stamp && stamp->handle->file == file) {
+        if (stamp && file && stamp->handle->file == file) {
             publish(file, stamp, change);
         }
     }
