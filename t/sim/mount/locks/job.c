@@ -158,9 +158,9 @@ static bool check(struct job *job, int result, const char *call, bool stores)
     family->has_failed = true;
     bool is_former = family->locked_us != 0 && host_may_have_lost(host, family->locked_us);
     bool has_fault = (stores ? family->began_us : job->process.began_us) < site->quiet_us;
-    /* A recall can take a second even without a fault. */
+    /* A recall can take a second even without a fault, and a caller that retries gets 200 ms. */
     has_fault |=
-        site->run->timeout_ms <= 1000 && site_now_us(site) > job->process.began_us + 500 * MS_US;
+        site->run->timeout_ms <= 1000 && site_now_us(site) > job->process.began_us + 150 * MS_US;
     bool is_explained = false;
     if (result == -EIO) {
         is_explained = is_former || (has_fault && !host->is_hard);
