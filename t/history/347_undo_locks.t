@@ -85,6 +85,31 @@ for my $way (sort keys %ways) {
     is(cairn(qw(diff p/), $way), '', "nothing differs after $way");
 }
 
+# The undo of a rename or of a hard link brings back a record that has no number.
+for my $verb (qw(mv ln)) {
+    for my $top (qw(p s)) {    # with a rule, and with only a snapshot
+        my ($old, $new, $snapshot) = map {"$_-$verb"} "$top/old", "$top/new", $top;
+        my @undo = ('undo', "$top/", '--to', $snapshot);
+        write_bytes($m->path($old), 'old');
+        cairn(qw(snapshot create), $snapshot, "$top/");
+        is((run_command([ $verb, $m->path($old), $m->path($new) ]))[0], 0, "$verb $old");
+        my $moved = hold($m->path($new));
+        like(($cluster->cairn(@undo))[2], qr{$top/\w+-$verb is locked}, 'the undo refuses');
+        ok(is_locked($new), 'and the lock stays');
+        close $moved;
+        ok(wait_until('the undo', sub { ($cluster->cairn(@undo))[0] eq '0' }), 'until the unlock');
+    }
+}
+
+write_bytes($m->path('p/known'), 'old');
+my $known = hold($m->path('p/known'));
+cairn(qw(snapshot create known p/));
+rename $m->path('p/known'), $m->path('p/renamed') or die "rename: $!";
+cairn(qw(undo p/ --to known));
+wait_until('the file to return', sub { -e $n->path('p/known') });
+ok(is_locked('p/known'), 'a lock from before the restored state follows the undo of a rename');
+close $known;
+
 write_bytes($m->path('p/put'), 'old');
 my $held = hold($m->path('p/put'));
 cairn(qw(put p/put new));

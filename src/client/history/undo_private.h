@@ -120,7 +120,7 @@ struct undo_record {
     bool is_kept;          /* of an outside key: undoing its rename would lose its present state */
     bool is_lock;
     bool keeps_number;   /* its file keeps a number that its old state lacks; see undo_record.c */
-    bool moves_lock;     /* its file stays, but gets a new number */
+    bool moves_lock;     /* its file stays or returns, but without its number */
     bool can_replace;    /* the nodes can remove its mode and owner */
     bool has_rival_file; /* of an absent marker: a new file has its name */
     bool is_obstructed;  /* of a file that returns: a new directory has its name */
