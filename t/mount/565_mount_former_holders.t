@@ -119,6 +119,20 @@ is_deeply({ map { $_ => read_bytes($other->path($_)) } keys %wanted },
     \%wanted, 'the cluster has no change of a former holder, and all of the others');
 unlike(names($other->root), qr/\bnew\b/, 'and no new name');
 
+# --- The next holder finds the output of `cairn lock … >FILE`
+my $far = Cairn::Mount->new(source => $cluster->endpoints, launcher => $cluster->host_launcher(2));
+write_bytes($far->path('output'), 'old');
+my $writer = shell($far);
+$cluster->host_link(2, ms => 300);
+run($writer, "{ @cairn lock output.lock -- sh -c 'touch $local/held; printf new' >output & }");
+wait_until('the command to start', sub { -e "$local/held" });
+is((run_command([ @cairn, qw(lock output.lock --), @cairn, qw(get output) ]))[1] =~ s/\n//r,
+    'new', 'cairn lock stores its redirected output before it releases the lock');
+$cluster->host_link(2);
+is(run($writer, 'wait $!'), 0, 'and succeeds');
+finish($writer);
+$far->unmount;
+
 # --- A mount that hangs does not stop `cairn lock`
 kill 'STOP', $other->pid;
 ($status, my $out, my $err) = run_command([ @cairn, qw(lock service -- echo ran) ]);

@@ -73,12 +73,30 @@ static enum lock_mounts_status await_mounts(struct locking *locking, enum lock_i
     }
 }
 
+/* Renews the lock while a mount stores the command's output. Returns false if it gives up. */
+static bool close_output(struct locking *locking)
+{
+    uint64_t end_ms = job_now_ms() + MOUNT_END_MS;
+    lock_mounts_close_output(locking->mounts);
+    while (lock_mounts_is_closing(locking->mounts)) {
+        if ((job_signal() != 0 || is_lock_lost(locking)) && job_now_ms() >= end_ms) {
+            return false;
+        }
+        tell_mounts(locking, LOCK_IOCTL_HELD);
+        cairn_run(ctl_open(locking->ctl), MOUNT_STEP_US);
+    }
+    return true;
+}
+
 /* The next holder must find the files that the command has closed. Returns whether they are stored,
  * as far as the mounts have said. */
 static bool finish_mounts(struct locking *locking)
 {
     const char *name = locking->ctl->argv[0];
-    enum lock_mounts_status status = await_mounts(locking, LOCK_IOCTL_ENDS, MOUNT_END_MS);
+    bool was_held = !is_lock_lost(locking), is_closed = close_output(locking);
+    locking->has_met_stores |= !is_closed || (was_held && is_lock_lost(locking));
+    enum lock_mounts_status status =
+        is_closed ? await_mounts(locking, LOCK_IOCTL_ENDS, MOUNT_END_MS) : LOCK_MOUNTS_STORING;
     locking->must_expire = status != LOCK_MOUNTS_DONE;
     if (locking->has_met_stores && (status != LOCK_MOUNTS_DONE || is_lock_lost(locking))) {
         fprintf(stderr,

@@ -11,7 +11,9 @@
 #include <poll.h>
 #include <pthread.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/mem.h"
@@ -40,7 +42,23 @@ struct lock_mounts {
     struct courier *couriers;
     struct mount_path_table table;
     const char *endpoints;
+    atomic_bool is_closing; /* standard output */
 };
+
+/* Signals must interrupt the main thread, so the new one blocks them. */
+static bool start_thread(void *(*run)(void *), void *arg)
+{
+    sigset_t blocked, before;
+    pthread_t thread;
+    sigfillset(&blocked);
+    pthread_sigmask(SIG_BLOCK, &blocked, &before);
+    bool is_started = pthread_create(&thread, NULL, run, arg) == 0;
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    if (is_started) {
+        pthread_detach(thread);
+    }
+    return is_started;
+}
 
 /* Returns 0 or an errno. */
 static int deliver(const char *directory, const struct lock_report *report)
@@ -93,10 +111,7 @@ static void add_courier(struct lock_mounts *all, const struct mount_path_entry *
     struct courier *courier = mem_alloc(sizeof *courier);
     *courier = (struct courier){ all->couriers, all, mount, .error = ETIMEDOUT };
     all->couriers = courier;
-    pthread_t thread;
-    if (pthread_create(&thread, NULL, run_courier, courier) == 0) {
-        pthread_detach(thread);
-    } else {
+    if (!start_thread(run_courier, courier)) {
         courier->error = ENOMEM;
     }
 }
@@ -105,20 +120,47 @@ struct lock_mounts *lock_mounts_start(struct ctl *ctl)
 {
     static struct lock_mounts all = { .mutex = PTHREAD_MUTEX_INITIALIZER,
                                       .changed = PTHREAD_COND_INITIALIZER };
-    sigset_t blocked, before;
     all.endpoints = ctl->endpoints;
     all.report.pid = getpid();
     file_access_cluster(ctl_open(ctl), all.report.cluster);
     mount_path_table_init(&all.table);
-    sigfillset(&blocked);
-    pthread_sigmask(SIG_BLOCK, &blocked, &before); /* signals must interrupt the main thread */
     for (size_t i = 0; i < all.table.count; i++) {
         if (all.table.entries[i].is_cairn) {
             add_courier(&all, &all.table.entries[i]);
         }
     }
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
     return all.couriers != NULL ? &all : NULL;
+}
+
+/* If the close fails, the mount keeps the file, and says so in its answer to the last report. */
+static void *close_output(void *arg)
+{
+    struct lock_mounts *all = arg;
+    struct stat file;
+    bool is_file = fstat(STDOUT_FILENO, &file) != 0 || S_ISREG(file.st_mode);
+    int nothing = is_file ? open("/dev/null", O_WRONLY | O_CLOEXEC) : -1;
+    if (nothing >= 0 && nothing != STDOUT_FILENO) {
+        dup2(nothing, STDOUT_FILENO);
+        close(nothing);
+    }
+    atomic_store(&all->is_closing, false);
+    return NULL;
+}
+
+void lock_mounts_close_output(struct lock_mounts *mounts)
+{
+    if (mounts == NULL) {
+        return;
+    }
+    atomic_store(&mounts->is_closing, true);
+    if (!start_thread(close_output, mounts)) {
+        close_output(mounts);
+    }
+}
+
+bool lock_mounts_is_closing(struct lock_mounts *mounts)
+{
+    return mounts != NULL && atomic_load(&mounts->is_closing);
 }
 
 void lock_mounts_report(struct lock_mounts *mounts, const struct cairn_lock *lock,

@@ -16,6 +16,11 @@ struct lock_mounts *lock_mounts_start(struct ctl *ctl);
 void lock_mounts_report(struct lock_mounts *mounts, const struct cairn_lock *lock,
                         enum lock_ioctl_state state);
 
+/* Begins to close this process's standard output if it is a file. After `cairn lock … >FILE` that
+ * is the file's last descriptor, so a mount stores the command's output only then. */
+void lock_mounts_close_output(struct lock_mounts *mounts);
+bool lock_mounts_is_closing(struct lock_mounts *mounts);
+
 enum lock_mounts_status {
     LOCK_MOUNTS_DONE,    /* each has taken the last report, or can take none */
     LOCK_MOUNTS_SILENT,  /* one has not answered */
