@@ -718,6 +718,8 @@ static void operation_conclude(struct core *core, struct operation *operation,
         /* It is sent again with new tickets. */
     } else if (operation->is_write && operation->flight_count) {
         operation->refusal = status; /* unless another attempt, under way, did better */
+    } else if (operation->may_have_happened && operation->timeout_us == CORE_NEVER_US) {
+        write_inquire(core, operation); /* the refusal says nothing about the lost attempt */
     } else { /* this attempt failed for good; what a lost one did stays unknown */
         operation_finish(core, operation,
                          operation->may_have_happened ? ERR_UNKNOWN_OUTCOME : status);

@@ -177,6 +177,28 @@ static void a_full_disk_ends_a_write_without_a_deadline(void **state)
     fake_free(fake);
 }
 
+/* The first put may have been applied, the others meet a quota, and an inquiry aborts. */
+static int lose_and_refuse(struct fake *fake, int node, const struct frame *frame)
+{
+    if (frame->verb == VERB_PUT) {
+        return fake->rule_state++ == 0 ? ERR_UNKNOWN_OUTCOME : ERR_QUOTA;
+    }
+    return frame->verb == VERB_OUTCOME ? ERR_ABORTED : FAKE_SERVE;
+}
+
+static void a_refusal_after_a_lost_attempt_is_definite_without_a_deadline(void **state)
+{
+    for (int is_endless = 0; is_endless <= 1; is_endless++) {
+        struct fake *fake = begin(LEVEL_0_4, is_endless ? UINT32_MAX : 5000);
+        struct fake_call call;
+        fake->rule = lose_and_refuse;
+        put(fake, "a", NULL, &call);
+        assert_int_equal(await(fake, &call), is_endless ? CAIRN_QUOTA : CAIRN_UNKNOWN_OUTCOME);
+        assert_int_equal(fake->frames[VERB_OUTCOME], is_endless);
+        fake_free(fake);
+    }
+}
+
 /* --- Giving up */
 
 static void on_outcome(void *arg, struct cairn_outcome *outcome)
@@ -318,6 +340,7 @@ int main(void)
         cmocka_unit_test(an_overdue_write_asks_its_guard_again),
         cmocka_unit_test(a_write_without_a_deadline_outlasts_50_days),
         cmocka_unit_test(a_full_disk_ends_a_write_without_a_deadline),
+        cmocka_unit_test(a_refusal_after_a_lost_attempt_is_definite_without_a_deadline),
         cmocka_unit_test(a_put_gives_up_in_flight),
         cmocka_unit_test(a_transaction_gives_up_in_flight_and_while_it_is_staged),
         cmocka_unit_test(a_link_gives_up_while_it_reads),
