@@ -39,7 +39,7 @@ is(choices('mget', 'a', 'fruit/b'), 'fruit/berry', 'each of many');
 is(choices('put', 'fruit/apple', 'fruit/'), '', 'a value is nobody\'s guess');
 is(choices('health', ''), '', 'nothing, where there is nothing to say');
 is(choices('dev', 'de'), 'destroy', 'words of a command that has its own');
-is(choices('help', 'loc'), 'locate lock', 'help on a command');
+is(choices('help', 'loc'), 'locate lock locks', 'help on a command');
 
 my (undef, $json) = run_command([$program, 'help', '-o', 'json']);
 my ($put) = grep { $_->{name} eq 'put' } @{ decode_json($json)->{commands} };
