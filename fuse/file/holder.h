@@ -1,5 +1,5 @@
-/* A description as a holder of locks: what it must store before a lock ends, and what becomes of its
- * processes if a lock is lost. */
+/* A description as a holder of locks: what it must store before a lock ends, and what becomes of
+ * its processes if a lock is lost. */
 #ifndef FUSE_HOLDER_H
 #define FUSE_HOLDER_H
 
@@ -25,8 +25,8 @@ void op_await_closed(struct op *op, op_step step);
 /* Releases a range of one owner, after the description's data and the files that are closed by then
  * are stored. `store_error` is the result of the caller's own attempt to store the data.
  *
- * `op` may be NULL. Otherwise it waits, and its step gets EIO if that takes too long, or EINTR if its
- * caller is killed. The release follows in any case. */
+ * `op` may be NULL. Otherwise it waits, and its step gets EIO if that takes too long, or EINTR if
+ * its caller is killed. The release follows in any case. */
 void holder_release(struct locker *locker, const struct lock *range, int store_error, struct op *op,
                     op_step step);
 /* The same for all that ends with the description, which must be closed before the next tick. */

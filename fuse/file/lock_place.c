@@ -1,9 +1,9 @@
 /* A lock belongs to the file and not to its name, so its *place* in the cluster is derived from the
  * number by which the record names its extended attributes. The first lock gives the file that
  * number. The file id would serve too, but mounts of 0.1.0 do not know it. A user who may not write
- * the record locks its key instead. The transaction that gives the number checks that the key is not
- * locked, and the holder of a key's lock checks again for a number, so a file never uses both places.
- */
+ * the record locks its key instead. The transaction that gives the number checks that the key is
+ * not locked, and the holder of a key's lock checks again for a number, so a file never uses both
+ * places. */
 #include "lock_place.h"
 
 #include <errno.h>

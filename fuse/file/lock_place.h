@@ -19,8 +19,8 @@ struct placing {
     uint32_t number;   /* drawn last */
 };
 
-/* A place with is_by_key must be found again once the lock is stored. While the mount holds a lock on
- * the inode, the result is that lock's place, and no request is needed. */
+/* A place with is_by_key must be found again once the lock is stored. While the mount holds a lock
+ * on the inode, the result is that lock's place, and no request is needed. */
 void op_find_lock_place(struct placing *self, bool may_give_number, op_step placed);
 
 #endif

@@ -34,8 +34,8 @@ void lock_table_copy(struct lock_table *to, const struct lock_table *from);
 void lock_table_add(struct lock_table *table, const struct lock *lock);
 /* Sorts the locks of one session, forgets their `via`, and joins those that are then alike. */
 void lock_table_normalize(struct lock_table *table);
-/* Whether each byte that is locked in `part` is locked in `whole`, by the same owner and at least as
- * strongly. Both tables are normalized. */
+/* Whether each byte that is locked in `part` is locked in `whole`, by the same owner and at least
+ * as strongly. Both tables are normalized. */
 bool lock_table_covers(const struct lock_table *whole, const struct lock_table *part);
 
 bool lock_is_of_owner(const struct lock *a, const struct lock *b);

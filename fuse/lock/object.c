@@ -3,8 +3,8 @@
  * It lasts while any of them has something of this mount. An inode reaches it through its lockers.
  * Two inodes share an object if their locks have the same place.
  *
- * No request writes the table. object_reconcile compares the mount's stored lines with those that it
- * wants, which are the granted locks plus the claim of the current request, and writes the
+ * No request writes the table. object_reconcile compares the mount's stored lines with those that
+ * it wants, which are the granted locks plus the claim of the current request, and writes the
  * difference. So a request that fails or is cancelled only has to leave the queue.
  *
  *              the lines differ                      any failure
@@ -22,8 +22,9 @@
  * outcome, so none can be applied after it was answered. Conditions alone would not ensure that,
  * because a table can become absent again, or get the same text again.
  *
- * A user who may only read the file replaces the table by a transaction that names the old table and
- * the sessions that have ended, so that a node can check the change (request/files/lock_change.h).
+ * A user who may only read the file replaces the table by a transaction that names the old table
+ * and the sessions that have ended, so that a node can check the change
+ * (request/files/lock_change.h).
  *
  * Invariants, which object_check asserts after each step:
  * L1. Every granted lock is stored under the present session. So is a claim that is being prepared.
@@ -187,7 +188,8 @@ static void become_stale(struct lock_object *object, bool pauses)
     object->retry_us = clock_now_us() + object->retry_pause_us;
 }
 
-/* Goes back to the guess of a new object. Lines that the mount may not remove end with its session. */
+/* Goes back to the guess of a new object. Lines that the mount may not remove end with its
+ * session. */
 static void forget_table(struct lock_object *object)
 {
     free(object->stored.text);
@@ -207,7 +209,8 @@ static int take_table(struct lock_object *object, struct cairn_result *result)
 {
     uint64_t version = object->stored.text != NULL ? object->version : 0;
     forget_table(object);
-    /* A table that changes is polled more often, because a lock is idle until its next holder looks. */
+    /* A table that changes is polled more often, because a lock is idle until its next holder
+     * looks. */
     if (version != (result->status == 0 ? result->meta.version : 0) &&
         object->poll_pause_us > POLL_PAUSE_BUSY_US) {
         object->poll_pause_us = POLL_PAUSE_BUSY_US;

@@ -260,8 +260,8 @@ static bool release(struct lock_request *request)
 }
 
 /* A downgrade is in force even if other hosts cannot see it yet. Its caller must not be left to
- * believe in the write lock, so it never fails for that. But like any grant it is reported only while
- * the session is confirmed. Returns false if it has to wait. */
+ * believe in the write lock, so it never fails for that. But like any grant it is reported only
+ * while the session is confirmed. Returns false if it has to wait. */
 static bool finish_publishing(struct lock_request *request, int error)
 {
     if (request->locker->state == LOCKER_LOST) {
@@ -312,8 +312,8 @@ static uint64_t later(uint64_t a_us, uint64_t b_us)
     return a_us > b_us ? a_us : b_us;
 }
 
-/* A downgrade stops waiting for the table while it can still be reported. If the mount has stood still
- * beyond that, only a signal ends the wait for the next heartbeat. */
+/* A downgrade stops waiting for the table while it can still be reported. If the mount has stood
+ * still beyond that, only a signal ends the wait for the next heartbeat. */
 static uint64_t downgrade_expiry_us(const struct lock_request *request, uint64_t end_us,
                                     uint64_t now_us)
 {
@@ -324,8 +324,8 @@ static uint64_t downgrade_expiry_us(const struct lock_request *request, uint64_t
     return earlier(end_us, now_us + (left_us > REPORT_MARGIN_US ? left_us - REPORT_MARGIN_US : 0));
 }
 
-/* When the request gives up. Patience counts only while nothing moves. The preparation of a lock has
- * time limits of its own, which also serve the requests behind it. */
+/* When the request gives up. Patience counts only while nothing moves. The preparation of a lock
+ * has time limits of its own, which also serve the requests behind it. */
 static uint64_t expiry_us(const struct lock_request *request, uint64_t now_us)
 {
     const struct lock_object *object = request->object;

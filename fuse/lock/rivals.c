@@ -1,13 +1,15 @@
-/* A session is ended by a delete that is conditional on the version of its last heartbeat. The delete
- * must not be applied within twelve seconds of that heartbeat, because its owner relies on it for
- * eight (lock_session.c). Time in which the cluster took no heartbeats should not count either.
+/* A session is ended by a delete that is conditional on the version of its last heartbeat. The
+ * delete must not be applied within twelve seconds of that heartbeat, because its owner relies on
+ * it for eight (lock_session.c). Time in which the cluster took no heartbeats should not count
+ * either.
  *
- * From feature level 15 the primary sees to both, so the rival sends the delete at once, and repeats
- * it while the heartbeat is overdue. Below that level the rival watches the record for twelve
- * seconds by its own clock. Each answer counts for at most a second, which leaves outages out.
+ * From feature level 15 the primary sees to both, so the rival sends the delete at once, and
+ * repeats it while the heartbeat is overdue. Below that level the rival watches the record for
+ * twelve seconds by its own clock. Each answer counts for at most a second, which leaves outages
+ * out.
  *
- * Clocks decide only whether a heartbeat is overdue, and so whether a request waits for the verdict.
- * A wrong clock cannot end a session early. */
+ * Clocks decide only whether a heartbeat is overdue, and so whether a request waits for the
+ * verdict. A wrong clock cannot end a session early. */
 #include "rivals.h"
 
 #include <stdlib.h>
@@ -50,7 +52,8 @@ void rivals_init(struct rivals *rivals, const struct session *own,
 
 void rivals_fini(struct rivals *rivals)
 {
-    for (struct list *link; (link = list_take_first(&rivals->all)) != NULL;) {
+    LIST_FOR_SAFE(link, &rivals->all)
+    {
         free(RIVAL(link));
     }
 }

@@ -1,8 +1,8 @@
 /* The kernel's requests for flock(2) and fcntl(2) locks, which hold between hosts (lock/locks.h).
  *
- * Changes, also those in mappings, are stored before a lock is released (file/holder.c). A new holder
- * gets the newest version, and its mappings are reloaded. That happens while the lock is stored in the
- * cluster but not granted yet, so a call that fails has nothing to take back. */
+ * Changes, also those in mappings, are stored before a lock is released (file/holder.c). A new
+ * holder gets the newest version, and its mappings are reloaded. That happens while the lock is
+ * stored in the cluster but not granted yet, so a call that fails has nothing to take back. */
 #include "file_lock.h"
 
 #include <errno.h>
@@ -158,8 +158,8 @@ static void refreshed(struct op *op, int error)
     op_await_pages(op, working->inode, pages_reloaded);
 }
 
-/* Whether a store has failed in such a way that the changes may still be stored at any time. If they
- * have met a conflict or a quota instead, their writer hears of it at its close. */
+/* Whether a store has failed in such a way that the changes may still be stored at any time. If
+ * they have met a conflict or a quota instead, their writer hears of it at its close. */
 static bool is_unsettled(const struct data *data, int error)
 {
     return error == EINTR ||
