@@ -176,6 +176,41 @@ static void refresh(struct op *op, int error)
     }
 }
 
+/* Whether the data is a rewrite that should have been stored by the end of an earlier lock. */
+static bool is_late_rewrite(const struct data *data)
+{
+    return data_is_dirty(data) && data->changes.kind == DATA_REPLACED && data_is_overdue(data);
+}
+
+static void rewrite_checked(struct op *op, struct cairn_result *result)
+{
+    struct data *data = LOCKING(op)->placing.data;
+    if (result->status != 0 && result->status != CAIRN_NOT_FOUND) {
+        prepared(op, data_errno(result->status));
+        return;
+    }
+    if (is_late_rewrite(data) && !data->is_created &&
+        (result->status != 0 || result->meta.version != data->seen_version)) {
+        data_abandon(data, "conflict");
+    }
+    refresh(op, 0);
+}
+
+/* A refresh leaves a rewrite alone, and a quota refuses the put before its condition is checked. So
+ * only a read can tell whether the rewrite would hide another holder's version. */
+static void earlier_changes_stored(struct op *op, int error)
+{
+    const struct data *data = LOCKING(op)->placing.data;
+    if (error_lacks_room(error) && is_late_rewrite(data)) {
+        struct cairn_request read = { .verb = CAIRN_GET_META,
+                                      .key = data->key,
+                                      .key_size = data->key_size };
+        op_request(op, &read, rewrite_checked);
+    } else {
+        refresh(op, error);
+    }
+}
+
 /* A downgrade lets readers in, so it is a release as far as stores go (file/holder.c, H1). */
 static void downgrade_stored(struct op *op, int error)
 {
@@ -205,8 +240,9 @@ static void load(struct locking *self)
         } else {
             downgrade_stored(op, 0);
         }
-    } else if (data_is_dirty(data) && data->changes.kind != DATA_REPLACED) {
-        op_data(op, data, DATA_COMMIT, refresh);
+    } else if (is_late_rewrite(data) ||
+               (data_is_dirty(data) && data->changes.kind != DATA_REPLACED)) {
+        op_data(op, data, DATA_COMMIT, earlier_changes_stored);
     } else {
         refresh(op, 0);
     }
