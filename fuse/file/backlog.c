@@ -26,6 +26,7 @@
 #include "base/mem.h"
 #include "damage.h"
 #include "fuse/op/errors.h"
+#include "rescue.h"
 #include "task.h"
 #include "writeback.h"
 
@@ -357,7 +358,9 @@ static void settle_refusal(struct turn *turn)
         writeback_note_gap(data);
         data_abandon(data, reason);
     } else if (is_pressed) {
-        data_save(data, reason);
+        if (data_has_bytes_to_store(data) && data_size(data) > 0) {
+            rescue_data(data, reason); /* a copy, so the file is not damaged */
+        }
         data_outlive_lock(data);
         backlog_note_superseded(data);
     }
