@@ -35,6 +35,7 @@ enum {
     HOLDERS_MAX = 32,
     COMMANDS_MAX = 256, /* each takes a file descriptor */
     COMMANDS_PER_USER_MAX = 64,
+    OVERDUE_LOOKS_MAX = 5,
     SEARCH_EVERY_US = 1000 * 1000,
     SWEEP_EVERY_US = 50 * 1000,
 };
@@ -50,11 +51,13 @@ struct tenure {
     /* Of a file lock. */
     struct shown_numbers shown;
     uint64_t searched_us;
+    bool is_closed;
     /* Of `cairn lock`. */
     bool is_command;
     int watch;
     uid_t uid;
     struct tenure_limit limit;
+    unsigned overdue_looks; /* in a row, a second apart */
 };
 
 #define TENURE(link_) container_of(link_, struct tenure, link)
@@ -187,12 +190,19 @@ void tenure_add(struct tenure *tenure, pid_t locker)
     add_holder(tenure, ancestry_of(&tenure->mount->fence.ancestries, locker)->pids[0]);
 }
 
+void tenure_note_close(struct tenure *tenure)
+{
+    if (tenure != NULL) {
+        tenure->is_closed = true;
+    }
+}
+
 /* A daemon inherits its lock from processes that exit. /proc cannot tell its descriptor from others
  * of the same file, so then every process that has the file open counts as a holder. */
 static void find_heirs(struct tenure *tenure)
 {
     uint64_t now_us = clock_now_us();
-    if (tenure->is_command || tenure->state == TENURE_LOST_AND_ENDED ||
+    if (tenure->is_command || tenure->is_closed ||
         (tenure->searched_us != 0 && now_us < tenure->searched_us + SEARCH_EVERY_US)) {
         return;
     }
@@ -324,13 +334,25 @@ enum write_verdict fence_judge_thread(struct mount *mount, pid_t thread, uint64_
 
 /* --- Time */
 
-/* A `cairn lock` that was killed still has its lock until the limit. */
+/* A `cairn lock` that was killed still has its lock until the limit.
+ *
+ * One that is stopped reports nothing, and its closed files would hold up all the mount's unlocks
+ * (file/holder.c, H1). Its lock counts as lost if no report comes although the mount's session shows
+ * that the cluster answers. Looks are counted, because the mount itself may have stood still. */
 static void watch_command(struct tenure *tenure)
 {
-    bool may_have_ended = tenure->state == TENURE_LOST || clock_boot_us() >= tenure->limit.boot_us;
-    if (tenure->is_command && may_have_ended && !process_is_alive(tenure->watch)) {
+    if (!tenure->is_command) {
+        return;
+    }
+    uint64_t now_us = clock_boot_us();
+    bool is_overdue = now_us >= tenure->limit.boot_us;
+    bool could_report = now_us < tenure->mount->fence.limit.boot_us;
+    tenure->overdue_looks = is_overdue && could_report ? tenure->overdue_looks + 1 : 0;
+    if ((is_overdue || tenure->state == TENURE_LOST) && !process_is_alive(tenure->watch)) {
         tenure_lose(tenure);
         tenure_end(tenure);
+    } else if (tenure->overdue_looks > OVERDUE_LOOKS_MAX) {
+        tenure_lose(tenure);
     }
 }
 

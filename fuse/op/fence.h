@@ -39,6 +39,8 @@ void fence_init(struct fence *fence);
 struct tenure *tenure_begin(struct mount *mount, pid_t opener, const struct shown_numbers *shown);
 /* Call it for each exclusive lock that is granted through that description. */
 void tenure_add(struct tenure *tenure, pid_t locker);
+/* The description is closed, so no process can have inherited it. Accepts NULL. */
+void tenure_note_close(struct tenure *tenure);
 /* The last exclusive lock may leave the cluster, or the lost lock's description is closed. Accepts
  * NULL. */
 void tenure_end(struct tenure *tenure);

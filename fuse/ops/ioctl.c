@@ -35,7 +35,7 @@ static void closed_files_settled(void *arg, int error)
  * the nodes refuse are saved instead. */
 static int end_command(struct mount *mount, struct tenure *tenure)
 {
-    if (tenure_is_lost(tenure) || !former_has_unstored(mount, tenure)) {
+    if (!former_has_unstored(mount, tenure)) {
         tenure_end(tenure);
         return 0;
     }
@@ -67,6 +67,9 @@ static int take_report(fuse_req_t request, const struct lock_report *report)
     if (report->state == LOCK_IOCTL_LOST) {
         tenure_lose(tenure);
         return 0;
+    }
+    if (tenure_is_lost(tenure)) {
+        return ESTALE;
     }
     tenure_renew(tenure, (struct tenure_limit){ report->until_boot_us, report->until_nodes_us });
     return report->state == LOCK_IOCTL_ENDS ? end_command(mount, tenure) : 0;

@@ -6,6 +6,7 @@
  *   EXDEV             the mount shows another cluster
  *   ESRCH             the mount cannot see the caller in its /proc
  *   EUSERS            the mount knows too many such processes, in all or of this user
+ *   ESTALE            the report is so late that the mount has treated the lock as lost
  *   EAGAIN            LOCK_IOCTL_ENDS: closed files are still being stored; the time is taken */
 #ifndef FSFORMAT_LOCK_IOCTL_H
 #define FSFORMAT_LOCK_IOCTL_H

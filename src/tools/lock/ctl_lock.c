@@ -31,7 +31,7 @@ struct locking {
     struct lock_mounts *mounts; /* NULL: there are none, or the lock is shared */
     bool is_held, is_over;
     bool has_met_stores; /* after the command, a mount was still storing its files */
-    bool must_expire; /* a mount may store the command's writes until the lock's deadline */
+    bool must_expire;    /* a mount may store the command's writes until the lock's deadline */
     int status;
 };
 
@@ -98,7 +98,8 @@ static bool finish_mounts(struct locking *locking)
     enum lock_mounts_status status =
         is_closed ? await_mounts(locking, LOCK_IOCTL_ENDS, MOUNT_END_MS) : LOCK_MOUNTS_STORING;
     locking->must_expire = status != LOCK_MOUNTS_DONE;
-    if (locking->has_met_stores && (status != LOCK_MOUNTS_DONE || is_lock_lost(locking))) {
+    if ((locking->has_met_stores && (status != LOCK_MOUNTS_DONE || is_lock_lost(locking))) ||
+        lock_mounts_have_refused(locking->mounts)) {
         fprintf(stderr,
                 "cairn: the lock %s ended before a mount had stored the command's files; see the "
                 "mount's log\n",

@@ -202,6 +202,20 @@ enum lock_mounts_status lock_mounts_status(struct lock_mounts *mounts)
     return status;
 }
 
+bool lock_mounts_have_refused(struct lock_mounts *mounts)
+{
+    bool has_refused = false;
+    if (mounts == NULL) {
+        return false;
+    }
+    pthread_mutex_lock(&mounts->mutex);
+    for (const struct courier *at = mounts->couriers; at != NULL; at = at->next) {
+        has_refused |= at->error == ESTALE;
+    }
+    pthread_mutex_unlock(&mounts->mutex);
+    return has_refused;
+}
+
 /* Returns NULL if the command cannot write there anyway, or if the mount shows another cluster. */
 static const char *explain(const struct courier *courier)
 {

@@ -27,6 +27,8 @@ enum lock_mounts_status {
     LOCK_MOUNTS_STORING, /* one is still storing files that the command has closed */
 };
 enum lock_mounts_status lock_mounts_status(struct lock_mounts *mounts);
+/* Whether a mount got no report in time, and has refused the command's changes since. */
+bool lock_mounts_have_refused(struct lock_mounts *mounts);
 
 /* Warns of the mounts of this cluster that have taken no report. They no longer count for
  * lock_mounts_status, unless they take one later. */
