@@ -51,18 +51,14 @@ static void lost(void *mount)
     fence_lose(mount);
 }
 
-/* The fence knows only exclusive locks, but changes may also rest on a shared one. */
-static void abandon_if_lost(const struct holder *holder)
-{
-    if (holder->locker.state == LOCKER_LOST && data_is_dirty(data_of(holder))) {
-        data_abandon(data_of(holder), "lock-lost");
-    }
-}
-
+/* The fence knows only exclusive locks, but changes may also rest on a shared one. A loss is reported
+ * once. Later changes of the file are those of other descriptions. */
 static void changed(void *mount, struct locker *locker)
 {
     struct holder *holder = HOLDER(locker);
-    abandon_if_lost(holder);
+    if (locker->state == LOCKER_LOST && data_is_dirty(data_of(holder))) {
+        data_abandon(data_of(holder), "lock-lost");
+    }
     if (locker->state != LOCKER_LOST && !locker_is_exclusive(locker)) {
         struct tenure *tenure = holder->tenure;
         holder->tenure = NULL;
@@ -290,7 +286,7 @@ void holder_close(struct description *description)
 {
     struct locker *locker = holder_begin_call(description);
     struct holder *holder = HOLDER(locker);
-    abandon_if_lost(holder);
+    tenure_note_close(holder->tenure);
     holder->last_data = data_ref(description->data);
     holder->may_store = description_may_store(description);
     holder->can_write = description->can_write;

@@ -45,7 +45,13 @@ bool description_has_locking_writer(const struct data *data)
     return any_description(data, writes_under_lock);
 }
 
+static bool wrote_under_lost_lock(const struct description *description)
+{
+    return description_lock_is_lost(description) &&
+           (description->has_edits || description->has_appends);
+}
+
 bool description_has_lost_lock(const struct data *data)
 {
-    return any_description(data, description_lock_is_lost);
+    return any_description(data, wrote_under_lost_lock);
 }

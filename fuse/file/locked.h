@@ -16,8 +16,9 @@ bool description_has_range_lock(const struct description *description);
 /* Whether the mount has lost a lock that was taken through the description. */
 bool description_lock_is_lost(const struct description *description);
 
-/* Whether any description of the data may write and store it under a lock; or has lost one. */
+/* Whether any description of the data may write and store it under a lock. */
 bool description_has_locking_writer(const struct data *data);
+/* Whether any has lost a lock, and has changes that are not stored. */
 bool description_has_lost_lock(const struct data *data);
 
 #endif
