@@ -18,11 +18,13 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/file.h>
+#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "fake_cairn.h"
 #include "fuse/file/description.h"
+#include "fuse/file/former.h"
 #include "fuse/lock/object.h"
 #include "fuse/op/op.h"
 #include "fuse/op/own_change.h"
@@ -1841,6 +1843,25 @@ static void test_a_file_that_has_lost_bytes_gets_no_new_name(void **state)
     end_single(host);
 }
 
+/* An unlock saves the refused bytes of a file that is still open, but they are kept too. */
+static void test_a_file_that_is_stored_after_all_can_be_renamed(void **state)
+{
+    struct host *host = begin_refusing(CAIRN_QUOTA);
+    struct fuse_file_info log = open_single(host, O_WRONLY | O_APPEND);
+    bool is_done = false;
+    assert_int_equal(write_and_close(host, open_single(host, O_WRONLY | O_APPEND), "+1"), EDQUOT);
+    data_await_closed(&host->mount, note_done, &is_done);
+    pass_seconds(host, 5);
+    assert_true(is_done);
+    refusal = 0;
+    pass_seconds(host, 5);
+    release_single(host, &log);
+    mount_operations.rename(&host->request, INODE_ROOT, "a", INODE_ROOT, "b", 0);
+    await_reply(&host->request);
+    assert_file(host, 1, "old+1");
+    end_single(host);
+}
+
 static void test_a_directory_that_lacks_a_file_is_not_renamed(void **state)
 {
     for (int is_removed = 0; is_removed < 2; is_removed++) {
@@ -1940,6 +1961,86 @@ static void test_the_past_of_an_overlong_path_is_refused(void **state)
     end_single(host);
 }
 
+/* --- Former holders */
+
+static void test_a_lost_lock_costs_later_writers_nothing(void **state)
+{
+    for (int is_closed = 0; is_closed < 2; is_closed++) {
+        struct host *host = begin_single();
+        struct fuse_file_info former = open_single(host, O_RDWR);
+        assert_int_equal(lock_as(host, former, 1, F_RDLCK, 0), 0);
+        stand_still();
+        await_heartbeat(host);
+        assert_true(description_lock_is_lost(description_of(&former)));
+        struct fuse_file_info log = open_single(host, O_WRONLY | O_APPEND);
+        assert_int_equal(write_result(host, &log), 0);
+        if (is_closed) {
+            release_single(host, &former);
+        }
+        write_elsewhere(host, "old+");
+        mount_operations.flush(&host->request, host->node, &log);
+        await_reply(&host->request);
+        assert_file(host, 0, "old+x");
+        release_single(host, &log);
+        if (!is_closed) {
+            release_single(host, &former);
+        }
+        end_single(host);
+    }
+}
+
+/* This process stands for `cairn lock` and its command, which appends and fails to close. */
+static struct tenure *append_as_command(struct host *host, uint64_t held_us)
+{
+    pid_t pid = (pid_t)syscall(SYS_getpid), usual = host->request.context.pid;
+    struct tenure *tenure = tenure_begin_command(&host->mount, pid, 0);
+    struct fuse_file_info file = open_single(host, O_WRONLY | O_APPEND);
+    assert_non_null(tenure);
+    tenure_renew(tenure, (struct tenure_limit){ .boot_us = clock_boot_us() + held_us });
+    host->request.context.pid = pid;
+    mount_operations.write(&host->request, host->node, "+1", 2, 3, &file);
+    await_reply(&host->request);
+    host->request.context.pid = usual;
+    mount_operations.flush(&host->request, host->node, &file);
+    assert_int_equal(await_result(&host->request), EIO);
+    release_single(host, &file);
+    return tenure;
+}
+
+static void test_a_command_awaits_its_appends_to_an_open_log(void **state)
+{
+    struct host *host = begin_refusing(CAIRN_UNAVAILABLE);
+    struct fuse_file_info log = open_single(host, O_WRONLY | O_APPEND);
+    struct tenure *tenure = append_as_command(host, (uint64_t)60 * 1000 * 1000);
+    assert_true(former_has_unstored(&host->mount, tenure));
+    refusal = 0;
+    pass_seconds(host, 5);
+    assert_false(former_has_unstored(&host->mount, tenure));
+    assert_file(host, 0, "old+1");
+    tenure_end(tenure);
+    release_single(host, &log);
+    end_single(host);
+}
+
+/* Its closed files wait for a renewal, and all unlocks of the mount wait for those. */
+static void test_a_stopped_cairn_lock_loses_its_tenure(void **state)
+{
+    struct host *host = begin_refusing(CAIRN_UNAVAILABLE);
+    struct tenure *tenure = append_as_command(host, (uint64_t)1000 * 1000);
+    bool is_done = false;
+    pass_seconds(host, 30);
+    assert_false(tenure_is_lost(tenure)); /* in an outage, its reports cannot arrive */
+    data_await_closed(&host->mount, note_done, &is_done);
+    fence_confirm(&host->mount, clock_boot_us() + lock_times_usual.trusted_us, 0);
+    pass_seconds(host, 7);
+    assert_true(tenure_is_lost(tenure));
+    assert_true(is_done);
+    assert_file(host, 0, "old");
+    tenure_end(tenure);
+    pass_seconds(host, 1);
+    end_single(host);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1981,6 +2082,10 @@ int main(void)
         cmocka_unit_test(test_a_file_that_has_lost_bytes_gets_no_new_name),
         cmocka_unit_test(test_a_directory_that_lacks_a_file_is_not_renamed),
         cmocka_unit_test(test_a_full_backlog_stops_writes),
+        cmocka_unit_test(test_a_file_that_is_stored_after_all_can_be_renamed),
+        cmocka_unit_test(test_a_lost_lock_costs_later_writers_nothing),
+        cmocka_unit_test(test_a_command_awaits_its_appends_to_an_open_log),
+        cmocka_unit_test(test_a_stopped_cairn_lock_loses_its_tenure),
         cmocka_unit_test(test_an_edit_is_stored_within_25_seconds_but_no_draft),
         cmocka_unit_test(test_the_past_of_an_overlong_path_is_refused),
     };
