@@ -123,9 +123,11 @@ unlike(names($other->root), qr/\bnew\b/, 'and no new name');
 my $far = Cairn::Mount->new(source => $cluster->endpoints, launcher => $cluster->host_launcher(2));
 write_bytes($far->path('output'), 'old');
 my $writer = shell($far);
-$cluster->host_link(2, ms => 300);
-run($writer, "{ @cairn lock output.lock -- sh -c 'touch $local/held; printf new' >output & }");
+my $job = "printf new; touch $local/held; until test -e $local/go; do sleep 0.1; done";
+run($writer, "{ @cairn lock output.lock -- sh -c '$job' >output & }");
 wait_until('the command to start', sub { -e "$local/held" });
+$cluster->host_link(2, ms => 2000);
+write_bytes("$local/go", '');
 is((run_command([ @cairn, qw(lock output.lock --), @cairn, qw(get output) ]))[1] =~ s/\n//r,
     'new', 'cairn lock stores its redirected output before it releases the lock');
 $cluster->host_link(2);
