@@ -4,6 +4,8 @@
 #include "former.h"
 
 #include "data.h"
+#include "description.h"
+#include "fuse/sys/process.h"
 
 /* Whether the inode has changes that are unstored, or that an operation is about to make. */
 static bool is_changing(const struct mount *mount, const struct inode *inode)
@@ -60,6 +62,31 @@ bool former_has_unstored(struct mount *mount, const struct tenure *tenure)
         const struct writers *writers = &data->inode->writers;
         if (data_needs_commit(data) && (data->turns > 0 || data->writers == 0) &&
             tenure_covers(tenure, writers->pids, writers->count)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool has_opener(const struct data *data, const struct shown_numbers *shown, pid_t pid)
+{
+    LIST_FOR(link, &data->descriptions)
+    {
+        const struct description *description = DESCRIPTION(link);
+        struct process opener; /* a read-only description knows only the thread */
+        if (shown_numbers_have(shown, description->knode->shown.last[0]) &&
+            process_inspect(description->holders.process, &opener) && opener.pid == pid) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool former_is_opener(struct mount *mount, const struct shown_numbers *shown, pid_t pid)
+{
+    LIST_FOR(link, &mount->pool.all)
+    {
+        if (has_opener(container_of(link, struct data, link), shown, pid)) {
             return true;
         }
     }

@@ -15,4 +15,7 @@ bool former_sweep(struct mount *mount);
 /* Whether a file that the tenure's holders have changed is closed, but not stored yet. */
 bool former_has_unstored(struct mount *mount, const struct tenure *tenure);
 
+/* A fence_opener_test. */
+bool former_is_opener(struct mount *mount, const struct shown_numbers *shown, pid_t pid);
+
 #endif

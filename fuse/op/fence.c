@@ -20,7 +20,7 @@
  *     have left unstored is judged without it.
  * I3. In doubt, a process counts as a holder. One that /proc does not show holds every file lock.
  *     A valid session's limit is put on all changes, because its holders are not all known before
- *     it is suspended (find_heirs).
+ *     it is suspended (find_heirs, adopt_orphans).
  */
 #include "fence.h"
 
@@ -36,6 +36,7 @@ enum {
     COMMANDS_MAX = 256, /* each takes a file descriptor */
     COMMANDS_PER_USER_MAX = 64,
     OVERDUE_LOOKS_MAX = 5,
+    STRANGERS = 256,
     SEARCH_EVERY_US = 1000 * 1000,
     SWEEP_EVERY_US = 50 * 1000,
 };
@@ -51,6 +52,7 @@ struct tenure {
     /* Of a file lock. */
     struct shown_numbers shown;
     uint64_t searched_us;
+    pid_t *strangers; /* a cache of STRANGERS processes that have not inherited the file; or NULL */
     bool is_closed;
     /* Of `cairn lock`. */
     bool is_command;
@@ -62,8 +64,9 @@ struct tenure {
 
 #define TENURE(link_) container_of(link_, struct tenure, link)
 
-void fence_init(struct fence *fence)
+void fence_init(struct fence *fence, fence_opener_test is_opener)
 {
+    fence->is_opener = is_opener;
     list_init(&fence->held);
     list_init(&fence->others);
 }
@@ -81,6 +84,7 @@ static void tenure_free(struct tenure *tenure)
         process_unwatch(tenure->watch);
     }
     list_remove(&tenure->link);
+    free(tenure->strangers);
     free(tenure);
 }
 
@@ -219,6 +223,54 @@ static void find_heirs(struct tenure *tenure)
     }
 }
 
+/* Whether the process has the locked file open, although none of its ancestors has opened it. */
+static bool is_orphan(const struct tenure *tenure, pid_t pid)
+{
+    struct mount *mount = tenure->mount;
+    if (!holders_has_open(pid, mount->device, &tenure->shown)) {
+        return false;
+    }
+    struct ancestry_cache cache = { 0 }; /* the caller's ids may be borrowed from the mount's */
+    const struct ancestry *ancestry = ancestry_of(&cache, pid);
+    for (size_t i = 0; i < ancestry->count; i++) {
+        if (mount->fence.is_opener(mount, &tenure->shown, ancestry->pids[i])) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* A holder's descendant leaves its family when a process between them exits. It is then recognized
+ * by the descriptor that it has inherited. Only processes that make changes are examined, because a
+ * search of the whole host would have to be repeated for as long as a holder lives. */
+static void adopt_orphans(struct tenure *tenure, const pid_t *pids, size_t count)
+{
+    if (tenure->is_command || tenure->is_closed) {
+        return;
+    }
+    if (tenure->strangers == NULL) {
+        tenure->strangers = mem_zalloc(STRANGERS * sizeof *tenure->strangers);
+    }
+    for (size_t i = 0; i < count; i++) {
+        pid_t *stranger = &tenure->strangers[(unsigned)pids[i] % STRANGERS];
+        if (*stranger != pids[i] && is_orphan(tenure, pids[i])) {
+            add_holder(tenure, pids[i]);
+        } else {
+            *stranger = pids[i];
+        }
+    }
+}
+
+/* As tenure_covers, with the processes that have inherited the lock. It may read /proc. */
+static bool covers_with_heirs(struct tenure *tenure, const pid_t *pids, size_t count)
+{
+    find_heirs(tenure);
+    if (!tenure_covers(tenure, pids, count)) {
+        adopt_orphans(tenure, pids, count);
+    }
+    return tenure_covers(tenure, pids, count);
+}
+
 void fence_confirm(struct mount *mount, uint64_t until_boot_us, uint64_t until_nodes_us)
 {
     mount->fence.limit = (struct tenure_limit){ until_boot_us, until_nodes_us };
@@ -298,8 +350,7 @@ enum write_verdict fence_judge(struct mount *mount, const pid_t *pids, size_t co
     LIST_FOR(link, &fence->others)
     {
         struct tenure *tenure = TENURE(link);
-        find_heirs(tenure);
-        if (!tenure_covers(tenure, pids, count)) {
+        if (!covers_with_heirs(tenure, pids, count)) {
             continue;
         }
         if (tenure->state != TENURE_HELD) {
@@ -314,8 +365,7 @@ enum write_verdict fence_judge(struct mount *mount, const pid_t *pids, size_t co
     }
     LIST_FOR(link, &fence->held)
     {
-        find_heirs(TENURE(link));
-        if (tenure_covers(TENURE(link), pids, count)) {
+        if (covers_with_heirs(TENURE(link), pids, count)) {
             return WRITE_WAIT; /* I1 */
         }
     }

@@ -19,6 +19,10 @@ struct tenure_limit {
     uint64_t nodes_us; /* by the nodes' clocks; 0: unknown */
 };
 
+/* Whether the process has opened a description of the file that still exists. */
+typedef bool (*fence_opener_test)(struct mount *mount, const struct shown_numbers *shown,
+                                  pid_t pid);
+
 struct fence {
     struct list held;          /* the tenures of the mount's session */
     struct list others;        /* those that are lost, and those of `cairn lock` */
@@ -28,9 +32,10 @@ struct fence {
     bool is_awaiting_stores;   /* for a `cairn lock` that ends (ops/ioctl.c) */
     uint64_t watched_us;       /* when it last looked for `cairn lock` processes that have exited */
     struct ancestry_cache ancestries;
+    fence_opener_test is_opener;
 };
 
-void fence_init(struct fence *fence);
+void fence_init(struct fence *fence, fence_opener_test is_opener);
 
 /* --- File locks */
 

@@ -36,7 +36,7 @@ void mount_init(struct mount *mount, struct cairn *cairn, const struct mapping *
     list_init(&mount->revocations);
     list_init(&mount->protections);
     data_pool_init(&mount->pool);
-    fence_init(&mount->fence);
+    fence_init(&mount->fence, former_is_opener);
 }
 
 void mount_tick(struct mount *mount)

@@ -400,6 +400,13 @@ static bool is_descriptor_of(void *arg, pid_t thread, int fd, const char *fdinfo
     return is_of_file(thread, fdinfo, file->device, &file->shown);
 }
 
+bool holders_has_open(pid_t process, dev_t device, const struct shown_numbers *shown)
+{
+    struct held_file file = { .device = device, .shown = *shown };
+    return holders_are_visible(process) && search(process, is_descriptor_of, &file) &&
+           may_have_inherited(process);
+}
+
 size_t holders_find_all(dev_t device, const struct shown_numbers *shown, pid_t *pids,
                         size_t capacity)
 {

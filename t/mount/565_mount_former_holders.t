@@ -58,6 +58,7 @@ sub saved {
 my @files = qw(draft edit log daemon bystander reader late state victim);
 write_bytes($other->path($_), 'old') for @files;
 
+my $orphan_script = qq{setsid --fork "\$@"; until test -e $local/end; do sleep 0.2; done};
 my %shell = (
     holder    => shell($cut, 'flock', $cut->path('holder.lock')),
     reader    => shell($cut, 'flock', '--shared', $cut->path('reader.lock')),
@@ -65,10 +66,13 @@ my %shell = (
     closer    => shell($cut),
     # The processes that opened and locked this one's lock have exited.
     daemon  => shell($cut,    'flock', $cut->path('daemon.lock'), 'setsid', '--fork'),
+    # This one's locker lives, but is no longer its ancestor.
+    orphan  => shell($cut, 'flock', $cut->path('orphan.lock'), 'sh', '-c', $orphan_script, '-'),
     command => shell($paused, @cairn,  qw(lock --ttl 10s service --)),
 );
 is(run($shell{holder}, 'exec 3>draft 4<>edit 5>>log 6>late; printf outdated >&3; printf NEW >&4'), 0,
     'a holder writes');
+is(run($shell{bystander}, 'exec 8<orphan.lock'), 0, 'a process without a lock opens a locked file');
 is(run($shell{closer},  'exec 9>closer.lock; flock 9'),          0, 'a shell locks a descriptor');
 is(run($shell{command}, 'exec 3>state; printf half >&3'),        0, 'the command of cairn lock writes');
 is(run($shell{$_},      "exec 7>$_; printf 'by the $_' >&7"), 0, "the $_ writes")
@@ -96,13 +100,15 @@ for my $change ('printf x >victim', 'printf x >>victim', 'printf x >new', 'mkdir
 {
     isnt(run($shell{holder}, $change), 0, "a former holder cannot do this: $change");
 }
+isnt(run($shell{orphan}, 'printf x >victim'), 0, 'nor can an orphan that has inherited the lock');
+write_bytes("$local/end", '');
 is(run($shell{holder}, 'test "$(cat victim)" = old'), 0, 'it can still read');
 isnt(run($shell{closer}, 'printf x >closer'), 0, 'the shell that opened a locked descriptor is refused');
 is(run($shell{closer}, 'exec 9>&-'), 0, 'it closes the descriptor');
 ok(wait_until('the refusal to end', sub { run($shell{closer}, 'printf again >closer') eq '0' }),
     'and can write again');
 is(run($shell{$_}, 'exec 7>&-'), 0, "the $_ closes its file") for qw(bystander reader daemon);
-finish($shell{$_}) for qw(holder reader bystander closer daemon);
+finish($shell{$_}) for qw(holder reader bystander closer daemon orphan);
 is(finish($shell{command}), 125,    'cairn lock reports its loss');
 is(saved($paused, 'state'), 'half', "its command's draft is saved");
 

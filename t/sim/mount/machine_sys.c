@@ -195,6 +195,12 @@ bool holders_have_heir(const struct holders *holders, pid_t asking, const struct
     return false;
 }
 
+bool holders_has_open(pid_t process, dev_t device, const struct shown_numbers *shown)
+{
+    const struct vfs_process *leader = find_leader(process);
+    return leader && vfs_has_open(leader, shown);
+}
+
 size_t holders_find_all(dev_t device, const struct shown_numbers *shown, pid_t *pids,
                         size_t capacity)
 {
