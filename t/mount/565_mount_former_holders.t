@@ -73,6 +73,7 @@ my %shell = (
 is(run($shell{holder}, 'exec 3>draft 4<>edit 5>>log 6>late; printf outdated >&3; printf NEW >&4'), 0,
     'a holder writes');
 is(run($shell{bystander}, 'exec 8<orphan.lock'), 0, 'a process without a lock opens a locked file');
+is(run($shell{daemon},    'exec 8<daemon.lock'), 0, 'a daemon opens its lock file again');
 is(run($shell{closer},  'exec 9>closer.lock; flock 9'),          0, 'a shell locks a descriptor');
 is(run($shell{command}, 'exec 3>state; printf half >&3'),        0, 'the command of cairn lock writes');
 is(run($shell{$_},      "exec 7>$_; printf 'by the $_' >&7"), 0, "the $_ writes")
