@@ -369,11 +369,7 @@ static void setattr_done(struct op *op, int error)
     if (self->is_missing) {
         data_merge_attributes(&inode->meta.attributes, &self->set);
     }
-    /* Another reply may have brought a later record, which stands for other bytes. */
-    bool is_result = !self->is_missing && inode->meta.version == self->refresh.written_version;
-    for (struct data *data = NULL; (data = data_next(inode, data)) != NULL;) {
-        data_note_attributes(data, &self->set, is_result ? self->refresh.changed_version : 0);
-    }
+    file_note_attributes(&self->refresh, &self->set, !self->is_missing);
     own_change_write(op->mount, inode, self->refresh.written_version);
     struct data *seen = find_seen(self);
     if (self->withheld_mode != 0 && (!is_replacement(seen) || seen->task != NULL)) {

@@ -10,6 +10,7 @@
 #include "fuse/file/background.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
+#include "fuse/names/refresh.h"
 #include "fuse/sys/caller.h"
 #include "fuse/sys/host.h"
 
@@ -49,6 +50,17 @@ bool file_defer_attributes(struct op *op, struct inode *inode,
         data_note_label(data, op_label(op));
     }
     return data_is_changed(data);
+}
+
+void file_note_attributes(const struct refresh *change, const struct cairn_attributes *set,
+                          bool was_written)
+{
+    const struct inode *inode = change->inode;
+    /* Another reply may have brought a later record, which stands for other bytes. */
+    bool is_result = was_written && inode->meta.version == change->written_version;
+    for (struct data *data = NULL; (data = data_next(inode, data)) != NULL;) {
+        data_note_attributes(data, set, is_result ? change->changed_version : 0);
+    }
 }
 
 /* A change by anybody but root clears the set-user-ID bit. It clears the set-group-ID bit too, if

@@ -20,6 +20,10 @@ bool file_view(const struct inode *inode, pid_t caller, struct cairn_meta *meta)
 /* Whether the file has unstored changes, with which these attributes will now be stored. */
 bool file_defer_attributes(struct op *op, struct inode *inode,
                            const struct cairn_attributes *attributes);
+/* Call it after op_change_inode, so that unstored changes do not take its write for a conflict. */
+struct refresh;
+void file_note_attributes(const struct refresh *change, const struct cairn_attributes *set,
+                          bool was_written);
 
 /* Carries out O_TRUNC. The kernel empties the knode itself. */
 struct description;

@@ -107,6 +107,7 @@ static void attached(struct op *op, int error)
     struct xattr *self = OP_STATE(struct xattr, op);
     struct cairn_attributes number = number_attribute(self);
     if (error == 0) {
+        file_note_attributes(&self->file, &number, true);
         file_defer_attributes(op, self->file.inode, &number); /* for the writer's view */
     } else if (error != EIO) { /* after EIO the file may have the number */
         xattr_drop(op->mount, &(struct cairn_meta){ .attributes = number }, op->uid, op_label(op));
@@ -121,6 +122,11 @@ static void attached(struct op *op, int error)
 /* If this has failed because the record has changed, that change has moved the ctime. */
 static void ctime_moved(struct op *op, int error)
 {
+    struct xattr *self = OP_STATE(struct xattr, op);
+    struct cairn_attributes number = number_attribute(self);
+    if (error == 0) {
+        file_note_attributes(&self->file, &number, true);
+    }
     op_fail(op, 0);
 }
 
