@@ -109,11 +109,17 @@ void background_note_change(struct data *data)
     background_review(data);
 }
 
+void background_log_failure(const struct data *data, int error)
+{
+    char *path = knode_find_path(data->mount, data->inode);
+    host_log(LOG_WARNING, "not stored yet path=%s error=%s", path, strerror(error));
+    mem_free(path);
+}
+
 void background_note_result(struct data *data, int error)
 {
     if (error != 0 && error != data->store_error && !data->is_exclusive) {
-        host_log(LOG_WARNING, "not stored yet path=%s error=%s", data->inode->path,
-                 strerror(error));
+        background_log_failure(data, error);
     }
     data->store_error = error;
     data->failures = error != 0 ? data->failures + 1 : 0;

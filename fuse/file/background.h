@@ -11,6 +11,8 @@ void background_note_change(struct data *data);
 /* Sees to it that unstored changes have a time for their next commit. Call it when something may
  * have ended that kept them from being stored. */
 void background_review(struct data *data);
+/* Logs that the changes are not stored yet because of this errno. */
+void background_log_failure(const struct data *data, int error);
 /* A commit has ended with this errno, or with 0, as have changes that are gone. */
 void background_note_result(struct data *data, int error);
 /* Commits now, unless such a commit is under way. */

@@ -141,7 +141,7 @@ void backlog_add(struct data *data, enum backlog_close close)
         return;
     }
     if (close == BACKLOG_FAILED && data->turns == 0 && data->store_error == 0) {
-        host_log(LOG_WARNING, "not stored yet path=%s error=%s", data->inode->path, strerror(EIO));
+        background_log_failure(data, EIO);
     }
     if (close == BACKLOG_FAILED || data->writers == 0 || close == BACKLOG_UNTOLD) {
         data_set_overdue(data, clock_now_us() + (close == BACKLOG_FAILED ? 0 : OVERDUE_AFTER_US));

@@ -63,9 +63,11 @@ int damage_check(const struct mount *mount, const struct inode *inode)
         (inode->data != NULL && description_has_appender(inode->data))) {
         return 0;
     }
+    char *path = knode_find_path(mount, inode);
     host_log(LOG_ERR,
              "a file that has lost bytes cannot be renamed or linked path=%s advice=\"write it "
              "again, or copy and remove it\"",
-             inode->path);
+             path);
+    mem_free(path);
     return EIO;
 }

@@ -964,9 +964,10 @@ void data_save(struct data *data, const char *reason)
     if (has_bytes) {
         rescue_data(data, reason);
     } else {
+        char *path = knode_find_path(data->mount, data->inode);
         host_log(LOG_WARNING, "%s not stored path=%s reason=%s",
-                 data_has_bytes_to_store(data) ? "empty file" : "attributes", data->inode->path,
-                 reason);
+                 data_has_bytes_to_store(data) ? "empty file" : "attributes", path, reason);
+        mem_free(path);
     }
     if (has_bytes || data->torn_error != 0) {
         damage_note(data);

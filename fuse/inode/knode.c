@@ -19,6 +19,7 @@
  * returned. rename(2) holds that lock from its first lookup on, so none can be using the name then. */
 #include "knode.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -221,4 +222,23 @@ bool dentry_has_name(const struct dentry *dentry, uint64_t parent, const char *n
 bool dentry_is_timed(const struct dentry *dentry)
 {
     return dentry->timed_until_us != 0 && clock_now_us() < dentry->timed_until_us;
+}
+
+char *knode_find_path(const struct mount *mount, const struct inode *inode)
+{
+    if (inode->parent != mount->inodes.linked) {
+        return mem_strdup(inode->path);
+    }
+    LIST_FOR(link, &inode->knodes)
+    {
+        LIST_FOR(name, &KNODE(link)->dentries)
+        {
+            const struct knode *parent = knode_find(mount, DENTRY(name)->parent);
+            if (parent != NULL) {
+                const char *above = parent->inode->path;
+                return mem_printf("%s%s%s", above, above[0] != 0 ? "/" : "", DENTRY(name)->name);
+            }
+        }
+    }
+    return mem_printf("(hard link with inode number %" PRIu64 ")", inode->shown_number);
 }

@@ -102,6 +102,9 @@ bool knode_is_awaited(const struct knode *knode);
 bool knode_is_timed(const struct knode *knode);
 /* Whether the kernel has this directory, and all above it, where they are now. */
 bool knode_is_in_place(const struct mount *mount, const struct knode *knode);
+/* A path by which users know the inode, as a string to free. The inode of a file with hard links has
+ * none of its own, so one of the names that the kernel knows stands in. */
+char *knode_find_path(const struct mount *mount, const struct inode *inode);
 
 /* The first of the name's dentries, or NULL. */
 struct dentry *dentry_first(const struct mount *mount, uint64_t parent, const char *name);

@@ -49,9 +49,22 @@ uint64_t host_random(void)
 void host_log(int priority, const char *format, ...)
 {
     va_list arguments;
+    char *text;
     va_start(arguments, format);
-    vsyslog(priority, format, arguments);
+    int size = vasprintf(&text, format, arguments);
     va_end(arguments);
+    if (size < 0) {
+        return;
+    }
+    size_t used = 0, capacity = 5 * (size_t)size + 1;
+    char *line = calloc(capacity, 1);
+    for (const unsigned char *at = (unsigned char *)text; line != NULL && *at != 0; at++) {
+        bool is_control = *at < ' ' || *at == 0x7f;
+        used += (size_t)snprintf(line + used, capacity - used, is_control ? "\\0%03o" : "%c", *at);
+    }
+    syslog(priority, "%s", line != NULL ? line : "out of memory for a log line");
+    free(line);
+    free(text);
 }
 
 void host_log_once(int priority, const char *literal)

@@ -21,7 +21,8 @@ uint64_t clock_host_us(void);
 /* 64 unpredictable bits. */
 uint64_t host_random(void);
 
-/* Logs one line with a priority of syslog(3). */
+/* Logs one line with a priority of syslog(3). Control characters, which a file's name may have, are
+ * written as "\0" and three octal digits. */
 void host_log(int priority, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* Logs a string literal, unless this process has logged it before. */
 void host_log_once(int priority, const char *literal);

@@ -10,7 +10,7 @@ use Test::More;
 use Fcntl qw(O_APPEND O_CREAT O_EXCL O_TRUNC O_WRONLY);
 use POSIX qw(EDQUOT strerror);
 use Cairn::Cluster qw(bin run_command wait_until);
-use Cairn::Mount qw(error_of read_bytes write_bytes);
+use Cairn::Mount qw(error_of read_bytes write_bytes xattr);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -60,7 +60,13 @@ subtest 'an outage' => sub {
     my %files = map { $_ => open_and_write($mount, $_, O_TRUNC, 'mine') } qw(rewritten raced removed);
     $files{log} = open_and_write($mount, 'log', O_APPEND, '');
     $files{new} = open_and_write($mount, 'new', O_CREAT | O_TRUNC, 'mine');
+    put('linked', 'old');
+    link $other->path('linked'), $other->path('alias') or die "link: $!";
+    my @odd = map { open_and_write($mount, $_, O_CREAT | O_TRUNC, 'mine') } 'linked', "two\nlines";
     cut();
+    close $_ for @odd;
+    like($mount->log_text, qr/not stored yet path=linked error=/, 'the log names a file with hard links');
+    like($mount->log_text, qr/not stored yet path=two\\0012lines error=/, 'and escapes a newline');
     syswrite $files{log}, ';mine' or die "write: $!";
     is(error_of(sub { close $files{$_} }), 'EIO', "the close of '$_' fails") for sort keys %files;
     is(read_bytes($mount->path('new')), 'mine', 'this host reads the new file');
@@ -113,7 +119,7 @@ subtest 'a mount that ends in an outage' => sub {
 subtest 'a quota' => sub {
     my $mount = mount('timeout=60s');
     mkdir $other->path('q') or die "mkdir: $!";
-    put('q/report', 'good');
+    put($_, 'good') for qw(q/report q/tagged);
     is(($cluster->cairn(qw(quota set q/ --bytes 20000)))[0], 0, 'a quota');
     wait_until('the nodes to refuse', sub { ($cluster->cairn(qw(put q/probe), 'x' x 30_000))[0] != 0 });
     $cluster->cairn(qw(del q/probe));
@@ -125,6 +131,11 @@ subtest 'a quota' => sub {
     is(error_of(sub { rename $mount->path('q'), $mount->path('r') }), $EDQUOT, 'and that of its directory');
     is(-s $mount->path('q/tmp'), 30_000, 'the mount keeps it');
 
+    $file = open_and_write($mount, 'q/tagged', O_TRUNC, 'x' x 30_000);
+    is(error_of(sub { close $file }), $EDQUOT, 'the close of a rewrite fails');
+    my @setxattr = ($mount->path('q/tagged'), 'user.a', 'one', 3, 0);
+    is(syscall(188, @setxattr), 0, 'this host gives it an extended attribute');
+
     $file = open_and_write($mount, 'q/long', O_CREAT | O_EXCL, '');
     ok(wait_until('a refusal', sub { error_of(sub { syswrite $file, 'x' x 70_000 }) eq $EDQUOT }), 'the write of a long file fails');
     unlink $mount->path('q/long') or die "unlink: $!";
@@ -133,6 +144,8 @@ subtest 'a quota' => sub {
     is(($cluster->cairn(qw(quota set q/ --bytes 1MiB)))[0], 0, 'a higher quota');
     is_stored('q/tmp', 'x' x 30_000, 'lets the kept file in');
     ok(rename($mount->path('q/tmp'), $mount->path('q/report')), 'which can then be renamed');
+    is_stored('q/tagged', 'x' x 30_000, 'an attribute from this host is no conflict');
+    is(xattr($other->path('q/tagged'), 'user.a'), 'one', 'and stays');
     is($mount->unmount, 0, 'umount');
 };
 
