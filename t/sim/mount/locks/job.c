@@ -267,6 +267,11 @@ void job_map(struct job *job, struct handle *handle)
     job->mapped = handle;
 }
 
+static enum aim aim_of_unlock(const struct handle *handle)
+{
+    return handle->last && !handle->last->is_stored ? AIM_RELEASE : AIM_UNLOCK;
+}
+
 /* Any close of the file ends a process's fcntl locks, and the last ends those of the description. */
 void job_close(struct job *job, struct handle *handle)
 {
@@ -281,7 +286,7 @@ void job_close(struct job *job, struct handle *handle)
         holds_begin(&ask, owner, handle);
     }
     if (handle->stamp_count > 0 || owner) {
-        site_aim(host_of(job), handle->stamp_count > 0 ? AIM_STORE : AIM_UNLOCK);
+        site_aim(host_of(job), owner ? aim_of_unlock(handle) : AIM_STORE);
     }
     int result = vfs_close(handle->open);
     handle->file->open_counts[host_number(host_of(job))] -= is_last;
@@ -454,14 +459,15 @@ static bool has_name(struct job *job, const struct handle *handle)
            locked.st_ino == named.st_ino && !host_may_have_given_up(host_of(job), granted_us);
 }
 
-static enum aim aim_of(const struct job *job, const struct owner *owner, const struct ask *ask)
+static enum aim aim_of(const struct job *job, const struct handle *handle, const struct ask *ask)
 {
+    const struct owner *owner = job->family->guard;
     bool is_change = false;
     for (uint32_t cell = 0; cell < LOCK_CELLS; cell++) {
         is_change |= owner->cells[cell].must != LEVEL_NONE &&
                      (ask->level != LEVEL_NONE || cell < ask->first || cell > ask->last);
     }
-    enum aim whole = ask->level == LEVEL_NONE ? AIM_UNLOCK : AIM_LOCK;
+    enum aim whole = ask->level == LEVEL_NONE ? aim_of_unlock(handle) : AIM_LOCK;
     return job->process.leader ? AIM_THREAD : is_change ? AIM_CHANGE : whole;
 }
 
@@ -478,7 +484,7 @@ bool job_lock(struct job *job, struct handle *handle, struct ask ask, uint64_t a
     LOG_DEBUG(&site->run->world->logger, "%s pid=%d asks for level %d on cells %u to %u of %s%s",
               host_of(job)->machine->name, job->process.pid, ask.level, ask.first, ask.last,
               handle->file->path, ask.waits ? ", blocking" : "");
-    site_aim(host_of(job), aim_of(job, owner, &ask));
+    site_aim(host_of(job), aim_of(job, handle, &ask));
     holds_begin(&ask, owner, handle);
     if (alarm_us != 0) {
         job->is_alarm_fatal = !job->process.leader && random_one_in(&job->random, 4);

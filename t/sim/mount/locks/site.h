@@ -81,13 +81,14 @@ struct host {
 
 /* The kinds of system calls at which a fault can be aimed. */
 enum aim {
-    AIM_PATH,   /* opens and removals */
-    AIM_DATA,   /* reads and writes */
-    AIM_STORE,  /* those that store a file */
-    AIM_LOCK,   /* a first lock */
-    AIM_UNLOCK, /* the last unlock, or a close in its place */
-    AIM_CHANGE, /* a lock call of an owner that has a lock and keeps one */
-    AIM_THREAD, /* one beside another thread's */
+    AIM_PATH,    /* opens and removals */
+    AIM_DATA,    /* reads and writes */
+    AIM_STORE,   /* those that store a file */
+    AIM_LOCK,    /* a first lock */
+    AIM_UNLOCK,  /* the last unlock, or a close in its place */
+    AIM_RELEASE, /* one of those that must store the locked file first */
+    AIM_CHANGE,  /* a lock call of an owner that has a lock and keeps one */
+    AIM_THREAD,  /* one beside another thread's */
     AIMS
 };
 
@@ -206,6 +207,7 @@ struct handle {
     struct owner *owner; /* of its flock or F_OFD_ locks, or NULL */
     pid_t opener;
     uint32_t descriptors, stamp_count;
+    const struct stamp *last; /* that was written through it, or NULL */
     uint64_t closed_us;
     bool is_temporary, is_draft, was_copied, has_failed;
 };

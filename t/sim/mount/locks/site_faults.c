@@ -400,9 +400,19 @@ static void site_strike(struct schedule_event *event)
     schedule_in(site, &site->draw, random_below(&site->run->nemesis, 2ull * site->strike_us));
 }
 
-void site_aim(struct host *host, enum aim aim)
+/* Most calls send few messages. Two threads send twice as many. */
+static uint32_t draw_sends(struct random *random, enum aim aim)
 {
     static const uint32_t sends[] = { 0, 0, 1, 1, 1, 1, 2, 3 };
+    if (aim == AIM_THREAD) {
+        return (uint32_t)random_between(random, 1, 5);
+    }
+    return aim == AIM_RELEASE && random_one_in(random, 2) ? 0 : sends[random_below(random, 8)];
+}
+
+void site_aim(struct host *host, enum aim aim)
+{
+
     struct site *site = host->site;
     struct random *random = &site->run->nemesis;
     site->seen_aims |= 1U << aim;
@@ -410,8 +420,7 @@ void site_aim(struct host *host, enum aim aim)
         !random_one_in(random, 3)) {
         site->is_aiming = false;
         site->target = host;
-        site->sends_left = aim == AIM_THREAD ? (uint32_t)random_between(random, 1, 5)
-                                             : sends[random_below(random, 8)];
+        site->sends_left = draw_sends(random, aim);
         schedule_in(site, &site->strike, site->sends_left > 0 ? SENDS_MAX_US : 0);
     }
 }
@@ -433,9 +442,10 @@ static void site_draw(struct schedule_event *event)
         [KILL] = 1,       [BREAK] = 3,    [SLOW] = 2,       [CLOCK] = 1,
         [OUTAGE] = 2,     [NODE] = 1,     [QUOTA] = 3
     };
-    static const enum aim aims[] = { AIM_PATH,   AIM_DATA,   AIM_STORE,  AIM_STORE,  AIM_LOCK,
-                                     AIM_LOCK,   AIM_UNLOCK, AIM_CHANGE, AIM_CHANGE, AIM_CHANGE,
-                                     AIM_THREAD, AIM_THREAD, AIM_THREAD };
+    static const enum aim aims[] = { AIM_PATH,    AIM_DATA,   AIM_STORE,   AIM_STORE,   AIM_LOCK,
+                                     AIM_LOCK,    AIM_UNLOCK, AIM_RELEASE, AIM_RELEASE, AIM_RELEASE,
+                                     AIM_RELEASE, AIM_CHANGE, AIM_CHANGE,  AIM_CHANGE,  AIM_THREAD,
+                                     AIM_THREAD,  AIM_THREAD };
     struct site *site = container_of(event, struct site, draw);
     struct random *random = &site->run->nemesis;
     uint32_t sums[FAULTS], sum = 0;

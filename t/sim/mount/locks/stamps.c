@@ -90,6 +90,7 @@ struct stamp *stamps_begin_write(struct handle *handle, struct owner *guard, uin
     list_append(&file->stamps, &stamp->in_file);
     file->stamp_count++;
     handle->stamp_count++;
+    handle->last = stamp;
     return stamp;
 }
 
