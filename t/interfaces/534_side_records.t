@@ -121,22 +121,31 @@ subtest 'locks' => sub {
     plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
     my (%mount, %file);
     my $tables = sub { scalar grep {/flock write/} records('.cairn-locks/') };
-    for my $name (qw(dead live)) {
+    my @dead = map {"dead$_"} 1 .. 20;
+    $mount{$_} = Cairn::Mount->new(source => $cluster->endpoints, options => "credentials=$folder/ann") for qw(dead live);
+    for my $name ('live', @dead) {
         cairn('put', "m/$name", 'v');
-        $mount{$name} = Cairn::Mount->new(source => $cluster->endpoints, options => "credentials=$folder/ann");
-        open $file{$name}, '+<', $mount{$name}->path("m/$name") or die $!;
+        open $file{$name}, '<', $mount{ $name =~ s/\d+//r }->path("m/$name") or die $!;
         flock $file{$name}, LOCK_EX or die $!;
     }
     kill 'KILL', $mount{dead}->pid;
-    close $file{dead};
-    is($tables->(), 2, 'a killed mount leaves its lock');
-    sleep 13;    # a mount counts as dead after 12 s
+    close $file{$_} for @dead;
+    is($tables->(), 21, 'a killed mount leaves its locks');
+    kill 'STOP', $mount{live}->pid;
+    $cluster->pause($_) for $cluster->nodes;
+    sleep 13;    # both heartbeats look overdue after 12 s
+    $cluster->resume($_) for $cluster->nodes;
+    cairn(qw(get m/live));
     curl(qw(-X DELETE), "$http/v1/kv/m/live");
-    is($tables->(), 2, 'a delete spares the lock of a live mount');
-    curl(qw(-X DELETE), "$http/v1/kv/m/dead");
-    is($tables->(), 1, 'and removes that of a dead one');
+    kill 'CONT', $mount{live}->pid;
+    is($tables->(), 21, 'after an outage, a delete spares the lock of a live mount');
+    while ($tables->() == 21 && @dead) {    # until the primary has served for 12 s
+        sleep 4;
+        curl(qw(-X DELETE), "$http/v1/kv/m/" . shift @dead);
+    }
+    is($tables->(), 20, 'later it removes that of a dead one');
     close $file{live};
-    wait_until('the live mount to remove its own', sub { $tables->() == 0 });
+    wait_until('the live mount to remove its own', sub { $tables->() == 19 });
 };
 
 make(qw(f/a f/b));

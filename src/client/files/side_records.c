@@ -2,6 +2,9 @@
  *
  *   delete the list ──▶ read the lock table ──▶ read each session in it ──▶ delete the table
  *
+ * A session that looks dead is ended first, as a rival would end it. Its age alone proves nothing
+ * after an outage, and a living mount that misses one of its lines gives up all its locks.
+ *
  * Most files have no lock table. For a user without a grant on the lists, the node empties a list
  * instead of deleting it (T3 in request/files/tickets.c). */
 #include "client/files/side_records.h"
@@ -13,7 +16,7 @@
 
 enum {
     WORKERS_MAX = 128,
-    /* A mount gives up its locks 8 s after its last heartbeat, and other mounts wait 12 s. */
+    /* A mount relies on a heartbeat for 8 s, and other mounts wait 12 s. */
     SESSION_DEAD_US = 12 * 1000 * 1000,
 };
 
@@ -91,18 +94,38 @@ static void on_table_deleted(void *worker, struct cairn_result *result)
 
 /* A session has an mtime only while the cluster's time is far ahead of the date (base/hlc.h). Its
  * age is then unknown. */
-static bool is_dead(const struct core *core, const struct cairn_result *session)
+static bool looks_dead(const struct core *core, const struct cairn_result *session)
 {
-    return session->status == ERR_NOT_FOUND ||
-           (session->status == 0 && !(session->meta.attributes.mask & CAIRN_ATTR_MTIME) &&
-            session->meta.time_us + SESSION_DEAD_US <= hlc_to_us(core->time));
+    return session->status == 0 && !(session->meta.attributes.mask & CAIRN_ATTR_MTIME) &&
+           session->meta.time_us + SESSION_DEAD_US <= hlc_to_us(core->time);
+}
+
+static void ask_session(struct worker *worker, struct cairn_request request, cairn_done done)
+{
+    char key[INTERNAL_KEY_BYTES];
+    internal_key_format((struct internal_id){ INTERNAL_SESSION, worker->session }, key);
+    continue_file(worker, key, request, done);
+}
+
+static void on_session_deleted(void *worker, struct cairn_result *result)
+{
+    if (result->status == 0) {
+        check_sessions(worker);
+    } else {
+        end_file(worker, result->status); /* R2 */
+    }
 }
 
 static void on_session_read(void *arg, struct cairn_result *result)
 {
     struct worker *worker = arg;
-    if (is_dead(worker->removal->core, result)) {
+    struct cairn_request deletion = { .verb = CAIRN_DELETE,
+                                      .condition = CAIRN_IF_VERSION,
+                                      .version = result->meta.version };
+    if (result->status == ERR_NOT_FOUND) {
         check_sessions(worker);
+    } else if (looks_dead(worker->removal->core, result)) {
+        ask_session(worker, deletion, on_session_deleted);
     } else {
         end_file(worker, result->status); /* R2 */
     }
@@ -112,16 +135,13 @@ static void check_sessions(struct worker *worker)
 {
     while (worker->unchecked.size > 0) {
         struct lock_line line;
-        char key[INTERNAL_KEY_BYTES];
         if (!lock_line_take(&worker->unchecked, &line)) {
             end_file(worker, 0);
             return;
         }
         if (line.session != worker->session) {
             worker->session = line.session;
-            internal_key_format((struct internal_id){ INTERNAL_SESSION, line.session }, key);
-            continue_file(worker, key, (struct cairn_request){ .verb = CAIRN_GET_META },
-                          on_session_read);
+            ask_session(worker, (struct cairn_request){ .verb = CAIRN_GET_META }, on_session_read);
             return;
         }
     }

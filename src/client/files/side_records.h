@@ -10,8 +10,8 @@
  *
  * Invariants
  * R1  A list is removed only after the write that detached it is known to have committed.
- * R2  A lock table is removed only if all mounts in it are dead. A live mount may have the deleted
- *     file open, and removes the table with its last lock. */
+ * R2  A lock table is removed only if all sessions in it have ended. A live mount may have the
+ *     deleted file open, and removes the table with its last lock. */
 #ifndef CLIENT_SIDE_RECORDS_H
 #define CLIENT_SIDE_RECORDS_H
 
