@@ -11,7 +11,7 @@
 #include "base/list.h"
 #include "client/cairn.h"
 #include "fsformat/mapping.h"
-#include "fuse/op/writers.h"
+#include "fuse/op/writer_set.h"
 
 struct data;
 struct dir_time;

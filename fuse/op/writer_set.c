@@ -1,7 +1,7 @@
 /* A writer may have exited by the time its lock is lost, as `echo >>log` has. So while any process
  * holds an exclusive lock, a writer's ancestors are recorded when it writes. Otherwise /proc is not
  * read. */
-#include "writers.h"
+#include "writer_set.h"
 
 #include <stdlib.h>
 

@@ -1,7 +1,7 @@
 /* The processes whose changes to a file may be unstored, and the guard of the writes that store
  * them (fence.h). file/former.c fills and clears it. */
-#ifndef FUSE_WRITERS_H
-#define FUSE_WRITERS_H
+#ifndef FUSE_WRITER_SET_H
+#define FUSE_WRITER_SET_H
 
 #include <stdbool.h>
 #include <sys/types.h>
