@@ -132,9 +132,9 @@ subtest 'locks' => sub {
     close $file{$_} for @dead;
     is($tables->(), 21, 'a killed mount leaves its locks');
     kill 'STOP', $mount{live}->pid;
-    $cluster->pause($_) for $cluster->nodes;
+    $cluster->pause($_) for grep { $cluster->pid($_) } $cluster->nodes;
     sleep 13;    # both heartbeats look overdue after 12 s
-    $cluster->resume($_) for $cluster->nodes;
+    $cluster->resume($_) for grep { $cluster->pid($_) } $cluster->nodes;
     cairn(qw(get m/live));
     curl(qw(-X DELETE), "$http/v1/kv/m/live");
     kill 'CONT', $mount{live}->pid;
