@@ -68,21 +68,10 @@ void locks_run(struct locks *locks)
 
 /* --- Requests */
 
-static struct lock_object *get_object(struct locks *locks, const struct lock_place *place)
-{
-    LIST_FOR(link, &locks->objects)
-    {
-        if (strcmp(OBJECT(link, link)->place.table, place->table) == 0) {
-            return OBJECT(link, link);
-        }
-    }
-    return object_new(locks, place);
-}
-
 void locks_submit(struct locks *locks, const struct lock_place *place, struct lock_request *request)
 {
     CHECK(request->object == NULL && (request->verb == LOCK_TAKE || !request->waits));
-    struct lock_object *object = get_object(locks, place);
+    struct lock_object *object = object_get(locks, place);
     request->object = object;
     request->state = REQUEST_QUEUED;
     request->exchange = object->exchanges;
@@ -246,6 +235,7 @@ void locks_free(struct locks *locks)
     {
         object_free(OBJECT(link, link));
     }
+    hashchain_fini(&locks->by_place, NULL);
     rivals_fini(&locks->rivals);
     lock_table_fini(&locks->own);
     lock_table_fini(&locks->stored_own);

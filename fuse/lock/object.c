@@ -37,6 +37,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/hash.h"
 #include "base/lock_line.h"
 #include "base/mem.h"
 #include "client/file_access.h"
@@ -61,19 +62,29 @@ static void report_change(struct lock_object *object, struct locker *locker)
     object->locks->hooks.changed(object->locks->arg, locker);
 }
 
-struct lock_object *object_new(struct locks *locks, const struct lock_place *place)
+struct lock_object *object_get(struct locks *locks, const struct lock_place *place)
 {
+    uint64_t hash = hash_bytes(place->table, strlen(place->table));
+    HASHCHAIN_FOR(node, &locks->by_place, hash)
+    {
+        struct lock_object *object = container_of(node, struct lock_object, by_place);
+        if (strcmp(object->place.table, place->table) == 0) {
+            return object;
+        }
+    }
     struct lock_object *object = mem_alloc(sizeof *object);
     *object = (struct lock_object){ .locks = locks,
                                     .place = *place,
                                     .grants = { .object = object, .changed = report_change } };
     list_init(&object->queue);
     list_prepend(&locks->objects, &object->link);
+    hashchain_add(&locks->by_place, NULL, &object->by_place, hash);
     return object;
 }
 
 void object_free(struct lock_object *object)
 {
+    hashchain_remove(&object->locks->by_place, &object->by_place);
     list_remove(&object->link);
     list_remove(&object->in_active);
     list_remove(&object->in_runnable);

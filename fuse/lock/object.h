@@ -2,6 +2,7 @@
 #ifndef FUSE_LOCK_OBJECT_H
 #define FUSE_LOCK_OBJECT_H
 
+#include "base/hashchain.h"
 #include "grants.h"
 #include "locks.h"
 #include "rivals.h"
@@ -12,8 +13,9 @@ struct locks {
     struct session session;
     struct rivals rivals;
     struct list objects;
-    struct list active;   /* those with a request, or with a table that is not settled */
-    struct list runnable; /* those that may be able to take a step */
+    struct hashchain by_place; /* the same objects */
+    struct list active;        /* those with a request, or with a table that is not settled */
+    struct list runnable;      /* those that may be able to take a step */
     bool is_running;
     uint64_t used_us;                  /* when an object last ended; monotonic */
     uint64_t suspended_us;             /* when the log said so; else 0 */
@@ -27,6 +29,7 @@ enum object_state { OBJECT_CURRENT, OBJECT_READING, OBJECT_WRITING, OBJECT_STALE
 struct lock_object {
     struct locks *locks;
     struct list link, in_active, in_runnable;
+    struct hashchain_node by_place;
     struct lock_place place;
     struct grants grants;
     struct list queue;            /* the oldest request first */
@@ -71,7 +74,8 @@ void locks_give_up(struct locks *locks);
 
 /* --- object.c */
 
-struct lock_object *object_new(struct locks *locks, const struct lock_place *place);
+/* The object of the place, which is made if necessary. */
+struct lock_object *object_get(struct locks *locks, const struct lock_place *place);
 void object_free(struct lock_object *object);
 /* Starts the read or write that is needed, if any. Returns when it should be called again. */
 uint64_t object_reconcile(struct lock_object *object, uint64_t now_us);
