@@ -29,6 +29,7 @@ enum {
     RETRY_DOUBLINGS_MAX = 4,
     PID_FILE_QUIET_US = 500 * 1000,
     PID_FILE_BYTES_MAX = 4095,
+    REST_PER_1000_FILES_US = 2000,
     CHECK_EVERY_US = 60 * 1000 * 1000,
 };
 
@@ -180,6 +181,7 @@ static void commit_if_due(struct data *data)
     struct data_pool *pool = &data->mount->pool;
     uint64_t now_us = clock_now_us();
     uint64_t resume_us = data->task != NULL ? data->task->yields_until_us : 0;
+    pool->scanned_count++;
     if (resume_us > now_us) {
         pool->due_us = resume_us < pool->due_us ? resume_us : pool->due_us;
     } else if (resume_us != 0) {
@@ -213,11 +215,21 @@ static void check_if_named(struct data *data)
     }
 }
 
+/* Each scan visits all open files. With thousands, one scan for each due time would take all the
+ * mount's time, so those that are close together share one. */
+static uint64_t next_scan_us(const struct data_pool *pool)
+{
+    uint64_t rested_us = pool->scanned_us + pool->scanned_count / 1000 * REST_PER_1000_FILES_US;
+    return pool->due_us > rested_us ? pool->due_us : rested_us;
+}
+
 void background_tick(struct mount *mount, uint64_t now_us)
 {
     struct data_pool *pool = &mount->pool;
-    if (now_us >= pool->due_us) {
+    if (now_us >= next_scan_us(pool)) {
         pool->due_us = UINT64_MAX;
+        pool->scanned_us = now_us;
+        pool->scanned_count = 0;
         data_visit_all(mount, commit_if_due);
     }
     if (pool->check_us != 0 && now_us >= pool->check_us) {
@@ -225,6 +237,6 @@ void background_tick(struct mount *mount, uint64_t now_us)
         data_visit_all(mount, check_if_named);
     }
     backlog_tick(mount, now_us);
-    mount_tick_at(mount, pool->due_us);
+    mount_tick_at(mount, next_scan_us(pool));
     mount_tick_at(mount, pool->check_us != 0 ? pool->check_us : UINT64_MAX);
 }

@@ -32,9 +32,10 @@ struct data_pool {
     struct list all; /* struct data */
     struct buffer_budget budget;
     uint64_t last_serial;
-    struct list pauses;        /* struct file_pause */
-    uint64_t due_us;           /* no file is due for a commit earlier; monotonic */
-    uint64_t check_us;         /* when open files are checked for renames; 0: none is open */
+    struct list pauses;                 /* struct file_pause */
+    uint64_t due_us;                    /* no file is due for a commit earlier; monotonic */
+    uint64_t scanned_us, scanned_count; /* the last search for those that are due */
+    uint64_t check_us; /* when open files are checked for renames; 0: none is open */
     struct backlog backlog;
     struct damage damage;
     struct writeback writeback;
