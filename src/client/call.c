@@ -685,6 +685,14 @@ void call_wake(struct core *core, struct list *list, uint64_t count_max)
     }
 }
 
+/* Whether its last attempt may still be in the buffer of a proxy (transport/bulk.c). */
+static bool operation_is_draining(const struct operation *operation)
+{
+    uint8_t flights = operation->flight_count;
+    return operation->state == OPERATION_SENT && flights > 0 &&
+           operation->flights[flights - 1].flight->link->progress.upload == UPLOAD_DRAINING;
+}
+
 /* When an operation that waits for an answer asks another node. Of a silent link after
  * CORE_HEDGE_US, then after twice that (the other node may have passed it on to the one that stands
  * still, and know better by then), and no more: beyond, patience, or an overloaded cluster would
@@ -697,7 +705,8 @@ static uint64_t operation_ask_again_us(const struct core *core, const struct ope
     uint64_t patient =
         operation_moved_us(operation, operation->routed_us) + operation_resend_us(operation);
     if (operation->is_bulk && bulk_is_congested(core)) {
-        return patient;
+        uint64_t soon = core->now_us + CORE_PULSE_US;
+        return patient < soon && operation_is_draining(operation) ? soon : patient;
     }
     uint64_t hedged = operation->routed_us + CORE_HEDGE_US;
     if (operation->state == OPERATION_SENT && operation->flight_count > 0) {

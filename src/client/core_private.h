@@ -242,6 +242,11 @@ struct link_progress {
     uint64_t run_us;          /* since when every read has ended in the middle of a frame */
     uint64_t read_us;         /* when a slow download last moved */
     uint32_t slow_count;      /* measurements in a row that saw it move */
+    enum {
+        UPLOAD_NONE,     /* no slow upload has moved since the node last sent something */
+        UPLOAD_SLOW,     /* one has, and has a backlog left */
+        UPLOAD_DRAINING, /* it has left this host, but a proxy may still hold its end */
+    } upload;
 };
 
 struct link {

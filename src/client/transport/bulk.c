@@ -20,6 +20,9 @@
  *   links probably share its queue, so a late answer says little about a node. A fast network has no
  *   slow transfers, and its timeouts and retries are not affected.
  *
+ *   A proxy acknowledges the end of a slow upload long before the node has it. So the network stays
+ *   congested until the node sends something on that link, or for DRAIN_US.
+ *
  * The window
  *   Both links pass through the same bottleneck, whose queue holds at most the bytes that are in
  *   flight. So the number of chunks in flight is adjusted until a chunk takes about QUEUE_US.
@@ -35,6 +38,7 @@ enum {
     RECENT_US = 5 * 1000 * 1000, /* covers a link's backoff and its next attempt */
     BACKLOG_BYTES = 16 << 10,    /* more than small requests leave unacknowledged */
     CONGESTED_US = 2000 * 1000,  /* after the last progress of a slow transfer */
+    DRAIN_US = BULK_PATIENCE_FACTOR * CORE_SILENCE_US,
     QUEUE_US = 500 * 1000,
     WINDOW_FIRST = 2,
     WINDOW_MAX = 8,
@@ -140,6 +144,11 @@ void bulk_note_received(struct core *core, struct link *link)
 {
     struct link_progress *progress = &link->progress;
     link->received_us = core->now_us;
+    if (progress->upload == UPLOAD_DRAINING &&
+        core->bulk.congested_until_us > core->now_us + CONGESTED_US) {
+        core->bulk.congested_until_us = core->now_us + CONGESTED_US;
+    }
+    progress->upload = UPLOAD_NONE;
     if (link->in.size == 0) {
         progress->run_us = core->now_us;
         progress->slow_count = 0;
@@ -158,13 +167,18 @@ static void measure_sending(struct core *core, struct link *link)
     /* With TLS the backlog includes the records' overhead, so `delivered` is a lower bound. */
     uint64_t backlog = core->bulk.backlog(core->transport_ctx, link->number);
     uint64_t delivered = progress->sent > backlog ? progress->sent - backlog : 0;
-    if (delivered > progress->delivered && delivered < progress->backlog_end) { /* B2 */
+    if (delivered > progress->delivered &&
+        (delivered < progress->backlog_end || progress->upload == UPLOAD_SLOW)) { /* B2 */
         LIST_FOR(at, &link->sent)
         {
             struct flight *flight = container_of(at, struct flight, node);
             flight->moved_us = flight->end > progress->delivered ? core->now_us : flight->moved_us;
         }
         note_slow(core, link);
+        progress->upload = backlog >= BACKLOG_BYTES ? UPLOAD_SLOW : UPLOAD_DRAINING;
+        if (progress->upload == UPLOAD_DRAINING) {
+            core->bulk.congested_until_us = core->now_us + DRAIN_US;
+        }
     }
     progress->delivered = delivered > progress->delivered ? delivered : progress->delivered;
     progress->backlog_end = backlog >= BACKLOG_BYTES ? progress->sent : 0;

@@ -12,6 +12,7 @@ enum { LINKS = 512, TICK_US = 10 * 1000, MIB = 1 << 20, FIVE_MBIT = 625 * 1000, 
 static struct network {
     struct fake *fake;
     size_t bytes_per_second; /* in each direction */
+    size_t proxy_bytes;      /* that a proxy acknowledges before it has passed them on */
     struct {
         struct buf bytes;
         size_t at;
@@ -36,7 +37,9 @@ static void slow_send(void *ctx, uint64_t link, const struct span *parts, size_t
 
 static uint64_t slow_backlog(void *ctx, uint64_t link)
 {
-    return queued(UP, link);
+    size_t held = network.proxy_bytes, step = held / 3; /* its window opens in large steps */
+    size_t left = queued(UP, link) > held ? queued(UP, link) - held : 0;
+    return step == 0 ? left : (left + step - 1) / step * step;
 }
 
 static void carry(int direction)
@@ -174,6 +177,16 @@ static void a_slow_upload_is_sent_once_and_delays_nothing(void **state)
     assert_small_put_is_prompt();
     assert_int_equal(finish(&put), 0);
     assert_int_equal(network.puts, 2);
+    assert_int_equal(network.fake->core->stats.retries, 0);
+}
+
+static void an_upload_through_a_proxy_is_sent_once(void **state)
+{
+    struct fake_call put;
+    network.proxy_bytes = 4UL * FIVE_MBIT; /* between the link's patience and the timeout */
+    submit(CAIRN_PUT, "big", 7UL * MIB, &put);
+    assert_int_equal(finish(&put), 0);
+    assert_int_equal(network.puts, 1);
     assert_int_equal(network.fake->core->stats.retries, 0);
 }
 
@@ -340,6 +353,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(a_slow_upload_is_sent_once_and_delays_nothing),
+        TEST(an_upload_through_a_proxy_is_sent_once),
         TEST(a_request_behind_a_slow_upload_waits_for_it),
         TEST(a_download_of_known_size_is_read_once),
         TEST(a_download_that_turns_out_large_changes_its_link),
