@@ -96,7 +96,6 @@ int write_review_guards(struct core *core)
 static void start_over(struct core *core, struct operation *operation)
 {
     operation->may_have_happened = false;
-    operation->refusal = 0;
     if (!write_renew(core, operation)) {
         return;
     }
@@ -129,13 +128,14 @@ static void on_inquired(void *arg, struct cairn_result *result)
 void write_inquire(struct core *core, struct operation *operation)
 {
     CHECK(write_is_open(operation) && operation->inquiry.id == 0);
-    CHECK(operation->timer.slot != 0); /* it still ends at its deadline */
     list_remove(&operation->node);
     operation->state = OPERATION_GUARDED;
     operation->may_have_happened = true;
+    operation->refusal = 0;
     while (operation->flight_count > 0) {
         operation_unhook(operation, operation->flights[0].flight);
     }
+    timer_set(core, &operation->timer, operation_answer_due_us(operation));
     Cairn__V1__Session session = CAIRN__V1__SESSION__INIT;
     session.id_high = core->session.id_high;
     session.id_low = operation->session_low;

@@ -16,7 +16,11 @@ static bool is_full(const struct session *session)
 static void on_blocked(struct core *core, struct timer *timer)
 {
     struct session *session = &core->session;
-    if (!is_full(session) || list_is_empty(&core->window)) {
+    if (list_is_empty(&core->window)) {
+        return;
+    }
+    if (!is_full(session)) { /* the writes that were woken took no number, as when refused */
+        call_wake(core, &core->window, UINT64_MAX);
         return;
     }
     if (session->unanswered > STRAGGLERS_MAX) {

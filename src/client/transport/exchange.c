@@ -620,13 +620,13 @@ static void operation_late(struct core *core, struct operation *operation)
     }
 }
 
+/* `refusal` is the one that has waited for this last attempt to end, or 0. */
 static void operation_refused(struct core *core, struct operation *operation,
-                              const struct link *link, int status)
+                              const struct link *link, int status, int refusal)
 {
     bool at_once = false;
-    bool is_over = operation->flight_count == 0 && !operation->may_have_happened;
-    if (operation->refusal && is_over && status != ERR_UNKNOWN_OUTCOME) {
-        operation_finish(core, operation, operation->refusal);
+    if (refusal != 0 && !operation->may_have_happened && status != ERR_UNKNOWN_OUTCOME) {
+        operation_finish(core, operation, refusal);
         return;
     }
     if (status == ERR_LATE) {
@@ -684,7 +684,11 @@ static void operation_conclude(struct core *core, struct operation *operation,
                                struct flight *flight, const struct outcome *outcome)
 {
     operation_unhook(operation, flight);
-    int status = outcome->status;
+    int status = outcome->status, refusal = 0;
+    if (operation->flight_count == 0) { /* a refusal that stayed would stop every repetition */
+        refusal = operation->refusal;
+        operation->refusal = 0;
+    }
     if (status == ERR_ABORTED && operation->verb == CAIRN_DELETE) {
         status = ERR_LINKED; /* a refusal by request/files/xattr_guard.h, as a session stores it */
     }
@@ -709,7 +713,7 @@ static void operation_conclude(struct core *core, struct operation *operation,
     } else if (operation->verb == CORE_OUTCOME && status == ERR_UNKNOWN_OUTCOME) {
         operation_finish(core, operation, status); /* nobody will know more */
     } else if (exchange_is_retryable(status)) {
-        operation_refused(core, operation, flight->link, status);
+        operation_refused(core, operation, flight->link, status, refusal);
     } else if (flight->verb == VERB_MULTI &&
                (status == ERR_LIMIT || status == ERR_FRAME_TOO_LARGE)) {
         operation->is_alone = true;

@@ -2,6 +2,7 @@
  * cluster. What needs the nodes' session tables is in t/sim/scenarios/guard_test.c and
  * endless_test.c. */
 #include "base/level.h"
+#include "client/files/ticket_cache.h"
 #include "client/write_guard.h"
 #include "fake_cluster.h"
 
@@ -199,6 +200,60 @@ static void a_refusal_after_a_lost_attempt_is_definite_without_a_deadline(void *
     }
 }
 
+/* The first put may have been applied. The second is slow, and the third meets a quota before the
+ * second is refused for a passing reason. */
+static int lose_and_overlap(struct fake *fake, int node, const struct frame *frame)
+{
+    if (frame->verb != VERB_PUT) {
+        return FAKE_SERVE;
+    }
+    static const int answers[] = { ERR_UNKNOWN_OUTCOME, ERR_UNAVAILABLE, ERR_QUOTA };
+    int turn = fake->rule_state++;
+    fake->answer_after_us = turn == 1 ? 5 * 1000 * 1000 : 0;
+    return turn < 3 ? answers[turn] : FAKE_SERVE;
+}
+
+static void a_refusal_stops_repetitions_only_while_another_attempt_is_open(void **state)
+{
+    struct fake *fake = begin(LEVEL_0_4, UINT32_MAX);
+    struct fake_call call;
+    fake->forwards = true;
+    fake->rule = lose_and_overlap;
+    put(fake, "a", NULL, &call);
+    assert_int_equal(await(fake, &call), 0);
+    assert_int_equal(fake->frames[VERB_PUT], 4);
+    fake_free(fake);
+}
+
+/* The first put may have been applied, and the second is denied, so the client fetches a ticket. */
+static int lose_and_deny(struct fake *fake, int node, const struct frame *frame)
+{
+    if (frame->verb == VERB_PUT) {
+        return fake->rule_state++ == 0 ? ERR_UNKNOWN_OUTCOME : ERR_DENIED;
+    }
+    return frame->verb == VERB_OUTCOME ? ERR_ABORTED : FAKE_SERVE;
+}
+
+static void a_guard_may_refuse_while_a_ticket_is_fetched(void **state)
+{
+    static const char inode[] = INTERNAL_LINKS "0000000000000001";
+    struct fake *fake = begin(LEVEL_0_4, 5000);
+    struct guard guard = guard_of(WRITE_GO);
+    struct fake_call call;
+    fake->rule = lose_and_deny;
+    tickets_note_source(fake->core, internal_key_parse(span_of_string(inode)), span_of_string("a"),
+                        0);
+    put(fake, inode, &guard, &call);
+    while (fake->rule_state < 2) {
+        fake_run(fake, &never, 1);
+    }
+    guard.verdict = guard.next = WRITE_REFUSE;
+    assert_int_equal(await(fake, &call), WRITE_GUARD_REFUSED);
+    assert_int_equal(fake->frames[VERB_GET], 1);
+    assert_int_equal(fake->frames[VERB_OUTCOME], 1);
+    fake_free(fake);
+}
+
 /* --- Giving up */
 
 static void on_outcome(void *arg, struct cairn_outcome *outcome)
@@ -329,6 +384,24 @@ static void a_window_of_stuck_writes_stays_closed(void **state)
     fake_free(fake);
 }
 
+/* The writes that the window admits next are refused, and so make no room for those behind them. */
+static void refused_writes_leave_the_window_to_others(void **state)
+{
+    enum { COUNT = 2 * LIMIT_SESSION_RESULTS + 1 };
+    static struct fake_call calls[COUNT];
+    struct fake *fake = begin(LEVEL_0_4, UINT32_MAX);
+    struct guard guard = guard_of(WRITE_GO);
+    assert_int_equal(fake_put(fake, "a", "v"), 0);
+    for (int i = 0; i < COUNT; i++) {
+        put(fake, "a", i >= LIMIT_SESSION_RESULTS && i < COUNT - 1 ? &guard : NULL, &calls[i]);
+    }
+    core_step(fake->core, fake->now_us);
+    guard.verdict = guard.next = WRITE_REFUSE;
+    assert_int_equal(await(fake, &calls[COUNT - 1]), 0);
+    assert_int_equal(calls[COUNT - 2].result.status, WRITE_GUARD_REFUSED);
+    fake_free(fake);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -341,11 +414,14 @@ int main(void)
         cmocka_unit_test(a_write_without_a_deadline_outlasts_50_days),
         cmocka_unit_test(a_full_disk_ends_a_write_without_a_deadline),
         cmocka_unit_test(a_refusal_after_a_lost_attempt_is_definite_without_a_deadline),
+        cmocka_unit_test(a_refusal_stops_repetitions_only_while_another_attempt_is_open),
+        cmocka_unit_test(a_guard_may_refuse_while_a_ticket_is_fetched),
         cmocka_unit_test(a_put_gives_up_in_flight),
         cmocka_unit_test(a_transaction_gives_up_in_flight_and_while_it_is_staged),
         cmocka_unit_test(a_link_gives_up_while_it_reads),
         cmocka_unit_test(a_stuck_write_stays_in_its_session_and_blocks_no_other),
         cmocka_unit_test(a_window_of_stuck_writes_stays_closed),
+        cmocka_unit_test(refused_writes_leave_the_window_to_others),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
