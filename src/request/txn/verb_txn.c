@@ -754,10 +754,12 @@ static bool waits_for_turn(struct request *request)
     return false;
 }
 
+/* An overdue decision is sent without its prepares. A primary from before LEVEL_0_4 would ignore
+ * the deadline, and apply that part of the transaction alone. */
 static bool is_overdue(const struct request *request)
 {
     const struct txn *txn = request->txn;
-    if (txn->not_after_us == 0) {
+    if (txn->not_after_us == 0 || request->host->groups->topology->feature_level < LEVEL_0_4) {
         return false;
     }
     const struct replica *home = groups_find(request->host->groups, txn->steps[0].group);
