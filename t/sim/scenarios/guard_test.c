@@ -233,6 +233,30 @@ static void test_attempt_delayed(struct script *script, enum shape shape,
     }
 }
 
+/* The coordinator's first try of the decision is logged, but not committed before the primary gives
+ * up on it. The second try is overdue, which says nothing about the first. */
+static void test_decision_unanswered(struct script *script, enum shape shape)
+{
+    struct trial trial;
+    struct caller *writer = &script->writer;
+    uint32_t primary = script_primary(script, HOME);
+    snprintf(writer->only_address, sizeof writer->only_address, "%s",
+             script->cluster.nodes[(primary + 1) % SCRIPT_NODES].address);
+    caller_break_links(writer);
+    prepare(&trial, script, shape);
+    struct replica *home = script_replica(script, primary, HOME);
+    bool is_held = replica_hold(home);
+    submit(&trial);
+    script_run(script, 11 * SECOND_US); /* an attempt has 10 */
+    trial.verdict = WRITE_REFUSE;
+    bool has_ended = script_await(script, &trial.call, SECOND_US);
+    replica_release(home);
+    script_ok(script, ends(&trial, WRITE_REFUSE, 0) && is_held && !has_ended,
+              "%s whose decision got no answer is not reported as refused", shape_names[shape]);
+    writer->only_address[0] = '\0';
+    script_run(script, 2 * SECOND_US);
+}
+
 /* --- An entry that is logged in time and commits late */
 
 enum way { BY_GET, BY_LEASE, AT_FOLLOWER, BY_LOOKUP, BY_LOOKUP_AT_NODE };
@@ -360,6 +384,8 @@ void guard_test(void (*ok)(void *ctx, bool passed, const char *name), void *ctx)
         test_slow_link(script, is_transaction, WRITE_REFUSE);
     }
     test_forwarded(script);
+    test_decision_unanswered(script, RENAME_WITHIN);
+    test_decision_unanswered(script, RENAME_ACROSS);
     for (enum way way = BY_GET; way <= BY_LOOKUP_AT_NODE; way++) {
         test_late_commit(script, way);
     }
