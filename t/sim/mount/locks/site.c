@@ -291,7 +291,8 @@ static bool are_jobs_done(struct world *world)
 
 static bool is_quiet(struct world *world)
 {
-    return site_now_us(the_site) >= the_site->quiet_us;
+    uint64_t now_us = site_now_us(the_site);
+    return now_us >= the_site->quiet_us && now_us >= the_site->rest_until_us;
 }
 
 static bool is_all_stored(struct world *world)

@@ -192,7 +192,7 @@ static void kill_mount(struct host *host)
     machine_kill(host->machine, random_one_in(random, 2) ? ENV_SIM_CRASH : ENV_SIM_POWER_LOSS);
     schedule_in(site, &host->remount, for_us);
     note_trouble(host, for_us, true);
-    if (random_one_in(random, 3)) {
+    if (!random_one_in(random, 3)) {
         site->rest_until_us = site_now_us(site) + REST_US;
     }
 }
@@ -397,7 +397,9 @@ static void site_strike(struct schedule_event *event)
     if (!has_missed && can_strike(site->target, (enum fault)site->next_fault)) {
         strike(site, site->target, (enum fault)site->next_fault);
     }
-    schedule_in(site, &site->draw, random_below(&site->run->nemesis, 2ull * site->strike_us));
+    /* A fault during a rest would excuse the refusals after it. */
+    uint64_t due_us = site_now_us(site) + random_below(&site->run->nemesis, 2ull * site->strike_us);
+    schedule_add(&site->run->world->schedule, &site->draw, max_us(due_us, site->rest_until_us));
 }
 
 /* Most calls send few messages. Two threads send twice as many. */
