@@ -382,7 +382,7 @@ bool job_fsync(struct job *job, struct handle *handle)
     return is_synced;
 }
 
-/* A temporary file whose close has failed may not exist. */
+/* A temporary file whose close has failed may not exist, or may have lost bytes. */
 bool job_rename(struct job *job, struct handle *temporary)
 {
     char path[RUN_PATH_BYTES];
@@ -396,7 +396,8 @@ bool job_rename(struct job *job, struct handle *temporary)
     if (result == 0) {
         stamps_note_rename(temporary);
     }
-    return !(result == -ENOENT && temporary->has_failed) && check(job, result, "rename", true);
+    bool is_refused = (result == -ENOENT || result == -EIO) && temporary->has_failed;
+    return !is_refused && check(job, result, "rename", true);
 }
 
 void job_discard(struct job *job, struct handle *temporary)
