@@ -642,7 +642,8 @@ static void operation_refused(struct core *core, struct operation *operation,
         at_once = hinted->node_id != link->node_id && link_is_usable(hinted);
     } else if (status == ERR_OVERDUE && may_be_held(operation) && !operation->omits_payload) {
         at_once = operation->is_alone || operation->call->count == 1; /* a MULTI is not kept */
-        operation->held_at = at_once ? link->node_id : 0;
+        bool has_payload = operation->value.size > 0; /* only choose_payload resets held_at */
+        operation->held_at = at_once && has_payload ? link->node_id : 0;
         operation->is_alone = true;
     } else if (status == ERR_WRONG_PARTITION) {
         route_want_topology(core, NULL);

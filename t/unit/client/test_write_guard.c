@@ -254,6 +254,43 @@ static void a_guard_may_refuse_while_a_ticket_is_fetched(void **state)
     fake_free(fake);
 }
 
+/* The batch is overdue, and then the delete. The node that says so is cut off afterwards. */
+static int refuse_late_delete(struct fake *fake, int node, const struct frame *frame)
+{
+    if (frame->verb == VERB_MULTI) {
+        return ERR_OVERDUE;
+    }
+    if (frame->verb == VERB_DELETE && fake->rule_state == 0) {
+        fake->rule_state = node + 1;
+        return ERR_OVERDUE;
+    }
+    return frame->verb == VERB_DELETE && node + 1 == fake->rule_state ? ERR_SHUTDOWN : FAKE_SERVE;
+}
+
+static void on_batch(void *arg, struct cairn_result *results, size_t count)
+{
+    fake_done(arg, &results[count - 1]);
+}
+
+static void a_delete_in_a_large_batch_stays_with_no_node(void **state)
+{
+    static const uint8_t value[100 << 10];
+    struct fake *fake = begin(LEVEL_0_4, UINT32_MAX);
+    struct guard guard = guard_of(WRITE_GO);
+    struct fake_call call = { 0 };
+    struct cairn_request batch[] = { fake_request(CAIRN_PUT, "a", NULL),
+                                     fake_request(CAIRN_DELETE, "b", NULL) };
+    batch[0].value = value;
+    batch[0].value_size = sizeof value;
+    fake->forwards = true;
+    fake->rule = refuse_late_delete;
+    assert_int_equal(
+        core_submit_many(fake->core, batch, 2, on_batch, &call, fake->now_us, &call.id), 0);
+    core_guard(fake->core, call.id, &guard.base);
+    assert_int_equal(await(fake, &call), 0);
+    fake_free(fake);
+}
+
 /* --- Giving up */
 
 static void on_outcome(void *arg, struct cairn_outcome *outcome)
@@ -416,6 +453,7 @@ int main(void)
         cmocka_unit_test(a_refusal_after_a_lost_attempt_is_definite_without_a_deadline),
         cmocka_unit_test(a_refusal_stops_repetitions_only_while_another_attempt_is_open),
         cmocka_unit_test(a_guard_may_refuse_while_a_ticket_is_fetched),
+        cmocka_unit_test(a_delete_in_a_large_batch_stays_with_no_node),
         cmocka_unit_test(a_put_gives_up_in_flight),
         cmocka_unit_test(a_transaction_gives_up_in_flight_and_while_it_is_staged),
         cmocka_unit_test(a_link_gives_up_while_it_reads),
