@@ -1,6 +1,6 @@
 /* Searches /proc for descriptors of a file. A close counts as the last only if no copy can be left.
- * What /proc shows but cannot identify therefore counts as a copy. has_no_more_descriptors is the
- * one shortcut that is no proof.
+ * What /proc shows but cannot identify therefore counts as a copy. has_no_more_descriptors and the
+ * last round of younger_holds bound the cost, and are no proof.
  *
  * Descriptors are inherited by fork, so only the opener and processes younger than the open can have
  * one. Pids rise, and /proc/loadavg shows the last. If that has not changed, nothing was inherited,
@@ -34,7 +34,7 @@
 enum {
     YOUNGER_MAX = 256,    /* processes that are checked by pid */
     GENERATIONS_MAX = 64, /* from a process to the one that opened the file */
-    ROUNDS_MAX = 16,      /* of searching the processes that were forked during the search */
+    ROUNDS_MAX = 4,       /* of searching the processes that were forked during the search */
     KNOWN_THREADS = 256,
     SEARCHED_MAX = 64, /* descriptors of an opener that are always read for a rewrite */
     /* Pids wrap around at 32,768 or later. That takes over this many forks, and over this time. */
@@ -266,29 +266,34 @@ static bool pids_have_risen(const struct holders *holders, uint32_t last)
            count_forks() - holders->forks < WRAP_FORKS;
 }
 
+static bool are_few(uint32_t searched, uint32_t last)
+{
+    return last >= searched && last - searched <= YOUNGER_MAX;
+}
+
 /* A process may fork and close its copy just before it is searched, as a daemon does. So the search
- * ends only when it has covered the last pid. */
+ * goes on with the pids that were given out meanwhile. If the host forks faster than that, /proc
+ * counts as blind: the mount must neither stall, nor answer a last close without storing. */
 static bool younger_holds(const struct holders *holders, const struct held_file *file)
 {
-    uint32_t searched = holders->last_pid;
-    for (int round = 0; round < ROUNDS_MAX; round++) {
-        uint32_t last = read_last_pid();
-        bool are_few = (round > 0 || pids_have_risen(holders, last)) && last >= searched &&
-                       last - searched <= YOUNGER_MAX;
-        if (are_few && last == searched) {
-            return false;
-        }
-        if (!are_few && any_other_holds(holders, file)) {
+    uint32_t searched = holders->last_pid, last = read_last_pid();
+    if (!pids_have_risen(holders, last) || !are_few(searched, last)) {
+        if (any_other_holds(holders, file)) {
             return true;
         }
-        for (uint32_t pid = searched + 1; are_few && pid <= last; pid++) {
+        searched = last;
+        last = read_last_pid();
+    }
+    for (int round = 0; round < ROUNDS_MAX && last != searched && are_few(searched, last); round++) {
+        for (uint32_t pid = searched + 1; pid <= last; pid++) {
             if (!is_thread_of(holders->process, (pid_t)pid) && holds((pid_t)pid, file, 0)) {
                 return true;
             }
         }
         searched = last;
+        last = read_last_pid();
     }
-    return true;
+    return false;
 }
 
 /* Reading a descriptor takes about 7 microseconds, and a server can have thousands. So they are not
