@@ -36,6 +36,8 @@ enum {
     COMMANDS_MAX = 256, /* each takes a file descriptor */
     COMMANDS_PER_USER_MAX = 64,
     OVERDUE_LOOKS_MAX = 5,
+    EARLY_TENURES_MAX = 16,
+    SHORT_TENURE_US = 1000 * 1000,
     STRANGERS = 256,
     SEARCH_EVERY_US = 1000 * 1000,
     SWEEP_EVERY_US = 50 * 1000,
@@ -51,7 +53,7 @@ struct tenure {
     pid_t holders[HOLDERS_MAX];
     /* Of a file lock. */
     struct shown_numbers shown;
-    uint64_t searched_us;
+    uint64_t began_us, searched_us;
     pid_t *strangers; /* a cache of STRANGERS processes that have not inherited the file; or NULL */
     bool is_closed;
     /* Of `cairn lock`. */
@@ -183,6 +185,7 @@ struct tenure *tenure_begin(struct mount *mount, pid_t opener, const struct show
     struct tenure *tenure = mem_zalloc(sizeof *tenure);
     tenure->mount = mount;
     tenure->shown = *shown;
+    tenure->began_us = clock_now_us();
     list_append(&mount->fence.held, &tenure->link);
     tenure_add(tenure, opener);
     return tenure;
@@ -269,6 +272,22 @@ static bool covers_with_heirs(struct tenure *tenure, const pid_t *pids, size_t c
         adopt_orphans(tenure, pids, count);
     }
     return tenure_covers(tenure, pids, count);
+}
+
+/* An orphan may exit before its lock is suspended, and leave closed files behind. So it is looked for
+ * at its changes already. That reads /proc once for each tenure and process, and must stay cheap for
+ * a mount with many locks or with short ones. */
+static void adopt_early(struct fence *fence, const pid_t *pids, size_t count)
+{
+    struct list *link = fence->held.next;
+    for (int i = 0; i < EARLY_TENURES_MAX && link != &fence->held; i++, link = link->next) {
+        struct tenure *tenure = TENURE(link);
+        if (!tenure_covers(tenure, pids, count) &&
+            (clock_now_us() >= tenure->began_us + SHORT_TENURE_US || tenure->count == 0 ||
+             !is_alive(tenure->holders[0]))) {
+            adopt_orphans(tenure, pids, count);
+        }
+    }
 }
 
 void fence_confirm(struct mount *mount, uint64_t until_boot_us, uint64_t until_nodes_us)
@@ -361,6 +380,7 @@ enum write_verdict fence_judge(struct mount *mount, const pid_t *pids, size_t co
     }
     if (!list_is_empty(&fence->held) && now_us < fence->limit.boot_us) {
         lower_deadline(deadline_us, fence->limit); /* I3 */
+        adopt_early(fence, pids, count);
         return verdict;
     }
     LIST_FOR(link, &fence->held)

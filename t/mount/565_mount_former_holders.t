@@ -55,7 +55,7 @@ sub saved {
     return read_bytes(wait_until("$name to be saved", $find));
 }
 
-my @files = qw(draft edit log daemon bystander reader late state victim);
+my @files = qw(draft edit log brief daemon bystander reader late state victim);
 write_bytes($other->path($_), 'old') for @files;
 
 my $orphan_script = qq{setsid --fork "\$@"; until test -e $local/end; do sleep 0.2; done};
@@ -64,8 +64,9 @@ my %shell = (
     reader    => shell($cut, 'flock', '--shared', $cut->path('reader.lock')),
     bystander => shell($cut),
     closer    => shell($cut),
-    # The processes that opened and locked this one's lock have exited.
+    # The processes that opened and locked the locks of these two have exited.
     daemon  => shell($cut,    'flock', $cut->path('daemon.lock'), 'setsid', '--fork'),
+    brief   => shell($cut,    'flock', $cut->path('brief.lock'),  'setsid', '--fork'),
     # This one's locker lives, but is no longer its ancestor.
     orphan  => shell($cut, 'flock', $cut->path('orphan.lock'), 'sh', '-c', $orphan_script, '-'),
     command => shell($paused, @cairn,  qw(lock --ttl 10s service --)),
@@ -78,9 +79,12 @@ is(run($shell{closer},  'exec 9>closer.lock; flock 9'),          0, 'a shell loc
 is(run($shell{command}, 'exec 3>state; printf half >&3'),        0, 'the command of cairn lock writes');
 is(run($shell{$_},      "exec 7>$_; printf 'by the $_' >&7"), 0, "the $_ writes")
     for qw(daemon bystander reader);
+is(run($shell{brief}, 'exec 7>>brief'), 0, 'another daemon opens a log');
 
 # --- The locks are suspended, and then lost
 $cluster->host_link(1, is_cut => 1);
+is(run($shell{brief}, 'printf appended >&7'), 0, 'it appends, and exits before its lock is suspended');
+finish($shell{brief});
 is(run($shell{holder}, '/usr/bin/printf appended >&5'), 0, 'a child of the holder appends, and exits');
 kill 'STOP', $paused->pid, $shell{command}{pid};
 my ($status) = run_command([ @cairn, qw(lock service -- sh -c), 'printf successor >' . $other->path('state') ]);
@@ -96,6 +100,7 @@ is(saved($cut, 'draft'),  'outdated',      "the former holder's draft is saved")
 is(saved($cut, 'edit'),   'NEW',           'and its edit');
 is(saved($cut, 'log'),    'oldappended',   'and the append of its child');
 is(saved($cut, 'daemon'), 'by the daemon', 'and the draft of a daemon that inherited its lock');
+is(saved($cut, 'brief'),  'oldappended',   'and the append of the one that has exited');
 for my $change ('printf x >victim', 'printf x >>victim', 'printf x >new', 'mkdir new', 'rm victim',
     'mv victim new', 'ln -s victim new', 'chmod 600 victim', 'truncate -s 1 victim')
 {
