@@ -85,6 +85,26 @@ for my $way (sort keys %ways) {
     is(cairn(qw(diff p/), $way), '', "nothing differs after $way");
 }
 
+# A file that has hard links, now or in the copy, cannot be restored in place.
+for my $case (qw(both now then)) {
+    my ($file, $link) = map { $m->path("p/$case-$_") } qw(file link);
+    write_bytes($file, 'old');
+    link $file, $link or die "link: $!" if $case ne 'now';
+    cairn('backup', "$directory/$case");
+    cairn('export', "$directory/$case.jsonl");
+    link $file, $link or die "link: $!" if $case eq 'now';
+    if ($case eq 'then') { unlink $file, $link; write_bytes($file, 'plain') }
+    my $linked = hold($file);
+    for my $command ([ qw(restore --merge), "$directory/$case" ], [ 'import', "$directory/$case.jsonl" ]) {
+        my ($exit, undef, $err) = $cluster->cairn(@$command);
+        like("$exit $err", qr{^[1-9].*cannot replace p/$case-\w+: it is locked}s, "$command->[0] refuses, links $case");
+        ok(is_locked("p/$case-file"), 'and the lock stays');
+    }
+    close $linked;
+    ok(wait_until('the restore', sub { ($cluster->cairn(qw(restore --merge), "$directory/$case"))[0] eq '0' }),
+        'until the unlock');
+}
+
 # The undo of a rename or of a hard link brings back a record that has no number.
 for my $verb (qw(mv ln)) {
     for my $top (qw(p s)) {    # with a rule, and with only a snapshot

@@ -281,6 +281,9 @@ int load_flush(struct load *load)
     while (batch->count > 0) {
         size_t wrong;
         int status = send_batch(load, &wrong);
+        if (status == NAMES_LOCKED) {
+            return cairn_error(CAIRN_EXISTS)->exit_code;
+        }
         if (wrong != SIZE_MAX) {
             const struct cairn_request *request = &batch->requests[wrong];
             return ctl_fail_key(load->ctl, status, request->key, request->key_size);
@@ -473,6 +476,8 @@ static int put_large(struct load *load, const struct cairn_request *put,
         }
         if (reader && reader->exit_code != 0) {
             exit_code = reader->exit_code;
+        } else if (status == NAMES_LOCKED) {
+            exit_code = cairn_error(CAIRN_EXISTS)->exit_code;
         } else if (!may_repeat(status)) {
             exit_code = ctl_fail_key(load->ctl, status, put->key, put->key_size);
         } else if (follow_is_over() || time(NULL) > until) {

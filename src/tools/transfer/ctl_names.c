@@ -5,7 +5,11 @@
 #include <stdlib.h>
 
 #include "base/err.h"
+#include "base/internal_key.h"
+#include "base/mem.h"
+#include "client/file_access.h"
 #include "client/files/names.h"
+#include "fsformat/xattr_list.h"
 
 /* A linked inode whose link count changes. */
 struct shared {
@@ -23,6 +27,15 @@ struct named {
     struct cairn_request *writes;
     size_t write_count;
     const struct cairn_request *release;
+    struct replaced *replaced; /* one for each put */
+    struct cairn_check *checks;
+    size_t check_count;
+};
+
+/* The keys that show whether the file that a put replaces is locked. */
+struct replaced {
+    char inode[CAIRN_CONTENT_KEY_BYTES];
+    char table[INTERNAL_KEY_BYTES];
 };
 
 static int compare(const void *left, const void *right)
@@ -95,6 +108,83 @@ static int ask_counts(struct ctl *ctl, struct named *named)
     }
     free(asks);
     free(found);
+    return status;
+}
+
+/* --- Locks */
+
+static int read_meta(struct ctl *ctl, const char *key, struct cairn_meta *meta)
+{
+    struct cairn_request get = { .verb = CAIRN_GET_META, .key = key, .key_size = strlen(key) };
+    struct cairn_result result = { 0 };
+    int status = cairn_call(ctl_open(ctl), &get, &result);
+    *meta = result.meta;
+    cairn_result_free(&result);
+    return status;
+}
+
+static void add_check(struct named *named, const char *key, uint64_t version)
+{
+    named->checks[named->check_count++] =
+        (struct cairn_check){ .key = key,
+                              .key_size = strlen(key),
+                              .condition = version ? CAIRN_IF_VERSION : CAIRN_IF_ABSENT,
+                              .version = version };
+}
+
+/* The key is about to lead to another file, which a second host could lock. Returns NAMES_LOCKED if
+ * its present file has a lock table (fuse/file/lock_place.c). The transaction checks that again. */
+static int require_unlocked(struct ctl *ctl, struct named *named, struct span key,
+                            const struct cairn_meta *there, struct replaced *replaced)
+{
+    struct cairn_meta file = *there, table;
+    char list[XATTR_KEY_BYTES];
+    bool is_link = there->attributes.form == CAIRN_NAME;
+    int status = 0;
+    if (is_link) {
+        cairn_content_key(there, replaced->inode);
+        key = span_of_string(replaced->inode);
+        status = read_meta(ctl, replaced->inode, &file);
+    }
+    if (status != 0) {
+        return status == CAIRN_NOT_FOUND || status == CAIRN_DENIED ? 0 : status;
+    }
+    if (xattr_id(&file) != 0) {
+        xattr_key(xattr_id(&file), list);
+        key = span_of_string(list);
+    }
+    internal_key_of_place(key, replaced->table);
+    file_access_note_lock_place(ctl_open(ctl), key.data, key.size);
+    status = read_meta(ctl, replaced->table, &table);
+    if (status != CAIRN_NOT_FOUND) {
+        return status == 0 ? NAMES_LOCKED : status == CAIRN_DENIED ? 0 : status;
+    }
+    add_check(named, replaced->table, 0);
+    if (is_link && xattr_id(&file) == 0) { /* a first lock changes the inode */
+        add_check(named, replaced->inode, file.version);
+    }
+    return 0;
+}
+
+static int require_all_unlocked(struct ctl *ctl, struct named *named,
+                                const struct cairn_request *puts, const struct cairn_meta *there,
+                                size_t count)
+{
+    int status = 0;
+    for (size_t i = 0; i < count && status == 0; i++) {
+        struct span key = span_of(puts[i].key, puts[i].key_size);
+        char text[100];
+        if (there[i].version != 0) {
+            status = require_unlocked(ctl, named, key, &there[i], &named->replaced[i]);
+        }
+        if (status == NAMES_LOCKED) {
+            ctl_fail(CAIRN_EXISTS,
+                     "cannot replace %s: it is locked, and a file that has or gets hard links "
+                     "would lose its lock; release the lock and run the command again (if its "
+                     "holder is gone, lock and unlock the file once)",
+                     ctl_escape(key.data, key.size, text, sizeof text));
+        }
+    }
     return status;
 }
 
@@ -171,10 +261,18 @@ static void add_count(struct named *named, struct shared *shared)
 
 static int transact(struct ctl *ctl, const struct named *named)
 {
-    struct cairn_transaction transaction = { .writes = named->writes,
+    struct cairn_transaction transaction = { .checks = named->checks,
+                                             .check_count = named->check_count,
+                                             .writes = named->writes,
                                              .write_count = named->write_count };
     struct cairn_outcome outcome;
     int status = cairn_transact(ctl_open(ctl), &transaction, &outcome);
+    /* Without a grant on all lock tables, a request can prove the right to only one. */
+    if (status == CAIRN_DENIED && transaction.check_count > 0) {
+        cairn_outcome_free(&outcome);
+        transaction.check_count = 0;
+        status = cairn_transact(ctl_open(ctl), &transaction, &outcome);
+    }
     bool is_refused = status == CAIRN_EXISTS || status == CAIRN_NOT_FOUND ||
                       status == CAIRN_CONDITION_FAILED || status == CAIRN_LINKED;
     cairn_outcome_free(&outcome);
@@ -187,13 +285,16 @@ int names_put(struct ctl *ctl, const struct cairn_request *puts, const struct ca
     size_t most = count + 1 + (contents ? contents->count : 0) + 4 * count;
     struct named named = { .shared = calloc(2 * count + 1, sizeof *named.shared),
                            .writes = calloc(most, sizeof *named.writes),
-                           .release = release };
+                           .release = release,
+                           .replaced = mem_alloc((count + 1) * sizeof *named.replaced),
+                           .checks = mem_alloc((2 * count + 1) * sizeof *named.checks) };
     int status = named.shared && named.writes ? 0 : CAIRN_NO_MEMORY;
     for (size_t i = 0; i < count && status == 0; i++) {
         add_change(&named, &puts[i].attributes, 1);
         add_change(&named, &there[i].attributes, -1);
     }
     sum_up(&named);
+    status = status ? status : require_all_unlocked(ctl, &named, puts, there, count);
     status = status ? status : ask_counts(ctl, &named);
     if (status == 0) {
         add_puts(&named, puts, there, count);
@@ -205,5 +306,7 @@ int names_put(struct ctl *ctl, const struct cairn_request *puts, const struct ca
     }
     free(named.shared);
     free(named.writes);
+    mem_free(named.replaced);
+    mem_free(named.checks);
     return status;
 }

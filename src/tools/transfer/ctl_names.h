@@ -9,7 +9,12 @@
 #ifndef TOOLS_CTL_NAMES_H
 #define TOOLS_CTL_NAMES_H
 
+#include <limits.h>
+
 #include "tools/cli/ctl_batch.h"
+
+/* A file that would be replaced is locked. names_put has printed the error. */
+enum { NAMES_LOCKED = INT_MAX };
 
 /* Writes the keys in one transaction that also updates the link count of each affected inode.
  *
@@ -20,7 +25,8 @@
  *   release   NULL, or the delete of a temporary key with a large value (record_move_delete). The
  *             put or content that has the same `value` pointer takes over that value
  *
- * Returns 0 or a status. CAIRN_ABORTED means that a key has changed since `there` was read. */
+ * Returns 0, NAMES_LOCKED or a status. CAIRN_ABORTED means that a key has changed since `there` was
+ * read. */
 int names_put(struct ctl *ctl, const struct cairn_request *puts, const struct cairn_meta *there,
               size_t count, const struct batch *contents, const struct cairn_request *release);
 
