@@ -83,12 +83,18 @@ static const struct locks_hooks hooks = { wake_at, confirmed, lost, changed, sto
 
 /* --- Holders */
 
-struct locker *holder_begin_call(struct description *description)
+struct locks *holder_locks(struct mount *mount)
 {
-    struct mount *mount = description->data->mount;
     if (mount->locks == NULL) {
         mount->locks = locks_new(mount->cairn, &lock_times_usual, &hooks, mount);
     }
+    return mount->locks;
+}
+
+struct locker *holder_begin_call(struct description *description)
+{
+    struct mount *mount = description->data->mount;
+    holder_locks(mount);
     if (description->locker == NULL) {
         struct holder *holder = mem_alloc(sizeof *holder);
         *holder = (struct holder){ .mount = mount,

@@ -15,6 +15,8 @@ void holder_end_call(struct locker *locker);
 uint64_t holder_flock_owner(const struct locker *locker);
 /* Call it before an exclusive lock is reported as granted to the thread. */
 void holder_note_exclusive(struct locker *locker, pid_t thread);
+/* The mount's locks, which are created at the first call. */
+struct locks *holder_locks(struct mount *mount);
 /* The `patience_us` of the mount's lock requests. */
 uint64_t holder_patience_us(const struct mount *mount);
 

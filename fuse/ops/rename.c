@@ -16,6 +16,7 @@
 #include "base/check.h"
 #include "dentry_change.h"
 #include "fuse/file/damage.h"
+#include "fuse/file/name_lock.h"
 #include "fuse/file/writeback.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
@@ -37,6 +38,7 @@ struct side {
     struct name name;
     struct tree tree;
     struct file_pause pause;
+    struct name_lock lock;
     struct inode *moving; /* the directory that was marked is_moving; a reference, or NULL */
     struct inode *inode;  /* of what was found; a reference, or NULL */
 };
@@ -46,6 +48,8 @@ struct rename {
     struct side from, to;
     struct side *reading;
     unsigned flags, attempts;
+    size_t lock_checks; /* the first conditions of the transaction, on lock tables */
+    int refusal;        /* the status that they may have caused */
     uint64_t asks_again_us;
     uint64_t same_version; /* of the source link when the target was last found to be its file */
     bool replaces_any;
@@ -146,6 +150,31 @@ static void drop_replaced(struct rename *self)
     file_removed(&self->op, &self->keep, inode, is_known ? meta : &(struct cairn_meta){ 0 });
 }
 
+static void yielded(struct op *op, int error)
+{
+    if (!op_failed(op, error)) {
+        again(OP_STATE(struct rename, op));
+    }
+}
+
+static void source_unlocked(struct op *op, int error)
+{
+    struct rename *self = OP_STATE(struct rename, op);
+    if (error != 0 || !op_await_name_lock(op, &self->to.lock, self->refusal, yielded)) {
+        yielded(op, error);
+    }
+}
+
+/* Returns whether a lock on a name may have refused the transaction. */
+static bool awaits_locks(struct rename *self, const struct cairn_outcome *outcome)
+{
+    self->refusal = outcome->status;
+    return self->lock_checks > 0 &&
+           (outcome->status == CAIRN_DENIED || outcome->failed < self->lock_checks) &&
+           (op_await_name_lock(&self->op, &self->from.lock, self->refusal, source_unlocked) ||
+            op_await_name_lock(&self->op, &self->to.lock, self->refusal, yielded));
+}
+
 static void sent(struct op *op, const struct cairn_outcome *outcome)
 {
     struct rename *self = OP_STATE(struct rename, op);
@@ -155,6 +184,9 @@ static void sent(struct op *op, const struct cairn_outcome *outcome)
                      (status != 0 && data_errno(status) == EINVAL && name_is_link(&self->to.name));
     self->to.name.refusals += status == CAIRN_MOVED && self->attempts > ATTEMPTS_MIN / 2;
     op->must_finish = false;
+    if (awaits_locks(self, outcome)) {
+        return;
+    }
     if (status == CAIRN_EXISTS || status == CAIRN_NOT_FOUND || status == CAIRN_CONDITION_FAILED ||
         status == CAIRN_MOVED || status == CAIRN_ABORTED || is_linked) {
         conflicted(self);
@@ -232,6 +264,15 @@ static void note_ancestors(struct plan *plan, struct mount *mount, const struct 
     }
 }
 
+static size_t check_lock(struct side *side, struct mount *mount, struct cairn_check *check)
+{
+    const struct resolve *found = &side->name.found;
+    struct span key = span_of(found->target.key, found->target.key_size);
+    return found->kind == RESOLVE_FILE
+               ? name_lock_check(&side->lock, mount, key, &found->value_meta, check)
+               : 0;
+}
+
 static void send_plan(struct op *op, int error)
 {
     struct rename *self = OP_STATE(struct rename, op);
@@ -246,19 +287,22 @@ static void send_plan(struct op *op, int error)
     }
     struct plan plan;
     struct cairn_link_writes links;
-    struct cairn_check check;
+    struct cairn_check checks[3];
     struct mapping_target marker;
     uint64_t ancestors[INODE_DEPTH_MAX], above_to[INODE_DEPTH_MAX], above_from[INODE_DEPTH_MAX];
     const struct cairn_range *ranges[2];
     error = plan_init(&plan, op->mount, &from->tree, &to->tree, is_exchange(self));
     if (!op_failed(op, error)) {
-        struct cairn_transaction transaction = { .checks = &check, .ranges = ranges };
+        struct cairn_transaction transaction = { .checks = checks, .ranges = ranges };
+        size_t count = check_lock(from, op->mount, checks);
+        count += is_exchange(self) ? check_lock(to, op->mount, checks + count) : 0;
+        self->lock_checks = count;
         if (!is_exchange(self)) {
             plan_replacement(self, &plan, &links);
         }
         /* Otherwise a record of the same directory is a condition already. */
         if (!is_exchange(self) && from->name.directory != to->name.directory) {
-            transaction.check_count = name_check_directory(&to->name, op->mount, &check, &marker);
+            count += name_check_directory(&to->name, op->mount, checks + count, &marker);
             plan.writes[0].ancestors = ancestors;
             plan.writes[0].ancestor_count = name_ancestors(&to->name, op->mount, ancestors);
         }
@@ -271,6 +315,7 @@ static void send_plan(struct op *op, int error)
                 ranges[transaction.range_count++] = side->tree.range;
             }
         }
+        transaction.check_count = count;
         transaction.writes = plan.writes;
         transaction.write_count = plan.write_count;
         transaction.moves = plan.moves;
@@ -444,13 +489,6 @@ static void take_inode(struct side *side, struct mount *mount)
         inode = name_match(&side->name, mount);
     }
     side->inode = inode != NULL ? inode_ref(inode) : NULL;
-}
-
-static void yielded(struct op *op, int error)
-{
-    if (!op_failed(op, error)) {
-        again(OP_STATE(struct rename, op));
-    }
 }
 
 static bool yields(struct op *op, const struct name *name)
