@@ -54,6 +54,17 @@ static void step(struct lock_object *object)
     }
 }
 
+static bool needs_session(const struct locks *locks)
+{
+    LIST_FOR(link, &locks->objects)
+    {
+        if (OBJECT(link, link)->grants.table.count > 0 || OBJECT(link, link)->current != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void locks_run(struct locks *locks)
 {
     if (locks->is_running) {
@@ -62,6 +73,10 @@ void locks_run(struct locks *locks)
     locks->is_running = true;
     for (struct list *link; (link = list_take_first(&locks->runnable)) != NULL;) {
         step(OBJECT(link, in_runnable));
+        if (locks->has_stranded_lines && session_has_begun(&locks->session) &&
+            !needs_session(locks)) {
+            locks_give_up(locks); /* the next request starts another session */
+        }
     }
     locks->is_running = false;
 }
@@ -140,6 +155,7 @@ static void drop_all(struct locks *locks)
 {
     CHECK(locks->is_running && locks->session.state == SESSION_NONE);
     locks->suspended_us = 0;
+    locks->has_stranded_lines = false;
     locks->hooks.lost(locks->arg);
     LIST_FOR(link, &locks->objects)
     {

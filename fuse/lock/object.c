@@ -199,8 +199,7 @@ static void become_stale(struct lock_object *object, bool pauses)
     object->retry_us = clock_now_us() + object->retry_pause_us;
 }
 
-/* Goes back to the guess of a new object. Lines that the mount may not remove end with its
- * session. */
+/* Goes back to the guess of a new object. */
 static void forget_table(struct lock_object *object)
 {
     free(object->stored.text);
@@ -208,6 +207,13 @@ static void forget_table(struct lock_object *object)
     object->stored.lines.count = 0;
     object->state = OBJECT_CURRENT;
     object->seen = 0;
+}
+
+/* The user has lost access to the table. The mount's lines in it can end only with its session. */
+static void abandon_table(struct lock_object *object)
+{
+    object->locks->has_stranded_lines |= own_lines(object, &object->stored)->count > 0;
+    forget_table(object);
 }
 
 static bool has_nothing_to_keep(const struct lock_object *object)
@@ -266,7 +272,7 @@ static void table_read(void *arg, struct cairn_result *result)
         become_stale(object, true);
         error = lock_record_may_retry(result->status) ? 0 : lock_record_errno(result->status);
         if (result->status == CAIRN_DENIED && has_nothing_to_keep(object)) {
-            forget_table(object);
+            abandon_table(object);
         }
     }
     if (error != 0) {
@@ -282,7 +288,7 @@ static void note_refusal(struct lock_object *object, int status)
     bool was_claim = queue_refuse_write(object, lock_record_errno(status));
     become_stale(object, !was_claim);
     if (status == CAIRN_DENIED && !was_claim && has_nothing_to_keep(object)) {
-        forget_table(object);
+        abandon_table(object);
     }
 }
 

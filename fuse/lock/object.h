@@ -17,6 +17,7 @@ struct locks {
     struct list active;        /* those with a request, or with a table that is not settled */
     struct list runnable;      /* those that may be able to take a step */
     bool is_running;
+    bool has_stranded_lines;           /* of released locks, which the user may not remove */
     uint64_t used_us;                  /* when an object last ended; monotonic */
     uint64_t suspended_us;             /* when the log said so; else 0 */
     struct lock_table own, stored_own; /* object.c: room for comparisons */
