@@ -14,7 +14,9 @@ enum table_use locks_judge_table(struct locks *locks, const char *text, size_t s
         } else if (session != LOCK_WAITER_SESSION) {
             enum rival_verdict verdict = rivals_verdict(&locks->rivals, session);
             rivals_contest(&locks->rivals, session);
-            use = verdict == RIVAL_ALIVE ? TABLE_HELD : verdict == RIVAL_GONE ? use : TABLE_IN_DOUBT;
+            use = verdict == RIVAL_ALIVE  ? TABLE_HELD
+                  : verdict == RIVAL_GONE ? use
+                                          : TABLE_IN_DOUBT;
         }
     }
     lock_table_fini(&table);

@@ -90,7 +90,8 @@ static void link_answered(void *arg, struct cairn_result *result)
     struct link *self = arg;
     op_end_wait(&self->op);
     bool is_outdated = result->status == CAIRN_EXISTS || result->status == CAIRN_CONDITION_FAILED;
-    bool may_retry = (is_outdated || result->status == CAIRN_DENIED) && ++self->attempts < ATTEMPTS_MAX;
+    bool may_retry =
+        (is_outdated || result->status == CAIRN_DENIED) && ++self->attempts < ATTEMPTS_MAX;
     if (may_retry && op_await_name_lock(&self->op, &self->lock, result->status, link_again)) {
         return;
     }
