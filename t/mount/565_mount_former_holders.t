@@ -136,7 +136,7 @@ my $far = Cairn::Mount->new(source => $cluster->endpoints, launcher => $cluster-
 write_bytes($far->path('output'), 'old');
 my $writer = shell($far);
 my $job = "printf new; touch $local/held; until test -e $local/go; do sleep 0.1; done";
-run($writer, "{ @cairn lock output.lock -- sh -c '$job' >output & }");
+run($writer, "{ @cairn lock output.lock -- sh -c '$job' >output 2>&1 3>&1 & }");
 wait_until('the command to start', sub { -e "$local/held" });
 $cluster->host_link(2, ms => 2000);
 write_bytes("$local/go", '');

@@ -6,12 +6,14 @@
  * changes back until it has a limit that lies in the future. */
 #include "tools/lock/lock_mounts.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -42,7 +44,7 @@ struct lock_mounts {
     struct courier *couriers;
     struct mount_path_table table;
     const char *endpoints;
-    atomic_bool is_closing; /* standard output */
+    atomic_bool is_closing; /* the inherited files */
 };
 
 /* Signals must interrupt the main thread, so the new one blocks them. */
@@ -132,15 +134,45 @@ struct lock_mounts *lock_mounts_start(struct ctl *ctl)
     return all.couriers != NULL ? &all : NULL;
 }
 
+/* Whether the descriptor is a file on a mount that has taken a report. */
+static bool is_on_mount(struct lock_mounts *all, int fd)
+{
+    struct stat file;
+    bool is_found = false;
+    if (fstat(fd, &file) != 0) {
+        return errno != EBADF; /* a mount that cannot reach the cluster, or a removed file */
+    }
+    pthread_mutex_lock(&all->mutex);
+    for (const struct courier *at = all->couriers; at != NULL; at = at->next) {
+        is_found |= at->mount->device == file.st_dev && at->delivered != 0;
+    }
+    pthread_mutex_unlock(&all->mutex);
+    return is_found && S_ISREG(file.st_mode);
+}
+
 /* If the close fails, the mount keeps the file, and says so in its answer to the last report. */
+static void replace_output(struct lock_mounts *all, int fd, int nothing)
+{
+    int flags = fcntl(fd, F_GETFL);
+    if (flags >= 0 && (flags & O_ACCMODE) != O_RDONLY && is_on_mount(all, fd)) {
+        dup2(nothing, fd);
+    }
+}
+
 static void *close_output(void *arg)
 {
     struct lock_mounts *all = arg;
-    struct stat file;
-    bool is_file = fstat(STDOUT_FILENO, &file) != 0 || S_ISREG(file.st_mode);
-    int nothing = is_file ? open("/dev/null", O_WRONLY | O_CLOEXEC) : -1;
-    if (nothing >= 0 && nothing != STDOUT_FILENO) {
-        dup2(nothing, STDOUT_FILENO);
+    int nothing = open("/dev/null", O_WRONLY | O_CLOEXEC);
+    DIR *descriptors = nothing >= 0 ? opendir("/proc/self/fd") : NULL;
+    for (const struct dirent *at; descriptors != NULL && (at = readdir(descriptors)) != NULL;) {
+        if (at->d_name[0] != '.') {
+            replace_output(all, (int)strtol(at->d_name, NULL, 10), nothing);
+        }
+    }
+    if (descriptors != NULL) {
+        closedir(descriptors);
+    }
+    if (nothing >= 0) {
         close(nothing);
     }
     atomic_store(&all->is_closing, false);

@@ -16,8 +16,9 @@ struct lock_mounts *lock_mounts_start(struct ctl *ctl);
 void lock_mounts_report(struct lock_mounts *mounts, const struct cairn_lock *lock,
                         enum lock_ioctl_state state);
 
-/* Begins to close this process's standard output if it is a file. After `cairn lock … >FILE` that
- * is the file's last descriptor, so a mount stores the command's output only then. */
+/* Begins to close the files that this process has open for writing on the mounts. After `cairn lock
+ * … >FILE 2>&1` it has the file's last descriptors, so a mount stores the command's output only
+ * then. That may include standard error, and later messages are then lost. */
 void lock_mounts_close_output(struct lock_mounts *mounts);
 bool lock_mounts_is_closing(struct lock_mounts *mounts);
 
