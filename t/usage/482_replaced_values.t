@@ -107,6 +107,22 @@ subtest 'history and snapshots' => sub {
     ok(must($cluster, qw(get --at kept alice/dump)) eq version('h'), 'a named snapshot keeps its version');
 };
 
+subtest 'a read snapshot under a new primary' => sub {
+    start(nodes => 3);
+    $cluster->wait_settled;
+    must($cluster, qw(put alice/a), { input => 'a' x $MiB });
+    must($cluster, qw(put alice/dump), { input => version('a') });
+    my $holder = $cluster->primary_of('alice/dump');
+    my $export = begin_reading(qw(export - alice/));
+    $cluster->pause($holder);
+    must($cluster, qw(--timeout 60s put alice/dump), { input => version($_) }) for qw(b c d e f g h);
+    $cluster->resume($holder);
+    my ($exit, $got) = $export->();
+    ok($exit == 0 && $got =~ /a108/ && $got !~ /h108/, 'the export shows its version');
+    ok(await_replaced(36), 'the excess is freed afterwards');
+    $cluster->destroy;
+};
+
 subtest 'deleting' => sub {
     start(standalone => 1);
     for my $i (1 .. 12) {

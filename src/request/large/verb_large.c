@@ -22,6 +22,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "request/snapshot/snapshot.h"
 #include "request/txn/verb_txn_private.h"
 #include "request/usage/quota_replaced.h"
 #include "store/history/command_history.h"
@@ -308,12 +309,15 @@ static bool is_due(struct large_item *item, uint64_t now_ms, bool is_primary, ui
     return is_primary && !item->is_busy && now_ms >= item->seen_ms + old_ms;
 }
 
-static bool is_due_early(struct replica *primary, struct large_item *note, uint64_t now_ms)
+/* Only the holder of a snapshot knows which chunks it shows, so a later primary keeps them all. */
+static bool is_due_early(const struct requests *requests, struct replica *primary,
+                         struct large_item *note, uint64_t now_ms)
 {
     if (note->early_ms == 0 || now_ms < note->early_ms || note->is_busy) {
         return false;
     }
     note->is_held = store_note_is_in_snapshot(replica_store(primary), note);
+    note->is_held |= snapshots_are_held_elsewhere(requests->snapshots, replica_group(primary));
     note->early_ms = note->is_held ? now_ms + HELD_MS : note->early_ms;
     return !note->is_held;
 }
@@ -330,7 +334,7 @@ static void check_notes(struct requests *requests, struct replica *replica, uint
         struct large_item *note = container_of(link, struct large_item, link);
         bool is_old = is_due(note, now_ms, is_primary, requests->host.replaced_ms);
         if (requests->freeing < ROUNDS_MAX &&
-            (is_old || (is_primary && is_due_early(replica, note, now_ms)))) {
+            (is_old || (is_primary && is_due_early(requests, replica, note, now_ms)))) {
             process_note(requests, replica, note);
         } else if (!is_first && !note->is_held && ++passed > PASSED_MAX) {
             return;

@@ -69,6 +69,9 @@ uint64_t snapshot_holder(const struct request *request, uint64_t id, uint32_t gr
 /* Whether a snapshot in use still needs this replica's data, although the replica has left its
  * group. */
 bool snapshots_need(const struct snapshots *snapshots, struct replica *replica, uint64_t now_us);
+/* Whether another node holds this group's part of an open snapshot. This node knows only the
+ * snapshots that were taken while it was the primary of some partition. */
+bool snapshots_are_held_elsewhere(const struct snapshots *snapshots, uint32_t group);
 /* Whether a snapshot known to this node is in use. With `lately`, also true if one was in use a
  * short while ago. */
 bool snapshots_are_read(const struct snapshots *snapshots, bool lately, uint64_t now_us);

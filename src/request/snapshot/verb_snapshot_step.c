@@ -170,6 +170,19 @@ bool snapshots_need(const struct snapshots *snapshots, struct replica *replica, 
     return false;
 }
 
+bool snapshots_are_held_elsewhere(const struct snapshots *snapshots, uint32_t group)
+{
+    LIST_FOR(link, &snapshots->known)
+    {
+        const struct snapshot *snapshot = container_of(link, struct snapshot, link);
+        uint64_t holder = group < snapshot->group_count ? snapshot->holders[group] : 0;
+        if (holder != 0 && holder != snapshots->requests->host.node_id) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool snapshots_are_read(const struct snapshots *snapshots, bool lately, uint64_t now_us)
 {
     LIST_FOR(link, &snapshots->known)
