@@ -26,7 +26,9 @@
  *     chunk has arrived.
  * C5  A staged cell leaves memory only after the shelf was offered a copy. Only staged cells have
  *     copies.
- * C6  The cells before `resend_from` have no chunk of an aborted upload. */
+ * C6  The cells before `resend_from` have no chunk of an aborted upload.
+ * C7  While the put is in flight, no other request of its upload is, and only its answer ends the
+ *     store. */
 #include "client/large/content.h"
 
 #include <stdlib.h>
@@ -575,6 +577,7 @@ static int take_error(struct core_content *content)
 static void finish_store(struct core_content *content, struct cairn_result *result)
 {
     cairn_done done = content->done;
+    CHECK(done && !content->is_publishing); /* C7 */
     content->done = NULL;
     done(content->done_arg, result);
 }
@@ -587,7 +590,7 @@ static void notify(struct core_content *content)
     }
     void (*moved)(void *arg) = content->moved;
     content->moved = NULL;
-    if (content->done && content->error) {
+    if (content->done && content->error && !content->is_publishing) { /* C7 */
         struct cairn_result result = { .status = take_error(content) };
         finish_store(content, &result);
     } else if (moved) {
@@ -867,7 +870,7 @@ static void pump(struct core_content *content)
         }
     }
     if (content->done && content->error == 0 && !is_waiting && content->sending == 0 &&
-        !content->is_publishing) {
+        !content->is_asking && !content->is_publishing) { /* C7 */
         publish(content);
         if (content->error == 0) {
             return;

@@ -22,7 +22,7 @@ static struct scene {
     bool is_shelf_full;
     int copy_count;
 
-    int refusal;                             /* of all writes; or 0 */
+    int refusal, read_refusal;               /* of all writes, and of all reads; or 0 */
     uint8_t newest[REFERENCE_UPLOAD_BYTES];  /* the upload of the last chunk that arrived */
     uint8_t aborted[REFERENCE_UPLOAD_BYTES]; /* by expire() */
     bool has_staged, is_abort_untold;
@@ -67,7 +67,7 @@ static int judge(struct fake *fake, struct span key)
 {
     bool is_chunk = key.size == CHUNK_KEY_BYTES;
     if (!is_writing || scene.refusal != 0) {
-        return is_writing ? scene.refusal : 0;
+        return is_writing ? scene.refusal : scene.read_refusal;
     }
     if (is_chunk ? memcmp(key.data, scene.aborted, sizeof scene.aborted) == 0
                  : scene.is_abort_untold) {
@@ -335,6 +335,38 @@ static void a_store_without_a_deadline_outlasts_an_outage(void **state)
     end();
 }
 
+static void a_failed_read_does_not_end_a_store_whose_put_is_sent(void **state)
+{
+    struct fake_call call = { 0 };
+    uint8_t byte;
+    begin(1);
+    assert_int_equal(write_range(0, (size_t)30 * CELL + 1), 0);
+    assert_int_equal(store(), 0);
+    assert_int_equal(write_range(scene.size, 1), 0); /* the store sends only its put */
+    scene.refusal = scene.read_refusal = ERR_UNAVAILABLE;
+    assert_int_equal(core_content_read(scene.content, 0, &byte, 1), ERR_BUSY);
+    start_store(&call, UINT32_MAX);
+    bool has_moved = false;
+    core_content_fetch(scene.content, on_moved, &has_moved);
+    fake_run(scene.fake, &has_moved, 600 * 1000);
+    assert_false(call.is_done);
+    assert_int_equal(core_content_read(scene.content, 0, &byte, 1), ERR_UNAVAILABLE);
+    scene.refusal = scene.read_refusal = 0;
+    assert_int_equal(finish_store(&call), 0);
+    end();
+}
+
+static void a_store_waits_for_the_answer_to_a_renewal(void **state)
+{
+    begin(1);
+    assert_int_equal(write_range(0, (size_t)30 * CELL + 1), 0); /* the store sends only its put */
+    idle(3 * minute_us / 1000);
+    expire();
+    core_content_renew(scene.content);
+    assert_int_equal(store(), 0);
+    end();
+}
+
 static void take_random_step(void)
 {
     uint64_t random = fake_random(scene.fake);
@@ -393,6 +425,8 @@ int main(void)
         cmocka_unit_test(an_idle_upload_is_renewed),
         cmocka_unit_test(the_error_of_a_past_outage_fails_no_write),
         cmocka_unit_test(a_store_without_a_deadline_outlasts_an_outage),
+        cmocka_unit_test(a_failed_read_does_not_end_a_store_whose_put_is_sent),
+        cmocka_unit_test(a_store_waits_for_the_answer_to_a_renewal),
         cmocka_unit_test(random_changes_survive_refusals_and_expiries),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
