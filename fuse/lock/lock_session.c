@@ -12,9 +12,13 @@
  * A heartbeat does not wait for the answer to the one before it. After an outage the next one is
  * therefore sent within a second, whatever has become of the earlier ones.
  *
+ * The key of a record may lie in a partition that is lost while others work. So a start that has no
+ * answer after two seconds is repeated under another id. The first record that is stored becomes
+ * the session, and the later ones are deleted.
+ *
  * Invariants:
  * S1. A lost session never returns: its record is created once, and heartbeats require it to exist.
- * S2. An outage alone ends no session. */
+ * S2. An outage alone ends no session that has locks. */
 #include "lock_session.h"
 
 #include <errno.h>
@@ -35,10 +39,13 @@ const struct lock_times lock_times_usual = {
     .idle_us = 30000 * 1000,
 };
 
+enum { STARTS_MAX = 8 }; /* unanswered ones */
+
 struct heartbeat {
     struct session *session;
     uint64_t id;
     uint64_t sent_us; /* clock_boot_us */
+    bool is_first;    /* it creates the record */
 };
 
 /* --- All lock records */
@@ -101,6 +108,7 @@ static void forget(struct session *session)
 {
     session->state = SESSION_NONE;
     session->id = session->until_boot_us = session->due_us = 0;
+    session->starts = 0;
 }
 
 static void confirm(struct session *session, const struct heartbeat *beat, uint64_t time_us)
@@ -125,6 +133,7 @@ static void note_start(struct session *session, const struct heartbeat *beat,
 {
     CHECK(session->state == SESSION_STARTING);
     if (result->status == 0) {
+        session->id = beat->id;
         session->state = SESSION_SUSPENDED;
         confirm(session, beat, result->meta.time_us);
         return;
@@ -160,14 +169,20 @@ static void note_heartbeat(struct session *session, const struct heartbeat *beat
     }
 }
 
+static void delete_record(struct session *session, uint64_t id);
+
 static void answered(void *arg, struct cairn_result *result)
 {
     struct heartbeat beat = *(struct heartbeat *)arg;
     struct session *session = beat.session;
     free(arg);
     session->in_flight--;
-    if (beat.id == session->id) {
-        (session->state == SESSION_STARTING ? note_start : note_heartbeat)(session, &beat, result);
+    if (beat.is_first && session->state == SESSION_STARTING) {
+        note_start(session, &beat, result);
+    } else if (beat.is_first && result->status == 0) {
+        delete_record(session, beat.id);
+    } else if (beat.id == session->id) {
+        note_heartbeat(session, &beat, result);
     }
 }
 
@@ -175,12 +190,21 @@ static void submit(struct session *session, struct cairn_request request, uint64
 {
     char key[INTERNAL_KEY_BYTES];
     struct heartbeat *beat = mem_alloc(sizeof *beat);
-    *beat = (struct heartbeat){ .session = session, .id = id, .sent_us = clock_boot_us() };
+    *beat = (struct heartbeat){ .session = session,
+                                .id = id,
+                                .sent_us = clock_boot_us(),
+                                .is_first = request.condition == CAIRN_IF_ABSENT };
     session_key(id, key);
     request = lock_record_request(key, request);
     session->in_flight++;
     int status = cairn_submit(session->cairn, &request, answered, beat, NULL);
     CHECK(status == 0); /* keys and values are well below their limits */
+}
+
+/* The delete has no deadline, because nobody else removes a record that no table names. */
+static void delete_record(struct session *session, uint64_t id)
+{
+    submit(session, (struct cairn_request){ .verb = CAIRN_DELETE, .timeout_ms = UINT32_MAX }, id);
 }
 
 /* The value tells an administrator which host holds the locks. The first write has no deadline,
@@ -203,12 +227,14 @@ static void write_record(struct session *session)
 
 void session_start(struct session *session)
 {
-    if (session->state != SESSION_NONE || clock_now_us() < session->due_us) {
+    if (session_has_begun(session) || session->starts == STARTS_MAX ||
+        clock_now_us() < session->due_us) {
         return;
     }
-    while (session->id == 0 || session->id == LOCK_WAITER_SESSION) {
+    do {
         session->id = host_random() | (uint64_t)1 << 63; /* see waiters_knock */
-    }
+    } while (session->id == LOCK_WAITER_SESSION);
+    session->starts++;
     session->state = SESSION_STARTING;
     write_record(session);
 }
@@ -218,10 +244,7 @@ void session_close(struct session *session)
     CHECK(session_has_begun(session));
     uint64_t id = session->id;
     forget(session);
-    submit(session,
-           (struct cairn_request){ .verb = CAIRN_DELETE,
-                                   .timeout_ms = (uint32_t)(session->times.trusted_us / 1000) },
-           id);
+    delete_record(session, id);
 }
 
 uint64_t session_tick(struct session *session, uint64_t now_us)

@@ -37,9 +37,10 @@ struct session {
     uint64_t nodes_ahead_us; /* their clock minus clock_boot_us, modulo 2^64 */
     uint64_t due_us;         /* of the next heartbeat, or of the next attempt to start */
     unsigned in_flight;      /* requests */
+    unsigned starts;         /* attempts since SESSION_NONE */
 };
 
-/* Starts a session, unless there is one or the last attempt has only just failed. */
+/* Starts a session, unless there is one or the last attempt is recent. */
 void session_start(struct session *session);
 /* Deletes the record. No event follows. */
 void session_close(struct session *session);

@@ -81,11 +81,23 @@ void locks_run(struct locks *locks)
     locks->is_running = false;
 }
 
+/* A session that no table names is not worth waiting for: its partition may be lost, and the next
+ * session has another key. */
+static void close_unused_session(struct locks *locks, uint64_t now_us)
+{
+    struct session *session = &locks->session;
+    if (session_has_begun(session) && list_is_empty(&locks->objects) &&
+        (!session_is_confirmed(session) || now_us >= locks->used_us + session->times.idle_us)) {
+        session_close(session);
+    }
+}
+
 /* --- Requests */
 
 void locks_submit(struct locks *locks, const struct lock_place *place, struct lock_request *request)
 {
     CHECK(request->object == NULL && (request->verb == LOCK_TAKE || !request->waits));
+    close_unused_session(locks, clock_now_us());
     struct lock_object *object = object_get(locks, place);
     request->object = object;
     request->state = REQUEST_QUEUED;
@@ -270,10 +282,7 @@ void locks_keep_access(const struct locks *locks)
 static uint64_t keep_session(struct locks *locks, uint64_t now_us)
 {
     struct session *session = &locks->session;
-    if (session_has_begun(session) && list_is_empty(&locks->objects) &&
-        now_us >= locks->used_us + session->times.idle_us) {
-        session_close(session);
-    }
+    close_unused_session(locks, now_us);
     uint64_t next_us = session_tick(session, now_us);
     if (session->state == SESSION_SUSPENDED && locks->suspended_us == 0 &&
         count_granted(locks) > 0) {

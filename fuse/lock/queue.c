@@ -379,7 +379,7 @@ static uint64_t due_us(const struct lock_request *request, uint64_t now_us)
 {
     const struct session *session = &request->object->locks->session;
     const uint64_t times_us[] = { request->announce_us, request->yield_until_us,
-                                  session->state == SESSION_NONE ? session->due_us : 0 };
+                                  session_has_begun(session) ? 0 : session->due_us };
     uint64_t next_us = expiry_us(request, now_us);
     for (size_t i = 0; i < sizeof times_us / sizeof *times_us; i++) {
         next_us = times_us[i] > now_us ? earlier(next_us, times_us[i]) : next_us;

@@ -578,6 +578,57 @@ static void test_an_outage_ends_no_lock(void **state)
     assert_int_equal(a->lockers[1].state, LOCKER_HOLDING);
 }
 
+static void test_a_session_that_cannot_start_gets_another_key(void **state)
+{
+    fake_cairn_delay_ms(a->cairn, 20 * 1000);
+    struct call *call = ask(a, 1, 'w');
+    pass(MS);
+    fake_cairn_delay_ms(a->cairn, 0);
+    assert_int_equal(settle(call), 0);
+    pass(21 * SECOND);
+    assert_int_equal(fake_cairn_keys(a->cairn), 2); /* the table, and one session */
+    assert_int_equal(now(b, 1, 'w'), EAGAIN);
+}
+
+static void test_a_long_outage_starts_few_sessions_and_leaves_one(void **state)
+{
+    fake_cairn_delay_ms(a->cairn, 60 * 1000);
+    struct call *call = ask(a, 1, 'w');
+    call->request.patience_us = UINT64_MAX;
+    pass(59 * SECOND);
+    assert_in_range(fake_cairn_pending(a->cairn), 1, 8);
+    fake_cairn_delay_ms(a->cairn, 0);
+    assert_int_equal(settle(call), 0);
+    pass(20 * SECOND);
+    assert_int_equal(fake_cairn_keys(a->cairn), 2);
+    assert_int_equal(a->losses, 0);
+}
+
+static char lost_key[INTERNAL_KEY_BYTES];
+
+/* Loses the partition of the first key that is written. */
+static void refuse_one_key(void *cairn, const struct cairn_request *request)
+{
+    if (lost_key[0] == '\0') {
+        snprintf(lost_key, sizeof lost_key, "%.*s", (int)request->key_size,
+                 (const char *)request->key);
+    }
+    if (request->key_size == strlen(lost_key) &&
+        memcmp(request->key, lost_key, request->key_size) == 0) {
+        refuse(cairn, request);
+    }
+}
+
+static void test_an_unused_session_that_is_suspended_is_replaced(void **state)
+{
+    assert_int_equal(now(a, 1, 'w'), 0);
+    assert_int_equal(now(a, 1, 'u'), 0);
+    fake_cairn_hook(a->cairn, refuse_one_key, a->cairn);
+    pass(lock_times_usual.trusted_us);
+    assert_int_equal(now(a, 1, 'w'), 0);
+    assert_int_equal(now(b, 1, 'w'), EAGAIN);
+}
+
 static void test_a_living_holder_refuses_at_once(void **state)
 {
     assert_int_equal(now(a, 1, 'w'), 0);
@@ -690,6 +741,9 @@ int main(void)
         TEST(test_a_downgrade_is_reported_before_the_suspension),
         TEST(test_a_refused_session_fails_the_lock),
         TEST(test_an_outage_ends_no_lock),
+        TEST(test_a_session_that_cannot_start_gets_another_key),
+        TEST(test_a_long_outage_starts_few_sessions_and_leaves_one),
+        TEST(test_an_unused_session_that_is_suspended_is_replaced),
         TEST(test_a_living_holder_refuses_at_once),
         TEST(test_dead_holders_are_ended_together_at_the_first_try),
         TEST(test_an_overdue_holder_that_returns_keeps_its_lock),
