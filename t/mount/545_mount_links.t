@@ -125,17 +125,28 @@ my $storm = <<'P';
 import os, random, sys
 root, seed, count = sys.argv[1], int(sys.argv[2]), int(sys.argv[3])
 random.seed(seed)
+has_lost_bytes = False
+def write(path, mode, text):
+    global has_lost_bytes
+    file = open(path, mode)
+    file.write(text)
+    try: file.close()
+    except OSError as e:
+        has_lost_bytes |= e.errno == 116
+        raise
 for i in range(count):
     a, b = ('%s/w/%d' % (root, random.randrange(12)) for _ in range(2))
     try:
         what = random.randrange(6)
-        if what == 0: open(a, 'x').write(a)
+        if what == 0: write(a, 'x', a)
         elif what < 3: os.link(a, b)
         elif what == 3: os.rename(a, b)
         elif what == 4: os.unlink(a)
-        else: open(a, 'a').write('more')
+        else: write(a, 'a', 'more')
     except OSError as e:
-        if e.errno not in (2, 17, 116, 16): raise
+        # A file whose close has met a conflict cannot be renamed or linked.
+        is_refused = e.errno == 5 and has_lost_bytes and 1 <= what <= 3
+        if e.errno not in (2, 17, 116, 16) and not is_refused: raise
 P
 mkdir "$m/w" or die;
 my $third = Cairn::Mount->new(source => $cluster->endpoints);
