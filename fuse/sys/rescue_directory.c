@@ -296,6 +296,15 @@ static int write_version(int directory, const char *name, const struct rescue *r
     return error;
 }
 
+/* Other users who may read the directory could hold its lock for ever, so the mount then does not
+ * wait. Without the lock, two mounts can only overshoot the bound. */
+static void take_turn(int directory)
+{
+    struct stat found;
+    bool is_private = fstat(directory, &found) == 0 && !(found.st_mode & (S_IRGRP | S_IROTH));
+    flock(directory, is_private ? LOCK_EX : LOCK_EX | LOCK_NB);
+}
+
 const char *rescue_directory_save(const struct rescue_directory *directory,
                                   const struct rescue *rescue, char name[NAME_MAX + 1])
 {
@@ -305,7 +314,7 @@ const char *rescue_directory_save(const struct rescue_directory *directory,
     if (error != NULL || listing == NULL) {
         return error != NULL ? error : strerror(ENOENT);
     }
-    flock(dirfd(listing), LOCK_EX); /* without it, two mounts can only overshoot the bound */
+    take_turn(dirfd(listing));
     uint64_t needed = rescue->data_bytes + 2 * (uint64_t)BLOCK_BYTES;
     if (measure(listing, &count) + needed > directory->bytes_max) {
         error = rescue_directory_full;
