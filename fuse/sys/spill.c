@@ -6,6 +6,7 @@
 
 #include <fcntl.h>
 #include <pthread.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/statvfs.h>
@@ -38,6 +39,7 @@ static struct {
 void spill_open(void)
 {
     const char *path = getenv("TMPDIR");
+    signal(SIGXFSZ, SIG_IGN); /* under `ulimit -f`, a write must fail and not end the mount */
     directory = open(path != NULL && path[0] != 0 ? path : "/var/tmp", O_PATH | O_CLOEXEC);
 }
 

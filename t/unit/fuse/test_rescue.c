@@ -13,6 +13,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -121,12 +123,47 @@ static void test_more_than_waits_in_memory(void **state)
     close(fd);
 }
 
+/* Whoever may read a directory can lock it. */
+static void test_lock_on_a_readable_directory(void **state)
+{
+    int fd = open(top, O_RDONLY | O_DIRECTORY);
+    assert_int_equal(fchmod(fd, 0755), 0);
+    assert_int_equal(flock(fd, LOCK_EX), 0);
+    assert_null(rescue_open(top, MIB, "/nonexistent"));
+    struct rescue *rescue = rescue_begin("locked", 1, "conflict");
+    rescue_add(rescue, 0, "x", 1);
+    rescue_end(rescue);
+    alarm(60);
+    assert_true(rescue_close());
+    alarm(0);
+    close(open_saved("*-locked"));
+    close(fd);
+}
+
+static void test_file_size_limit(void **state)
+{
+    static uint8_t bytes[MIB];
+    struct rlimit usual;
+    setenv("TMPDIR", top, 1);
+    spill_open();
+    assert_int_equal(getrlimit(RLIMIT_FSIZE, &usual), 0);
+    assert_int_equal(setrlimit(RLIMIT_FSIZE, &(struct rlimit){ MIB, usual.rlim_max }), 0);
+    struct spill_slot *first = spill_put(bytes, MIB), *second = spill_put(bytes, MIB);
+    assert_int_equal(setrlimit(RLIMIT_FSIZE, &usual), 0);
+    assert_null(second);
+    if (first != NULL) {
+        spill_unref(first);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_default_directory, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_zeroes_take_no_room, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_more_than_waits_in_memory, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_lock_on_a_readable_directory, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_file_size_limit, set_up, tear_down),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
