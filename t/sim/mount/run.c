@@ -50,7 +50,7 @@ static struct run *the_run;
 static void lose_partitions(struct run *run)
 {
     struct world *world = run->world;
-    run->is_scripted = run->checks_files = run->is_calm = false;
+    run->is_scripted = run->checks_files = run->is_inplace = run->is_calm = false;
     world->bias = BIAS_LOST;
     world->node_count = 5;
     world->replicas = 3;
