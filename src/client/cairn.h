@@ -23,6 +23,13 @@
  * their callback runs in a later cairn_step. The program waits until cairn_fd is readable or
  * cairn_timeout_ms has passed, and then calls cairn_step.
  *
+ * Every timeout_ms of a request or scan limits the time without progress. The timeout restarts while
+ * the request's bytes, or those before it on its connection, are moving over a slow network. So a
+ * large value needs no longer timeout than a small one. To limit the whole time, use cairn_cancel
+ * or the wait hook. Waits for a lock or for a watch's next change are not extended.
+ *
+ * A handle has one connection to each node that it uses, and a second one while it moves bulk data.
+ *
  * A request's timeout does not run while the program leaves the handle alone, for example between
  * two reads of a large value or while the process is stopped. The library cannot tell when such
  * a pause began, so it discounts the time since its last step. Locks and leases still expire.
@@ -155,7 +162,7 @@ const struct cairn_error_info *cairn_error(int code);
 struct cairn_options {
     const char *endpoints;       /* "HOST:PORT[,HOST:PORT...]"; NULL: 127.0.0.1:7400 */
     const char *program;         /* the name that the nodes see; NULL: "client" */
-    uint32_t timeout_ms;         /* how long a request may go without progress; 0: 5000 */
+    uint32_t timeout_ms;         /* without progress; 0: 5000; UINT32_MAX: no limit */
     /* The wait hook of blocking calls; NULL uses poll(2). It must wait until `fd` is readable or
      * timeout_ms has passed (-1: no limit), and return 0. To interrupt the blocking call, it
      * returns a negative code, normally CAIRN_CANCELLED; the call then cancels its request and
