@@ -23,7 +23,7 @@ const char mount_options_usage[] =
     "\n"
     "  -f               stay in the foreground\n"
     "  -d               like -f, and print each request from the kernel\n"
-    "  -o timeout=5s    how long to wait for the cluster before an operation fails with EIO\n"
+    "  -o timeout=5s    how long a call may go without progress before it fails with EIO\n"
     "  -o hard          wait for the cluster without a limit, also when mounting, until a signal\n"
     "                   kills the caller; timeout then limits only the wait when the mount stops\n"
     "  -o allow_other   let other local users access the mount (default: the mounting user only)\n"

@@ -183,8 +183,8 @@ static void report_loss(struct locks *locks)
     size_t count = count_granted(locks);
     if (count > 0) {
         host_log(LOG_ERR,
-                 "locks lost count=%zu advice=\"another host took them after %llu s without a "
-                 "heartbeat; programs get EIO until they close the files\"",
+                 "locks lost count=%zu advice=\"the session has ended, usually after %llu s "
+                 "without a heartbeat; the holders get EIO until they close the files\"",
                  count, (unsigned long long)locks->session.times.dead_us / 1000000);
     }
     drop_all(locks);
