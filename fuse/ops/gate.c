@@ -55,12 +55,15 @@ bool gate_refuses(fuse_req_t request)
 /* The inode whose data it may change. For an open, opener_of records the writer. */
 static struct inode *inode_of(struct mount *mount, const struct change *change)
 {
-    if (change->kind == CHANGE_WRITE || change->kind == CHANGE_FALLOCATE ||
-        (change->kind == CHANGE_SETATTR && (change->flags & FUSE_SET_ATTR_SIZE) &&
-         change->file != NULL)) {
+    bool is_setattr = change->kind == CHANGE_SETATTR;
+    if (change->kind == CHANGE_OPEN || change->kind == CHANGE_CREATE) {
+        return NULL;
+    }
+    if (change->file != NULL && (!is_setattr || (change->flags & FUSE_SET_ATTR_SIZE))) {
         return description_of(change->file)->data->inode;
     }
-    return change->kind == CHANGE_SETATTR ? knode_find(mount, change->number)->inode : NULL;
+    const struct knode *knode = knode_find(mount, change->number);
+    return knode != NULL ? knode->inode : NULL;
 }
 
 static void handle(fuse_req_t request, pid_t thread, const struct change *change)
