@@ -131,7 +131,8 @@ static void link_send(struct op *op, int error)
                                                           self->name.text))) {
         error = EEXIST;
     }
-    if (op_failed(op, error)) {
+    if (error != 0) {
+        op_fail(op, error);
         return;
     }
     const struct inode *inode = self->file.inode;

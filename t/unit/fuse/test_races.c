@@ -838,7 +838,8 @@ static void end_single(struct host *host)
 {
     stop_host(host);
     free(host->mount.pool.damage.ids);
-    for (struct list *loss; (loss = list_take_first(&host->mount.pool.writeback.losses)) != NULL;) {
+    LIST_FOR_SAFE(loss, &host->mount.pool.writeback.losses)
+    {
         free(loss); /* the link is its first member */
     }
     locks_free(host->mount.locks);

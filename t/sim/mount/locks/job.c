@@ -452,7 +452,7 @@ static int call_lock(const struct job *job, const struct handle *handle, const s
  * none, because the model could not tell in which order its holders came. */
 static bool has_name(struct job *job, const struct handle *handle)
 {
-    struct stat locked, named;
+    struct stat locked = { 0 }, named = { 0 };
     uint64_t granted_us = site_now_us(job->site);
     int result = vfs_fstat(handle->open, &locked);
     result = result != 0 ? result : vfs_stat(&job->process, handle->file->path, &named);
