@@ -826,20 +826,22 @@ int data_write(struct data *data, struct data_write *write)
     }
     write->is_waiting = false;
     if (error != 0) {
-        data_note_failed_write(data, offset + done, error);
+        data_note_failed_write(data, offset + done, size - done, error);
     } else if (offset <= data->torn_offset && data->torn_offset < offset + done) {
-        data->torn_error = 0;
+        data->torn_offset = offset + done;
+        data->torn_error = data->torn_offset < data->torn_end ? data->torn_error : 0;
     }
     data_end_write(data, write);
     return error;
 }
 
 /* A closed replacement is finished, whatever becomes of a later writer. */
-void data_note_failed_write(struct data *data, uint64_t offset, int error)
+void data_note_failed_write(struct data *data, uint64_t offset, size_t size, int error)
 {
     if (data->changes.kind == DATA_REPLACED && !data->is_local && data->turns == 0) {
         data->torn_error = error;
         data->torn_offset = offset;
+        data->torn_end = offset < UINT64_MAX - size ? offset + size : UINT64_MAX;
     }
 }
 
@@ -849,7 +851,7 @@ void data_end_write(struct data *data, struct data_write *write)
         write->is_waiting = false;
         data_note_failed_write(
             data, write->kind == DATA_APPENDED ? data_size(data) : write->offset + write->done,
-            EIO);
+            write->size - write->done, EIO);
     }
     if (write->is_blocked) {
         write->is_blocked = false;

@@ -112,7 +112,7 @@ struct data {
     bool owns_xattrs; /* its record is deleted, and its extended attributes go at the last close */
     int lost_error;   /* why a new file has become local; close returns it */
     int torn_error;   /* a write to a replacement failed, so it must not be stored... */
-    uint64_t torn_offset; /* ...unless this offset is written again */
+    uint64_t torn_offset, torn_end; /* ...until all these bytes are written again */
 
     /* writeback.c */
     bool is_covered;     /* with is_created: its close need not wait */
@@ -249,8 +249,8 @@ struct data_write {
 int data_write(struct data *data, struct data_write *write);
 /* Gives up a write after EAGAIN. Harmless after any other result. */
 void data_end_write(struct data *data, struct data_write *write);
-/* A write at this offset has failed. An unfinished replacement is then not stored. */
-void data_note_failed_write(struct data *data, uint64_t offset, int error);
+/* A write of these bytes has failed. An unfinished replacement is then not stored. */
+void data_note_failed_write(struct data *data, uint64_t offset, size_t size, int error);
 int data_resize(struct data *data, uint64_t size, enum data_change kind);
 void op_data_progress(struct op *op, struct data *data, op_step step);
 

@@ -102,7 +102,8 @@ static void handle(fuse_req_t request, pid_t thread, const struct change *change
 static void note_failure(const struct change *change)
 {
     if (change->kind == CHANGE_WRITE) {
-        data_note_failed_write(description_of(change->file)->data, (uint64_t)change->offset, EIO);
+        data_note_failed_write(description_of(change->file)->data, (uint64_t)change->offset,
+                               change->size, EIO);
     }
 }
 

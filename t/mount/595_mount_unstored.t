@@ -141,6 +141,12 @@ subtest 'a quota' => sub {
     unlink $mount->path('q/long') or die "unlink: $!";
     close $file;
 
+    # As Python's unbuffered print does, this ignores a short write and goes on with a newline.
+    $file = open_and_write($mount, 'q/short', O_CREAT | O_TRUNC, 'x');
+    ok(wait_until('a refusal', sub { error_of(sub { syswrite $file, 'x' x 70_000 }) eq $EDQUOT }), 'a write is refused');
+    syswrite $file, "\n";
+    is(error_of(sub { close $file }), $EDQUOT, 'a shorter one in its place does not make the file whole');
+
     is(($cluster->cairn(qw(quota set q/ --bytes 1MiB)))[0], 0, 'a higher quota');
     is_stored('q/tmp', 'x' x 30_000, 'lets the kept file in');
     ok(rename($mount->path('q/tmp'), $mount->path('q/report')), 'which can then be renamed');
