@@ -344,14 +344,33 @@ bool data_may_join(const struct data *data, const struct cairn_meta *theirs)
             openers_may_follow(data, theirs));
 }
 
+static void join_first(struct data *data, const struct cairn_meta *theirs)
+{
+    if (data_is_blank(data)) {
+        data->is_loaded = false;
+        data->changes.kind = DATA_CLEAN; /* its attributes, as from touch, are still to be set */
+        data->changed_us = 0;
+    }
+    data->is_created = data->is_new = false;
+    data->is_late = true;
+    data->meta = *theirs;
+}
+
+void data_end_creation(struct data *data, const struct cairn_meta *theirs)
+{
+    for (struct data *at = NULL; (at = data_next(data->inode, at)) != NULL;) {
+        if (at != data && at->is_created && !at->is_local && !at->must_be_first) {
+            join_first(at, theirs);
+        }
+    }
+    data->is_created = false;
+}
+
 void data_yield(struct data *data, const struct cairn_meta *theirs)
 {
     CHECK(data_is_blank(data));
-    data->is_created = data->is_new = data->is_loaded = false;
-    data->is_late = true;
-    data->changes.kind = DATA_CLEAN; /* its attributes, as from touch, are still to be set */
-    data->changed_us = 0;
-    data->meta = *theirs;
+    join_first(data, theirs);
+    data_end_creation(data, theirs);
     inode_rebind(&data->mount->inodes, data->inode, theirs);
 }
 

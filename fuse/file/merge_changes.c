@@ -192,7 +192,7 @@ static void meet_version(struct data *data, struct cairn_result *result)
     enum data_change kind = data->changes.kind;
     bool is_same = data_needs_base(data) && is_base(data, result);
     inode_rebind(&data->mount->inodes, data->inode, &result->meta);
-    data->is_created = false;
+    data_end_creation(data, &result->meta);
     if (data->is_conflicted || description_has_lost_lock(data) || !may_meet(data, &result->meta) ||
         (kind == DATA_EDITED && !is_same && data->changes.appends.count == 0)) {
         refuse(data);

@@ -87,6 +87,9 @@ void data_save(struct data *data, const char *reason);
 bool data_is_blank(const struct data *data);
 /* A blank file gives way to the record that was stored first. */
 void data_yield(struct data *data, const struct cairn_meta *theirs);
+/* The inode has this record, so none of its data is a new file any more. One that stayed new would
+ * bring the file back after a removal, with its id but without its locks. */
+void data_end_creation(struct data *data, const struct cairn_meta *theirs);
 /* Whether a new file may continue in the one that was stored first. */
 bool data_may_join(const struct data *data, const struct cairn_meta *theirs);
 /* Starts waiting requests. */
