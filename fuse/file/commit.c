@@ -204,6 +204,9 @@ static void sent(void *arg, struct cairn_result *result)
                status == CAIRN_NOT_FOUND || (may_stay_unstored && task->defeats == 0)) {
         task->defeats++;
         merge_start(data);
+    } else if (status == WRITE_GUARD_REFUSED) {
+        data_abandon(data, "lock-lost"); /* as after a conflict, only the writers hear of it */
+        task_end(data, ESTALE);
     } else {
         if (status == CAIRN_UNKNOWN_OUTCOME && task->sent.size != UINT64_MAX) {
             note_doubt(data);
