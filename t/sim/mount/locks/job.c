@@ -146,6 +146,26 @@ void job_kill_in(struct job *job, uint64_t delay_us)
 
 /* --- Errors */
 
+static bool is_former(const struct job *job)
+{
+    return job->family->locked_us != 0 && host_may_have_lost(host_of(job), job->family->locked_us);
+}
+
+/* /proc cannot tell whose descriptor of the lock file an orphan has inherited. */
+static bool resembles_former(const struct job *job)
+{
+    LIST_FOR(link, &job->site->jobs)
+    {
+        const struct job *other = container_of(link, struct job, link);
+        if (job->family->is_daemon && !other->has_ended &&
+            other->family->area == job->family->area && host_of(other) == host_of(job) &&
+            is_former(other)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* A call that stores data may also report what went wrong since the job began. */
 static bool check(struct job *job, int result, const char *call, bool stores)
 {
@@ -156,14 +176,13 @@ static bool check(struct job *job, int result, const char *call, bool stores)
         return result >= 0;
     }
     family->has_failed = true;
-    bool is_former = family->locked_us != 0 && host_may_have_lost(host, family->locked_us);
     bool has_fault = (stores ? family->began_us : job->process.began_us) < site->quiet_us;
     /* A recall can take a second even without a fault, and a caller that retries gets 200 ms. */
     has_fault |=
         site->run->timeout_ms <= 1000 && site_now_us(site) > job->process.began_us + 150 * MS_US;
     bool is_explained = false;
     if (result == -EIO) {
-        is_explained = is_former || (has_fault && !host->is_hard);
+        is_explained = is_former(job) || resembles_former(job) || (has_fault && !host->is_hard);
     } else if (result == -EINTR) {
         is_explained = job->is_killed;
     } else if (result == -EDQUOT) {
