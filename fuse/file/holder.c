@@ -174,6 +174,12 @@ void op_await_closed(struct op *op, op_step step)
     data_await_closed(op->mount, end_closed_wait, wait);
 }
 
+bool holder_has_name(struct mount *mount, const struct inode *directory, const char *name)
+{
+    const struct inode *inode = inode_child(&mount->inodes, directory, name);
+    return inode != NULL && lockers_object(inode) != NULL;
+}
+
 /* --- Releases */
 
 struct release {

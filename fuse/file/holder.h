@@ -23,6 +23,9 @@ uint64_t holder_patience_us(const struct mount *mount);
 /* Waits until the files that are closed so far are stored or saved. The step gets EINTR if the
  * operation's deadline comes first. */
 void op_await_closed(struct op *op, op_step step);
+/* Whether this mount holds a lock on the file with that name. A lock file that loses its name lets
+ * the next holder in, so the call must first wait as an unlock does. */
+bool holder_has_name(struct mount *mount, const struct inode *directory, const char *name);
 
 /* Releases a range of one owner, after the description's data and the files that are closed by then
  * are stored. `store_error` is the result of the caller's own attempt to store the data.

@@ -6,6 +6,7 @@
 #include <errno.h>
 
 #include "dentry_change.h"
+#include "fuse/file/holder.h"
 #include "fuse/file/writeback.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
@@ -192,13 +193,23 @@ static void unlink_enter(struct op *op, int error)
     }
 }
 
+static void unlink_written_back(struct op *op, int error)
+{
+    const struct name *name = &OP_STATE(struct removal, op)->name;
+    if (error == 0 && holder_has_name(op->mount, name->directory, name->text)) {
+        op_await_closed(op, unlink_enter);
+    } else {
+        unlink_enter(op, error);
+    }
+}
+
 void ops_unlink(fuse_req_t request, fuse_ino_t parent, const char *name)
 {
     struct removal *self = OP_START(struct removal, request, removal_finish);
     int error = name_init_locked(&self->name, &self->op, parent, name);
     if (!op_failed(&self->op, error) &&
         !op_refuse_timed_names(&self->op, &self->name, NULL, false)) {
-        op_check_writeback(&self->op, unlink_enter);
+        op_check_writeback(&self->op, unlink_written_back);
     }
 }
 

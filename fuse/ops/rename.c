@@ -16,6 +16,7 @@
 #include "base/check.h"
 #include "dentry_change.h"
 #include "fuse/file/damage.h"
+#include "fuse/file/holder.h"
 #include "fuse/file/name_lock.h"
 #include "fuse/file/writeback.h"
 #include "fuse/inode/known.h"
@@ -624,7 +625,14 @@ static void written_back(struct op *op, int error)
     struct rename *self = OP_STATE(struct rename, op);
     bool moves_loss = is_incomplete(op->mount, &self->from) ||
                       (is_exchange(self) && is_incomplete(op->mount, &self->to));
-    enter(op, error == 0 && moves_loss ? EIO : error);
+    const struct name *from = &self->from.name, *to = &self->to.name;
+    error = error == 0 && moves_loss ? EIO : error;
+    if (error == 0 && (holder_has_name(op->mount, from->directory, from->text) ||
+                       holder_has_name(op->mount, to->directory, to->text))) {
+        op_await_closed(op, enter);
+    } else {
+        enter(op, error);
+    }
 }
 
 void ops_rename(fuse_req_t request, fuse_ino_t parent, const char *name, fuse_ino_t new_parent,
