@@ -52,7 +52,8 @@ sub finish {
 sub saved {
     my ($mount, $name) = @_;
     my $find = sub { $mount->log_text =~ /changes saved path=\S*\b$name reason=\S+ file=(\S+)/ && $1 };
-    return read_bytes(wait_until("$name to be saved", $find));
+    my $file = eval { wait_until("$name to be saved", $find) };
+    return $file ? read_bytes($file) : 'nothing was saved';
 }
 
 my @files = qw(draft edit log brief daemon bystander reader late state victim);
