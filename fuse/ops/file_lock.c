@@ -211,18 +211,16 @@ static void earlier_changes_stored(struct op *op, int error)
     }
 }
 
-/* A downgrade lets readers in, so it is a release as far as stores go (file/holder.c, H1). */
+/* A downgrade lets readers in, so it is a release as far as stores go (file/holder.c, H1). Unlike
+ * an unlock it can fail without effect, which it does if the changes stay unstored. */
 static void downgrade_stored(struct op *op, int error)
 {
-    struct data *data = LOCKING(op)->placing.data;
-    if (is_unsettled(data, error)) {
+    const struct data *data = LOCKING(op)->placing.data;
+    if (error == EINTR || (error != 0 && error != ESTALE && data_is_dirty(data))) {
         prepared(op, error);
-        return;
+    } else {
+        op_await_closed(op, refresh);
     }
-    if (error != 0 && data_needs_commit(data)) {
-        data_outlive_lock(data);
-    }
-    op_await_closed(op, refresh);
 }
 
 static void load(struct locking *self)
