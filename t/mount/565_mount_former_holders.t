@@ -83,6 +83,15 @@ is(run($shell{$_},      "exec 7>$_; printf 'by the $_' >&7"), 0, "the $_ writes"
 is(run($shell{brief}, 'exec 7>>brief'), 0, 'another daemon opens a log');
 
 # --- The locks are suspended, and then lost
+# One more holder's append stays in the network, and its stopped mount cannot take it back.
+my $delayed = Cairn::Mount->new(source => $cluster->endpoints, launcher => $cluster->host_launcher(2));
+write_bytes($other->path('delayed'), 'old');
+my $appender = shell($delayed, 'flock', $delayed->path('delayed.lock'));
+is(run($appender, 'exec 5>>delayed'), 0, 'a holder on another host opens a log');
+$cluster->host_link(2, is_cut => 1);
+is(run($appender, 'printf late >&5; sleep 0.5'), 0, 'and appends to it');
+kill 'STOP', $delayed->pid;
+
 $cluster->host_link(1, is_cut => 1);
 is(run($shell{brief}, 'printf appended >&7'), 0, 'it appends, and exits before its lock is suspended');
 finish($shell{brief});
@@ -92,6 +101,15 @@ my ($status) = run_command([ @cairn, qw(lock service -- sh -c), 'printf successo
 is($status, 0, 'cairn lock passes to the next command');
 ($status) = run_command([ 'flock', $other->path('holder.lock'), 'sh', '-c', 'printf successor >' . $other->path('draft') ]);
 is($status, 0, 'a rival gets the file lock');
+($status) = run_command([ 'flock', $other->path('delayed.lock'), 'true' ]);
+is($status, 0, 'and that of the stopped mount');
+$cluster->host_link(2);
+sleep 1;
+is(read_bytes($other->path('delayed')), 'old', 'the node refuses the append that arrives now');
+kill 'CONT', $delayed->pid;
+is(saved($delayed, 'delayed'), 'oldlate', 'and the mount saves it');
+finish($appender);
+is($delayed->unmount, 0, 'that mount stops');
 isnt(run($shell{holder},  'printf late >&6'),     0, 'the holder cannot write while it is cut off');
 is(run($shell{bystander}, 'printf ", twice" >&7'), 0, 'but a process without a lock can');
 $cluster->host_link(1);

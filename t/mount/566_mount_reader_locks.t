@@ -67,10 +67,10 @@ admin(qw(user revoke reader --read b/));
 wait_until('the grant to end',
     sub { ($cluster->cairn('--token-file', "$tokens/reader", qw(get b/revoked)))[0] ne '0' });
 close $revoked;
-ok(wait_until('the lock to end', sub {
+ok(eval { wait_until('the lock to end', sub {
     close hold($reader->path('a/other'));
     return is_free($writer->path('b/revoked'));
-}), 'a lock that its user may not remove ends on a busy mount');
+}) }, 'a lock that its user may not remove ends on a busy mount');
 
 # --- A dead reader
 my $dead = hold($reader->path('a/dead'));
