@@ -123,7 +123,8 @@ static void resize_drafts(struct op *op, int error)
     if (error == EAGAIN) {
         return;
     }
-    if (description == NULL && self->data->role != DATA_DRAFT) {
+    /* A draft is left to its writer, unless that has closed it already. */
+    if (description == NULL && (self->data->role != DATA_DRAFT || self->data->turns > 0)) {
         self->carry_error = error;
         op_data(op, self->data, DATA_COMMIT, truncation_stored);
     } else {
