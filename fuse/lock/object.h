@@ -93,7 +93,7 @@ bool object_may_announce(const struct lock_object *object);
 
 /* Moves the requests on as far as they can go. Returns when it should be called again. */
 uint64_t queue_serve(struct lock_object *object, uint64_t now_us);
-/* The table or the session has changed, so a claim that is not stored yet is decided anew. */
+/* The table or the session has changed, so a claim that is not stored yet is decided again. */
 void queue_reconsider(struct lock_object *object);
 /* The nodes have refused the object's last write. Returns true if it was for a claim. */
 bool queue_refuse_write(struct lock_object *object, int error);

@@ -171,7 +171,7 @@ static void forget_exited(struct tenure *tenure)
     }
 }
 
-/* More lockers than fit share one descriptor, so they descend from its opener, who is the first. */
+/* If the list is full, the last entry is replaced. Lockers usually descend from the opener. */
 static void add_holder(struct tenure *tenure, pid_t pid)
 {
     if (pid != ANCESTRY_UNKNOWN && !has_holder(tenure, pid)) {

@@ -35,7 +35,7 @@ bool write_renew(struct core *core, struct operation *operation)
 {
     CHECK(!write_is_open(operation));
     if (operation->verb == CORE_TXN) {
-        /* Some partition may have prepared it, so txn.c begins anew under another number. */
+        /* Some partition may have prepared it, so txn.c restarts it under another number. */
         operation_finish(core, operation, ERR_ABORTED);
         return false;
     }

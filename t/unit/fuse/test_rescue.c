@@ -123,7 +123,7 @@ static void test_more_than_waits_in_memory(void **state)
     close(fd);
 }
 
-/* Whoever may read a directory can lock it. */
+/* Any user who may read a directory can lock it. */
 static void test_lock_on_a_readable_directory(void **state)
 {
     int fd = open(top, O_RDONLY | O_DIRECTORY);
