@@ -6,10 +6,8 @@
  *   an old decision        It is sent to the groups that prepared, and then marked as confirmed.
  *   confirmed decisions    Many are forgotten in one log entry.
  *
- * Whichever node died, a lock therefore lasts for LOCK_MS plus the time to ask home. Large parts
- * get longer, because even a live coordinator needs seconds to prepare them on busy nodes. Each
- * node measures age by its own clock from when it first saw the transaction, whether or not it was
- * the primary then.
+ * Whichever node died, a lock therefore lasts until its transaction counts as abandoned
+ * (abandoned.h), plus the time to ask home.
  *
  * A transaction's *home* is the partition that decides it; the others hold *prepared parts*, with
  * their keys locked. Only home's answer settles a part, so the locks stay for as long as home is
@@ -17,16 +15,11 @@
  * node/node.c calls requests_settle periodically. Each attempt is a background request that frees
  * itself, and one that fails is repeated after TRY_MS. */
 #include "base/check.h"
+#include "request/txn/abandoned.h"
 #include "request/txn/verb_txn_private.h"
 
 enum {
-    LOCK_MS = 1000,       /* a live coordinator is far quicker */
-    LOCK_BYTES_A_MS = 64, /* each this many bytes of a part add 1 ms */
-    LOCK_KEYS_A_MS = 4,   /* and so do this many keys in its ranges */
-    /* A range condition involves every partition, and a patient transaction prepares one at a
-     * time. */
-    LOCK_MS_A_PARTITION = 10,
-    LOCK_MS_MAX = 20 * 1000,
+    DECISION_MS = 1000,    /* a live coordinator confirms its decision far sooner */
     TRY_MS = 3000,         /* timeout of one attempt to settle, and time to the next */
     FORGOTTEN_MAX = 256,   /* decisions forgotten per log entry */
     STAGED_MS = 60 * 1000, /* staged pieces that are unused for this long are removed */
@@ -167,14 +160,10 @@ static bool is_due(uint64_t *seen_ms, uint64_t now_ms, bool is_primary, uint64_t
     return true;
 }
 
-/* Returns the age of a lock at which its coordinator is presumed dead. */
-static uint64_t lock_ms(const struct txn_prepared *prepared, size_t partition_count)
+static struct txn_table *table_at(const void *groups, size_t group)
 {
-    uint64_t ms = LOCK_MS + prepared->part.items.size / LOCK_BYTES_A_MS;
-    if (prepared->range_count > 0) {
-        ms += prepared->range_keys / LOCK_KEYS_A_MS + partition_count * LOCK_MS_A_PARTITION;
-    }
-    return ms < LOCK_MS_MAX ? ms : LOCK_MS_MAX;
+    struct replica *replica = group > 0 ? groups_find(groups, (uint32_t)group) : NULL;
+    return replica ? store_replica_txns(replica_store(replica)) : NULL;
 }
 
 static void check_replica(struct requests *requests, struct replica *replica, uint64_t now_ms)
@@ -183,15 +172,18 @@ static void check_replica(struct requests *requests, struct replica *replica, ui
     uint32_t group = replica_group(replica);
     bool is_primary = replica_is_primary(replica);
     struct txn_id ids[FORGOTTEN_MAX];
-    size_t count = 0, partition_count = requests->host.groups->topology->partition_count;
+    size_t count = 0;
+    const struct groups *groups = requests->host.groups;
+    struct txn_tables tables = { table_at, groups, groups->count };
     LIST_FOR(link, &txns->prepared)
     {
         struct txn_prepared *prepared = container_of(link, struct txn_prepared, link);
         bool is_homeless = is_lost(requests, prepared->home);
-        if (!is_due(&prepared->seen_ms, now_ms, is_primary,
-                    is_homeless ? 0 : lock_ms(prepared, partition_count))) {
+        bool is_over = is_homeless || txn_is_abandoned(&tables, prepared, now_ms);
+        if (!is_over || !is_primary || now_ms < prepared->retry_ms) {
             continue;
         }
+        prepared->retry_ms = now_ms + TRY_MS;
         if (is_homeless) {
             settle(requests, group, &prepared->id, 1, TXN_ABORTED);
         } else {
@@ -204,7 +196,7 @@ static void check_replica(struct requests *requests, struct replica *replica, ui
         if (decision->is_confirmed && is_primary && count < FORGOTTEN_MAX) {
             ids[count++] = decision->id;
         } else if (!decision->is_confirmed &&
-                   is_due(&decision->seen_ms, now_ms, is_primary, LOCK_MS)) {
+                   is_due(&decision->seen_ms, now_ms, is_primary, DECISION_MS)) {
             notify_groups(requests, group, decision);
         }
     }

@@ -405,7 +405,7 @@ static int stage(struct store_replica *replica, const struct command *command, u
     struct span items =
         span_of(value.data + TXN_PIECE_HEAD_BYTES, value.size - TXN_PIECE_HEAD_BYTES);
     /* Update the table first: that is safe to repeat if the second step fails. */
-    if (!txn_table_stage(replica->txns, &id, piece, txn_cost_of_items(items))) {
+    if (!txn_table_stage(replica->txns, &id, piece, items.size, txn_cost_of_items(items))) {
         return refuse_starved(err);
     }
     struct span name = make_piece_key(&id, piece, &key);
@@ -940,7 +940,7 @@ static int load_one(struct loading *loading, struct span key, struct span value,
     }
     struct txn_id id = txn_id_unpack(key.data + 1);
     if (key.data[0] == KIND_STAGED && key.size == PIECE_KEY_BYTES) {
-        return txn_table_stage(table, &id, get_u32(key.data + STATE_KEY_BYTES),
+        return txn_table_stage(table, &id, get_u32(key.data + STATE_KEY_BYTES), value.size,
                                txn_cost_of_items(value))
                    ? 0
                    : refuse_starved(err);

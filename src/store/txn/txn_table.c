@@ -288,7 +288,7 @@ struct txn_staged *txn_table_find_staged(const struct txn_table *table, const st
 }
 
 bool txn_table_stage(struct txn_table *table, const struct txn_id *id, uint32_t piece,
-                     uint64_t cost)
+                     uint64_t bytes, uint64_t cost)
 {
     struct txn_staged *staged = txn_table_find_staged(table, id);
     if (!staged) {
@@ -302,6 +302,7 @@ bool txn_table_stage(struct txn_table *table, const struct txn_id *id, uint32_t 
     }
     staged->pieces = piece >= staged->pieces ? piece + 1 : staged->pieces;
     staged->seen_ms = 0;
+    staged->bytes += bytes;
     staged->cost += cost;
     return true;
 }

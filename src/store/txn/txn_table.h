@@ -50,6 +50,9 @@ struct txn_prepared {
     uint64_t index;   /* of the entry that prepared it */
     uint64_t time;    /* local: of that entry, so the commit time is later; 0 after a restart */
     uint64_t seen_ms; /* local: when this node first saw it; 0 at first */
+    /* Local: when to judge it again (request/txn/abandoned.h), and when to ask home again. */
+    uint64_t review_ms, retry_ms;
+    bool is_abandoned; /* local */
     uint32_t home;
     struct blob *bytes;   /* holds the part */
     struct txn_part part; /* includes the items, even if they were staged */
@@ -69,7 +72,7 @@ struct txn_staged {
     uint32_t pieces;         /* the highest piece number received, plus 1 */
     uint64_t seen_ms;        /* local; reset to 0 by each new piece */
     uint32_t prepared_count; /* prepared transactions that use the pieces */
-    uint64_t cost;           /* local (txn_cost.h); a repeated piece counts again */
+    uint64_t bytes, cost;    /* local (txn_cost.h); a repeated piece counts again */
 };
 
 struct txn_decision {
@@ -136,7 +139,7 @@ void txn_table_remove_decision(struct txn_table *table, struct txn_decision *dec
 
 /* Records that a piece was staged. Returns false if out of memory. */
 bool txn_table_stage(struct txn_table *table, const struct txn_id *id, uint32_t piece,
-                     uint64_t cost);
+                     uint64_t bytes, uint64_t cost);
 void txn_table_remove_staged(struct txn_table *table, struct txn_staged *staged);
 struct txn_staged *txn_table_find_staged(const struct txn_table *table, const struct txn_id *id);
 

@@ -1,0 +1,26 @@
+/* Decides when the coordinator of a prepared part is presumed dead.
+ *
+ * A part waits for the other parts of its transaction, so its own size and age say little. A node
+ * therefore judges a transaction by all parts that its replicas hold. Each newly prepared part shows
+ * that the coordinator is alive. The transaction is *abandoned* when there has been none for as long
+ * as its largest part may take, whether that one is prepared or only staged.
+ *
+ * Each node measures by its own clock, as a follower too. A wrong verdict is safe: it only leads to
+ * an abort at the transaction's home, which is refused after a commit (verb_txn_settle.c). */
+#ifndef REQUEST_ABANDONED_H
+#define REQUEST_ABANDONED_H
+
+#include "store/txn/txn_table.h"
+
+/* The tables of one node's replicas. `at` returns NULL for a partition without a replica here. */
+struct txn_tables {
+    struct txn_table *(*at)(const void *ctx, size_t partition);
+    const void *ctx;
+    size_t partition_count;
+};
+
+/* Call it periodically for every prepared part. Once true, it stays true. */
+bool txn_is_abandoned(const struct txn_tables *tables, struct txn_prepared *prepared,
+                      uint64_t now_ms);
+
+#endif
