@@ -191,9 +191,10 @@ bool replica_is_far_ahead_of(const struct replica *replica, uint64_t id)
     if (id == replica->self || !is_heard(replica, peer, replica->host->election_timeout_ms)) {
         return false;
     }
+    /* Entries in flight do not count: a burst of writes can push them out of the log's cache. */
     return peer->state == RAFT_IMAGING ||
-           (peer->state != RAFT_PROBE && peer->match < replica->raft.commit &&
-            !log_peek(replica->host->log, replica->group.group, peer->match + 1));
+           (peer->state != RAFT_PROBE && peer->next <= replica->raft.commit &&
+            !log_peek(replica->host->log, replica->group.group, peer->next));
 }
 
 /* Whether the node already has a member that stays. */
