@@ -7,6 +7,9 @@
  * that if the base is stored in chunks, and the whole value is sent then. A large file sends the
  * chunks that have changed.
  *
+ * Bytes are not stored in a file that another mount owns (lock/owners.c). A writer with a lock has
+ * the program's own protocol to rely on, and does not pay for that check.
+ *
  * A new file is put if absent, with the ids of its ancestors. rmdir leaves no note that would
  * refuse the put, so the directory is verified afterwards, under a lease from the cache. If it is
  * gone, the file is deleted again.
@@ -29,6 +32,7 @@
 #include "fuse/op/clock.h"
 #include "fuse/op/errors.h"
 #include "fuse/op/own_change.h"
+#include "holder.h"
 #include "writeback.h"
 
 enum {
@@ -196,7 +200,7 @@ static void sent(void *arg, struct cairn_result *result)
     struct data *data = arg;
     struct task *task = data->task;
     int status = result->status;
-    task->is_sending = false;
+    task->is_sending = task->is_unowned = false;
     task->endless_us = 0;
     if (status == 0) {
         stored(data, &result->meta);
@@ -297,6 +301,40 @@ static void submit(struct data *data, struct cairn_request request)
     buf_fini(&patch);
 }
 
+static void check_owners(struct data *data);
+
+static void owners_checked(void *arg, int error)
+{
+    struct data *data = arg;
+    if (error == ETXTBSY && !data->task->was_replaced) {
+        data_abandon(data, "in-use");
+    }
+    if (error == EAGAIN) {
+        task_yield(data, check_owners);
+    } else if (error != 0 || data->is_conflicted) {
+        task_end(data, error == ETXTBSY || data->is_conflicted ? ESTALE : error);
+    } else {
+        data->task->is_unowned = true;
+        commit_send(data);
+    }
+}
+
+static void check_owners(struct data *data)
+{
+    owner_check_start(&data->task->owners, holder_locks(data->mount), data->mount->timeout_ms,
+                      owners_checked, data);
+}
+
+static bool needs_owner_check(struct data *data)
+{
+    struct task *task = data->task;
+    if (!task->is_unowned && data_is_dirty(data) && data->changes.kind != DATA_CLEAN &&
+        !data->is_created && data->ownerships == 0 && lockers_object(data->inode) == NULL) {
+        owner_check_add_inode(&task->owners, data->mount, data->inode, OWNER_OF_ANY);
+    }
+    return task->owners.count > 0;
+}
+
 void commit_send(struct data *data)
 {
     struct task *task = data->task;
@@ -304,6 +342,10 @@ void commit_send(struct data *data)
     uint64_t ancestors[INODE_DEPTH_MAX];
     if (task->was_replaced) {
         task_end(data, 0); /* the changes are superseded, and their replacement is not whole yet */
+        return;
+    }
+    if (needs_owner_check(data)) {
+        check_owners(data);
         return;
     }
     if (!data_is_dirty(data) || data->torn_error != 0 || ++task->attempts > TASK_ATTEMPTS_MAX) {

@@ -119,6 +119,10 @@ struct data {
     int torn_error;   /* a write to a replacement failed, so it must not be stored... */
     uint64_t torn_offset, torn_end; /* ...until all these bytes are written again */
 
+    /* shm/ownership.c */
+    uint32_t ownerships; /* that keep other mounts from owning it */
+    bool is_overwritten; /* since the last began, its bytes have given way to another client's */
+
     /* writeback.c */
     bool is_covered;     /* with is_created: its close need not wait */
     bool must_be_first;  /* with is_created: it is lost if another client has taken the name */

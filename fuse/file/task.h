@@ -3,6 +3,7 @@
 #define FUSE_TASK_H
 
 #include "data.h"
+#include "fuse/lock/owners.h"
 #include "fuse/names/locate.h"
 
 typedef void (*task_step)(struct data *data);
@@ -24,6 +25,8 @@ struct task {
     unsigned yields;       /* in a row */
     unsigned defeats;      /* puts that another version has got ahead of */
     uint64_t mark_version; /* of its own request that others yield; or 0 */
+    struct owner_check owners;
+    bool is_unowned; /* as checked after the version for the next put was read */
     /* A put in flight. */
     bool is_sending;
     uint64_t endless_us; /* monotonic: when it was sent, if it has no deadline; else 0 */

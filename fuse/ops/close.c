@@ -100,8 +100,8 @@ void ops_fsync(fuse_req_t request, fuse_ino_t number, int only_data, struct fuse
     if (description_lock_is_lost(description)) {
         fuse_reply_err(request, EIO);
     } else {
+        commit(request, description, false); /* first, so that it needs no check for an owner */
         region_note_sync(description);
-        commit(request, description, false);
     }
 }
 

@@ -1,5 +1,6 @@
 /* Holds back the changes of processes whose lock is suspended, and refuses those of former holders
- * (op/fence.c).
+ * (op/fence.c). It also refuses to open for writing or to truncate a file that another mount owns
+ * (lock/owners.c). A store would be refused too, but few programs notice an error from close.
  *
  * The handlers here can change an open file in memory, and reply without asking the cluster. So a
  * request that must wait is copied and parked, and its handler sees it only afterwards. */
@@ -13,7 +14,8 @@
 #include "base/mem.h"
 #include "fuse/file/description.h"
 #include "fuse/file/former.h"
-#include "fuse/shm/region.h"
+#include "fuse/file/holder.h"
+#include "fuse/lock/owners.h"
 #include "handlers.h"
 
 enum change_kind { CHANGE_SETATTR, CHANGE_OPEN, CHANGE_CREATE, CHANGE_WRITE, CHANGE_FALLOCATE };
@@ -36,12 +38,20 @@ struct parked {
     struct fuse_file_info file;
     struct stat stat;
     char *bytes;
+    struct owner_check owners;
 };
 
 static enum write_verdict judge(struct mount *mount, pid_t thread)
 {
     uint64_t deadline_us;
     return fence_judge_thread(mount, thread, &deadline_us);
+}
+
+static enum write_verdict judge_change(struct mount *mount, pid_t thread,
+                                       const struct change *change)
+{
+    bool only_opens = change->kind == CHANGE_OPEN && !(change->file->flags & O_TRUNC);
+    return only_opens ? WRITE_GO : judge(mount, thread);
 }
 
 bool gate_refuses(fuse_req_t request)
@@ -116,7 +126,7 @@ static void parked_finish(struct op *op)
 static void parked_woken(struct op *op, int error)
 {
     struct parked *self = OP_STATE(struct parked, op);
-    enum write_verdict verdict = judge(op->mount, op->thread);
+    enum write_verdict verdict = judge_change(op->mount, op->thread, &self->change);
     if (error != 0 || verdict == WRITE_REFUSE) {
         note_failure(&self->change);
         op_fail(op, error != 0 ? error : EIO);
@@ -134,7 +144,7 @@ static void parked_woken(struct op *op, int error)
     }
 }
 
-static void park(fuse_req_t request, const struct change *change)
+static struct parked *park(fuse_req_t request, const struct change *change)
 {
     struct parked *self = OP_START(struct parked, request, parked_finish);
     self->change = *change;
@@ -150,7 +160,7 @@ static void park(fuse_req_t request, const struct change *change)
         memcpy(self->bytes, change->bytes, change->size);
     }
     self->op.locked[0] = change->kind == CHANGE_CREATE ? change->number : 0;
-    op_queue_wait(&self->op, &self->op.mount->fence.waiters, OP_UNTIL_DEADLINE, parked_woken);
+    return self;
 }
 
 /* The kernel writes mapped pages back in nobody's name, so they count as their opener's. It drops a
@@ -160,36 +170,63 @@ static void admit(fuse_req_t request, const struct change *change)
     bool is_page = change->kind == CHANGE_WRITE && change->file->writepage;
     pid_t thread =
         is_page ? description_of(change->file)->opener.process.thread : fuse_req_ctx(request)->pid;
-    enum write_verdict verdict = judge(mount_of(request), thread);
+    enum write_verdict verdict = judge_change(mount_of(request), thread, change);
     if (verdict == WRITE_REFUSE) {
         note_failure(change);
         fuse_reply_err(request, EIO);
     } else if (verdict == WRITE_WAIT && !is_page) {
-        park(request, change);
+        parked_woken(&park(request, change)->op, 0);
     } else {
         handle(request, thread, change);
     }
 }
 
+/* If the check has no answer, the first fault or the store decides. */
+static void owners_checked(struct op *op, int error)
+{
+    parked_woken(op, error == ETXTBSY || error == EINTR ? error : 0);
+}
+
+static void admit_unowned(fuse_req_t request, const struct change *change, enum owner_scope scope)
+{
+    struct mount *mount = mount_of(request);
+    const struct knode *knode = knode_find(mount, change->number);
+    const struct data *data = knode != NULL ? knode->inode->data : NULL;
+    struct owner_check owners = { 0 };
+    bool is_known =
+        data != NULL && (data->is_created || (data->ownerships > 0 && scope == OWNER_OF_REGION));
+    if (knode != NULL && !is_known) {
+        owner_check_add_inode(&owners, mount, knode->inode, scope);
+    }
+    if (owners.count == 0) {
+        admit(request, change);
+        return;
+    }
+    struct parked *self = park(request, change);
+    self->owners = owners;
+    op_await_unowned(&self->op, &self->owners, holder_locks(mount), owners_checked);
+}
+
 void gate_setattr(fuse_req_t request, fuse_ino_t number, struct stat *stat, int to_set,
                   struct fuse_file_info *file)
 {
-    admit(request, &(struct change){ CHANGE_SETATTR, number, file, stat, .flags = to_set });
-}
-
-static void open_admitted(fuse_req_t request, struct shm_call *call)
-{
-    if (call->file.flags & O_TRUNC) {
-        admit(request, &(struct change){ CHANGE_OPEN, call->number, .file = &call->file });
+    struct change change = { CHANGE_SETATTR, number, file, stat, .flags = to_set };
+    if ((to_set & FUSE_SET_ATTR_SIZE) && file == NULL) {
+        admit_unowned(request, &change, OWNER_OF_ANY);
     } else {
-        ops_open(request, call->number, &call->file);
+        admit(request, &change);
     }
 }
 
 void gate_open(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file)
 {
-    region_admit_open(
-        request, &(struct shm_call){ .handle = open_admitted, .number = number, .file = *file });
+    int flags = file->flags & (O_ACCMODE | O_TRUNC);
+    if (flags == O_RDONLY) {
+        ops_open(request, number, file);
+    } else {
+        admit_unowned(request, &(struct change){ CHANGE_OPEN, number, .file = file },
+                      flags == O_RDWR ? OWNER_OF_REGION : OWNER_OF_ANY);
+    }
 }
 
 void gate_create(fuse_req_t request, fuse_ino_t parent, const char *name, mode_t mode,

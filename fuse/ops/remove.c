@@ -11,8 +11,8 @@
 #include "fuse/file/writeback.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
+#include "fuse/lock/owners.h"
 #include "fuse/op/errors.h"
-#include "fuse/shm/region.h"
 #include "handlers.h"
 #include "open_files.h"
 #include "parent.h"
@@ -27,6 +27,7 @@ struct removal {
     struct name name;
     struct parent parent;
     struct file_keep keep;
+    struct owner_check owners;
     struct inode *inode; /* a reference, or NULL */
     unsigned attempts;
     bool had_unstored; /* in the directory, before it was read: such a file may be stored by now */
@@ -127,6 +128,15 @@ static void unlink_kept(struct op *op, int error)
     }
 }
 
+static void unlink_unowned(struct op *op, int error)
+{
+    struct removal *self = OP_STATE(struct removal, op);
+    bool is_last = !name_is_link(&self->name) || self->name.locate.linked.count <= 1;
+    if (!op_failed(op, error)) {
+        file_keep(op, &self->keep, is_last ? self->inode : NULL, unlink_kept);
+    }
+}
+
 static void unlink_found(struct op *op, int error)
 {
     struct removal *self = OP_STATE(struct removal, op);
@@ -140,8 +150,8 @@ static void unlink_found(struct op *op, int error)
     }
     struct inode *inode = name_match(name, op->mount);
     self->inode = inode != NULL ? inode_ref(inode) : NULL;
-    bool is_last = !name_is_link(name) || name->locate.linked.count <= 1;
-    file_keep(op, &self->keep, is_last ? inode : NULL, unlink_kept);
+    owner_check_add_name(&self->owners, op->mount, name);
+    op_await_unowned(op, &self->owners, holder_locks(op->mount), unlink_unowned);
 }
 
 static void unlink_begin(struct op *op, int error)
@@ -208,7 +218,7 @@ static void unlink_written_back(struct op *op, int error)
     }
 }
 
-static void unlink_admitted(fuse_req_t request, fuse_ino_t parent, const char *name)
+void ops_unlink(fuse_req_t request, fuse_ino_t parent, const char *name)
 {
     struct removal *self = OP_START(struct removal, request, removal_finish);
     int error = name_init_locked(&self->name, &self->op, parent, name);
@@ -216,11 +226,6 @@ static void unlink_admitted(fuse_req_t request, fuse_ino_t parent, const char *n
         !op_refuse_timed_names(&self->op, &self->name, NULL, false)) {
         op_check_writeback(&self->op, unlink_written_back);
     }
-}
-
-void ops_unlink(fuse_req_t request, fuse_ino_t parent, const char *name)
-{
-    region_admit_unlink(request, parent, name, unlink_admitted);
 }
 
 /* --- Rmdir */

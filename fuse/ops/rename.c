@@ -3,6 +3,7 @@
  *   pause   store what is open under the source, and hold its further requests back
  *   find    both names; the first attempt goes by what the kernel has just looked up
  *   read    the records that move (tree.c)
+ *   check   that no other mount owns any of them, or the target (lock/owners.h)
  *   send    put them under the new name and delete them under the old one
  *
  * A large file moves as a reference to its chunks. If a directory's records have too many bytes for
@@ -64,6 +65,7 @@ struct rename {
     bool had_unstored; /* in the target, before it was read: such a file may be stored by now */
     struct parent parent;
     struct file_keep keep; /* the replaced file */
+    struct owner_check owners;
 };
 
 static void attempt(struct op *op, int error);
@@ -391,6 +393,16 @@ static void send_plan(struct op *op, int error)
 
 static void read_side(struct rename *self, struct side *side);
 
+static void check_owners(struct rename *self, const struct side *side)
+{
+    const struct resolve *found = &side->name.found;
+    if (found->kind == RESOLVE_DIRECTORY) {
+        tree_check_owners(&side->tree, self->op.mount, &found->path, &self->owners);
+    } else {
+        owner_check_add_name(&self->owners, self->op.mount, &side->name);
+    }
+}
+
 static void side_read(struct op *op, int error)
 {
     struct rename *self = OP_STATE(struct rename, op);
@@ -398,8 +410,10 @@ static void side_read(struct op *op, int error)
         shrink(self, error);
     } else if (error == 0 && self->reading == &self->to) {
         read_side(self, &self->from); /* last, since it is more likely to change */
-    } else {
-        send_plan(op, error);
+    } else if (!op_failed(op, error)) {
+        check_owners(self, &self->from);
+        check_owners(self, &self->to);
+        op_await_unowned(op, &self->owners, holder_locks(op->mount), send_plan);
     }
 }
 

@@ -174,6 +174,22 @@ uint64_t tree_directory_id(const struct tree *tree)
     return 0;
 }
 
+void tree_check_owners(const struct tree *tree, struct mount *mount,
+                       const struct mapping_path *path, struct owner_check *check)
+{
+    for (size_t i = 0; i < tree->count; i++) {
+        const struct tree_item *item = tree->items[i];
+        struct span key = span_of(item->bytes, item->key_size);
+        if (owner_is_possible(key, &item->meta)) {
+            char *file = mem_printf("%.*s%.*s", (int)path->size, path->text,
+                                    (int)(key.size - tree->base.key_size),
+                                    (const char *)key.data + tree->base.key_size);
+            owner_check_add(check, mount, key, &item->meta, file, OWNER_OF_ANY);
+            mem_free(file);
+        }
+    }
+}
+
 void op_ask_to_yield(struct op *op, const struct tree *tree, op_outcome outcome)
 {
     struct cairn_request *writes = calloc(tree->count + 1, sizeof *writes);

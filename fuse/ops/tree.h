@@ -5,7 +5,7 @@
 #include <errno.h>
 
 #include "fsformat/mapping.h"
-#include "fuse/op/op.h"
+#include "fuse/lock/owners.h"
 
 enum {
     TREE_KEYS_MAX = 32768,
@@ -36,6 +36,10 @@ int tree_add_value(struct tree *tree, const struct cairn_meta *meta, const void 
 void op_read_tree(struct op *op, struct tree *tree, bool is_absent, op_step step);
 /* The id of the directory that was read; 0 if it has no marker. */
 uint64_t tree_directory_id(const struct tree *tree);
+
+/* Adds the files of a directory, which has this path, to the check. */
+void tree_check_owners(const struct tree *tree, struct mount *mount,
+                       const struct mapping_path *path, struct owner_check *check);
 
 /* Asks other mounts to stay out of the tree's directories and busy files (meta_yield_mark). */
 void op_ask_to_yield(struct op *op, const struct tree *tree, op_outcome outcome);

@@ -36,11 +36,9 @@
 #include "base/mem.h"
 #include "fuse/file/background.h"
 #include "fuse/file/backlog.h"
+#include "fuse/lock/owners.h"
 
 enum {
-    PENDING_BYTE = 0x40000000,
-    SHARED_FIRST = PENDING_BYTE + 2,
-    SHARED_LAST = SHARED_FIRST + 509,
     WRITE_BYTE = 120,
     CHECKPOINT_BYTE = 121,
     READ_MARK_FIRST = 123,

@@ -26,6 +26,18 @@
 
 #define OWNERSHIP(link_) container_of(link_, struct ownership, link)
 
+static void count_in_files(struct ownership *self, bool is_counted)
+{
+    struct data *files[] = { self->memory, self->database, self->log };
+    for (size_t i = 0; i < sizeof files / sizeof files[0]; i++) {
+        if (files[i] != NULL && is_counted != self->is_counted) {
+            files[i]->ownerships += is_counted ? 1 : -1;
+            files[i]->is_overwritten &= !is_counted;
+        }
+    }
+    self->is_counted = is_counted;
+}
+
 /* --- Loss */
 
 static void expel_descriptions(struct data *data)
@@ -60,6 +72,7 @@ static void lose(void *arg)
         return;
     }
     self->is_lost = true;
+    count_in_files(self, false);
     LIST_FOR(link, &self->members)
     {
         MEMBER(link)->description->is_expelled = true;
@@ -114,6 +127,7 @@ void ownership_unref(struct ownership *self)
         return;
     }
     CHECK(list_is_empty(&self->members) && !self->is_busy); /* M1 */
+    count_in_files(self, false);
     if (self->on_database != NULL) {
         holder_close_locker(self->on_database);
     }
@@ -150,6 +164,7 @@ void ownership_join(struct ownership *self, struct description *description)
 void ownership_enter(struct ownership *self, enum ownership_stage stage)
 {
     self->stage = stage;
+    count_in_files(self, !self->is_lost);
     self->has_page_writes = false;
     self->memory->is_local |= self->database != NULL; /* M4 */
     LIST_FOR(link, &self->members)

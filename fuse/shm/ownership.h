@@ -25,6 +25,7 @@ struct ownership {
     enum ownership_stage stage;
     bool has_page_writes; /* region.c: mapped pages were written back in this stage */
     bool is_lost;         /* final */
+    bool is_counted;      /* in the `ownerships` of its files */
     bool is_busy;         /* a call is moving it to another stage */
     struct op_queue waiters;
     struct data *memory;         /* the mapped file */
@@ -66,21 +67,15 @@ void ownership_tick(struct mount *mount, uint64_t now_us);
 
 struct shm_call;
 typedef void (*shm_handler)(fuse_req_t request, struct shm_call *call);
-typedef void (*shm_unlink_handler)(fuse_req_t request, fuse_ino_t parent, const char *name);
-
-enum { BERKELEY_NAME_BYTES = sizeof "__db.001" - 1 };
 
 /* The arguments of a request. */
 struct shm_call {
     shm_handler handle;
     struct fuse_file_info file;
-    fuse_ino_t number; /* OPEN; for UNLINK, the directory */
-    size_t size;       /* READ */
+    size_t size; /* READ */
     off_t offset;
     struct flock flock; /* SETLK and GETLK */
     bool waits, is_test;
-    shm_unlink_handler unlink; /* UNLINK */
-    char name[BERKELEY_NAME_BYTES + 1];
 };
 
 struct held_call {

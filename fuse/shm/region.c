@@ -11,11 +11,11 @@
  * R3  Neither is it a region for a description that unlocks or syncs it after a fault.
  * R4  Otherwise the mount owns it until all its read-write descriptions are closed. One that is
  *     opened later may find its pages loaded, so it is a member even without a fault.
- * R5  Other mounts wait for a short time. Then they refuse to open the file for reading and
- *     writing. A fault through a descriptor that is already open fails, which raises SIGBUS.
+ * R5  Other mounts wait for a short time. Then they refuse to open the file for writing, or to change
+ *     it otherwise (lock/owners.c). A fault through a descriptor that is already open fails, which
+ *     raises SIGBUS.
  * R6  The name of Berkeley DB's files is such a sign too. It changes __db.001 only after it has
- *     mapped the others, which can take longer than R2 waits. Its recovery removes the files even
- *     if it cannot open them, so R5 also applies to their removal.
+ *     mapped the others, which can take longer than R2 waits.
  *
  * The lock has a table of its own. So it is independent of the processes' locks, and a fault never
  * queues behind a lock request that is waiting for that page. R1 gives the file a number
@@ -23,15 +23,13 @@
 #include "region.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "client/file_access.h"
 #include "fsformat/xattr_list.h"
 #include "fuse/file/pages.h"
-#include "fuse/names/op_request.h"
+#include "fuse/lock/owners.h"
 #include "fuse/sys/caller.h"
 #include "fuse/sys/notifier.h"
 
@@ -41,21 +39,11 @@ enum {
     NEW_FILE_US = 5500 * 1000,     /* file/background.c has stored it by then */
     POLL_US = 20 * 1000,
     UNSURE_READS_MAX = 8,
+    BERKELEY_NAME_BYTES = sizeof "__db.001" - 1,
 };
 
 /* A flock(2) lock, which any user may take. */
 static const struct lock whole = { .last = UINT64_MAX, .is_write = true, .is_flock = true };
-
-/* Such a place is open to all users who know it. The id or the number is random. */
-static void find_place(struct mount *mount, const struct inode *inode, struct lock_place *out)
-{
-    char name[2 * INTERNAL_KEY_BYTES];
-    snprintf(name, sizeof name, INTERNAL_LOCAL_PLACE "region-%llx-%x",
-             (unsigned long long)inode->id, xattr_id(&inode->meta));
-    file_access_note_lock_place(mount->cairn, name, strlen(name));
-    *out = (struct lock_place){ 0 };
-    internal_key_of_place(span_of_string(name), out->table);
-}
 
 static bool may_be_region(const struct description *description)
 {
@@ -135,99 +123,6 @@ static void probe(struct ownership *self)
     notifier_drop_pages(self->mount->notifier, 0, probed, ownership_ref(self));
 }
 
-/* --- Meeting another mount (R5) */
-
-static void wait_or_refuse(struct op *op, op_step again, int error)
-{
-    struct held_call *self = HELD(op);
-    self->until_us = self->until_us != 0 ? self->until_us : clock_now_us() + REFUSE_AFTER_US;
-    if (clock_now_us() < self->until_us) {
-        op_sleep(op, POLL_US, again);
-        return;
-    }
-    char *path = knode_find_path(op->mount, self->placing.inode);
-    locks_log_holder(op->mount->locks, &self->request.obstacle,
-                     "file is shared memory on another host", path);
-    mem_free(path);
-    if (self->ownership != NULL) {
-        description_of(&self->call.file)->is_expelled = true; /* the kernel repeats a failed read */
-    }
-    op_fail(op, error);
-}
-
-static void test_for_open(struct op *op, int error);
-
-/* If the table cannot be read, the first fault decides. */
-static void open_tested(struct op *op, int error)
-{
-    if (error == EAGAIN) {
-        wait_or_refuse(op, test_for_open, ETXTBSY); /* Berkeley DB repeats EBUSY 100 times */
-    } else if (!op_failed(op, error == EINTR || error == EIO ? error : 0)) {
-        held_call_resume(op);
-    }
-}
-
-static void test_for_open(struct op *op, int error)
-{
-    if (!op_failed(op, error)) {
-        held_call_lock(op, NULL, &HELD(op)->placing.place, whole, open_tested);
-    }
-}
-
-/* A test needs a session, which is not worth starting for a table that does not exist. */
-static void table_found(struct op *op, struct cairn_result *result)
-{
-    if (result->status == 0) {
-        test_for_open(op, 0);
-    } else {
-        open_tested(op, result->status == CAIRN_CANCELLED ? EINTR : 0);
-    }
-}
-
-/* `knode` may be NULL. `directory` is the knode whose kernel lock the caller holds, or 0. */
-static void admit_use(fuse_req_t request, struct shm_call *call, const struct knode *knode,
-                      uint64_t directory)
-{
-    struct inode *inode = knode != NULL ? knode->inode : NULL;
-    if (inode == NULL || inode->is_detached || xattr_id(&inode->meta) == 0 ||
-        (inode->data != NULL && is_protected(inode->data))) {
-        call->handle(request, call);
-        return;
-    }
-    struct held_call *self = held_call_start(request, call, NULL);
-    const char *table = self->placing.place.table;
-    self->placing.op.locked[0] = directory;
-    self->placing.inode = inode;
-    find_place(mount_of(request), inode, &self->placing.place);
-    struct cairn_request read = { .verb = CAIRN_GET_META, .key = table, .key_size = strlen(table) };
-    op_request(&self->placing.op, &read, table_found);
-}
-
-void region_admit_open(fuse_req_t request, struct shm_call *call)
-{
-    bool can_map = (call->file.flags & O_ACCMODE) == O_RDWR;
-    admit_use(request, call, can_map ? knode_find(mount_of(request), call->number) : NULL, 0);
-}
-
-static void unlink_admitted(fuse_req_t request, struct shm_call *call)
-{
-    call->unlink(request, call->number, call->name);
-}
-
-void region_admit_unlink(fuse_req_t request, fuse_ino_t parent, const char *name,
-                         shm_unlink_handler handle)
-{
-    const struct dentry *dentry =
-        has_berkeley_name(name) ? dentry_first(mount_of(request), parent, name) : NULL;
-    if (dentry == NULL) {
-        handle(request, parent, name);
-        return;
-    }
-    struct shm_call call = { .handle = unlink_admitted, .unlink = handle, .number = parent };
-    memcpy(call.name, name, sizeof call.name);
-    admit_use(request, &call, dentry->knode, parent);
-}
-
 /* --- Faults (R1) */
 
 static void refreshed(struct op *op, int error)
@@ -239,12 +134,29 @@ static void refreshed(struct op *op, int error)
 
 static void take(struct op *op, int error);
 
+/* R5 */
+static void wait_or_refuse(struct op *op)
+{
+    struct held_call *self = HELD(op);
+    self->until_us = self->until_us != 0 ? self->until_us : clock_now_us() + REFUSE_AFTER_US;
+    if (clock_now_us() < self->until_us) {
+        op_sleep(op, POLL_US, take);
+        return;
+    }
+    char *path = knode_find_path(op->mount, self->placing.inode);
+    locks_log_holder(op->mount->locks, &self->request.obstacle,
+                     "file is shared memory on another host", path);
+    mem_free(path);
+    description_of(&self->call.file)->is_expelled = true; /* the kernel repeats a failed read */
+    op_fail(op, EIO);
+}
+
 /* Where nobody can lock the file, as on a standby, nobody else has it as a region either. */
 static void taken(struct op *op, int error)
 {
     struct ownership *self = HELD(op)->ownership;
     if (error == EAGAIN) {
-        wait_or_refuse(op, take, EIO);
+        wait_or_refuse(op);
     } else if (error == EIO || error == EINTR) {
         op_fail(op, error);
     } else if (error != 0) {
@@ -263,7 +175,9 @@ static void take(struct op *op, int error)
     if (error != 0) {
         taken(op, error);
     } else {
-        find_place(op->mount, self->placing.inode, &self->placing.place);
+        const struct inode *inode = self->placing.inode;
+        owner_region_place(op->mount->cairn, inode->id, xattr_id(&inode->meta),
+                           &self->placing.place);
         held_call_lock(op, self->ownership->on_memory, &self->placing.place, whole, taken);
     }
 }

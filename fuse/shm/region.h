@@ -5,11 +5,8 @@
 
 #include "ownership.h"
 
-/* These pass the request to its handler, unless another mount has the file as a region. */
-void region_admit_open(fuse_req_t request, struct shm_call *call);
+/* Passes the request to its handler, unless another mount has the file as a region. */
 void region_admit_page(fuse_req_t request, struct shm_call *call);
-void region_admit_unlink(fuse_req_t request, fuse_ino_t parent, const char *name,
-                         shm_unlink_handler handle);
 
 /* A new description joins the region that this mount has of its file, if any (R4). */
 void region_note_open(struct description *description);

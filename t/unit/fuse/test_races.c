@@ -1129,8 +1129,11 @@ static void lock_during_unlink(bool unlink_fails)
     struct fuse_file_info file = open_single(host, O_RDWR);
     lock_range(host, &file);
     write_elsewhere(host, "new");
-    fake_cairn_fail(host->mount.cairn, 0, unlink_fails, CAIRN_UNAVAILABLE, false);
+    /* The removal of a locked file first reads two tables (lock/owners.c). */
+    fake_cairn_fail(host->mount.cairn, 2, unlink_fails, CAIRN_UNAVAILABLE, false);
     mount_operations.unlink(&removal, INODE_ROOT, "a");
+    time_ns += STEP_NS;
+    cairn_step(host->mount.cairn);
     assert_true(description_of(&file)->data->is_kept);
     lock_range(host, &file); /* needs no request, so the unlink is still in flight */
     assert_int_equal(await_result(&removal), unlink_fails ? EIO : 0);
