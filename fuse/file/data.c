@@ -1052,6 +1052,7 @@ static void drop(struct data *data, const char *reason)
     }
     if (reason != NULL) {
         data_save(data, reason); /* I5 */
+        data->is_overwritten = true;
         backlog_note_dropped(data, data->store_error != 0 ? data->store_error : ESTALE);
     }
     description_note_dropped(data, true);

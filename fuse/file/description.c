@@ -180,7 +180,9 @@ enum data_change description_change_kind(const struct description *description)
     if (description->is_blind && !description->can_read && data->buffer.content == NULL) {
         return DATA_REPLACED;
     }
-    return description_has_range_lock(description) ? DATA_PATCHED : DATA_EDITED;
+    /* Whoever has overwritten an owned file has taken no lock, so its version gets no patches. */
+    return description_has_range_lock(description) && data->ownerships == 0 ? DATA_PATCHED
+                                                                            : DATA_EDITED;
 }
 
 int description_write_error(const struct description *description)

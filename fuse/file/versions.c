@@ -89,11 +89,13 @@ static void compare(struct data *data)
     }
 }
 
-/* Chunks are fetched only for readers of a short file: a log that a host has just cut into chunks. */
+/* Chunks are fetched only for readers or owners of a short file, which a host may just have cut into
+ * chunks. */
 static bool is_worth_comparing(const struct data *data)
 {
     bool has_chunks = data->buffer.content != NULL || data->task->other.content != NULL;
-    return !has_chunks || (data->readers > 0 && seen_size(data) <= CAIRN_VALUE_BYTES_MAX);
+    return !has_chunks ||
+           (data->readers + data->ownerships > 0 && seen_size(data) <= CAIRN_VALUE_BYTES_MAX);
 }
 
 void task_take_version(struct data *data, struct cairn_result *result, task_step taken)
@@ -119,7 +121,9 @@ void task_take_version(struct data *data, struct cairn_result *result, task_step
 
 void data_adopt(struct data *data)
 {
-    move_on(data, &data->task->other, &data->task->other_meta, data->task->is_extension);
+    struct task *task = data->task;
+    data->is_overwritten |= !task->is_extension || task->other.size != data_size(data);
+    move_on(data, &task->other, &task->other_meta, task->is_extension);
 }
 
 /* --- A draft */

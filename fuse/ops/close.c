@@ -18,6 +18,7 @@
 #include "fuse/file/description.h"
 #include "fuse/file/pages.h"
 #include "fuse/file/writeback.h"
+#include "fuse/shm/database.h"
 #include "fuse/shm/region.h"
 #include "fuse/sys/host.h"
 #include "handlers.h"
@@ -94,15 +95,26 @@ static void commit(fuse_req_t request, struct description *description, bool is_
     }
 }
 
-void ops_fsync(fuse_req_t request, fuse_ino_t number, int only_data, struct fuse_file_info *file)
+static void sync_admitted(fuse_req_t request, struct shm_call *call)
 {
-    struct description *description = description_of(file);
+    struct description *description = description_of(&call->file);
     if (description_lock_is_lost(description)) {
         fuse_reply_err(request, EIO);
     } else {
         commit(request, description, false); /* first, so that it needs no check for an owner */
         region_note_sync(description);
     }
+}
+
+static void sync_region(fuse_req_t request, struct shm_call *call)
+{
+    call->handle = sync_admitted;
+    region_admit_data(request, call);
+}
+
+void ops_fsync(fuse_req_t request, fuse_ino_t number, int only_data, struct fuse_file_info *file)
+{
+    database_admit_sync(request, &(struct shm_call){ .handle = sync_region, .file = *file });
 }
 
 void ops_flush(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file)

@@ -210,7 +210,7 @@ void ops_read(fuse_req_t request, fuse_ino_t number, size_t size, off_t offset,
         .handle = read_admitted, .file = *file, .size = size, .offset = offset
     };
     bool is_page = file->lock_owner == 0; /* only a read that bypasses the pages names its owner */
-    (is_page ? region_admit_page : read_admitted)(request, &call);
+    (is_page ? region_admit_page : region_admit_data)(request, &call);
 }
 
 /* --- Write */

@@ -25,6 +25,12 @@
  * D4  A write lock on NAME ends only after NAME-wal is stored. Under that lock SQLite writes
  *     without locking NAME-shm: with locking_mode=EXCLUSIVE, and when it closes.
  * D5  Storing a commit that SQLite has not synced begins within 100 ms, as for an append.
+ * D6  A sync of the log succeeds only if both files were still in place, with the owner's bytes,
+ *     after it had begun (ownership.c, M5). A write transaction begins only within 100 ms of such a
+ *     verification. Under a cache lease that takes no request.
+ *
+ * With locking_mode=EXCLUSIVE there may be no index. The first sync of the log then makes its
+ * description a member in the stage BORROWING, which has no locks and serves only D6.
  *
  * SQLite itself orders the stores of the two files. Unless synchronous is OFF, it syncs the log
  * before a checkpoint, and NAME before it restarts or removes the log. */
@@ -49,6 +55,7 @@ enum {
 enum {
     READERS_WAIT_US = 500 * 1000, /* a new claim waits for short readers; SQLite may not retry */
     STORE_AFTER_US = 80 * 1000,   /* D5 */
+    VERIFIED_US = 100 * 1000,     /* D6 */
     READERS_POLL_US = 20 * 1000,
     CLAIM_LASTS_US = 500 * 1000,  /* after an attempt; SQLite retries at least every 100 ms */
     YIELD_AFTER_US = 1500 * 1000, /* D3; longer than the claim of a single attempt lasts */
@@ -116,6 +123,103 @@ void database_log_rival(const struct data *database, const struct lock *lock)
     char *path = knode_find_path(database->mount, database->inode);
     locks_log_holder(database->mount->locks, lock, "database is in use on another host", path);
     mem_free(path);
+}
+
+/* --- Verifying the files (D6) */
+
+static bool are_paired(const struct inode *database, const struct inode *log,
+                       const struct inode *linked)
+{
+    size_t size = strlen(database->name);
+    return database->parent == linked || log->parent == linked ||
+           (database->parent == log->parent && strncmp(database->name, log->name, size) == 0 &&
+            strcmp(log->name + size, "-wal") == 0);
+}
+
+/* Goes by what the mount has seen. A file that this host has removed stays usable, as on a disk. */
+static void judge_files(struct ownership *self)
+{
+    const struct data *database = self->database, *log = self->log;
+    if (database->is_local || log->is_local) {
+        return;
+    }
+    if (ownership_has_lost_file(database)) {
+        ownership_break(self, database);
+    } else if (ownership_has_lost_file(log) ||
+               !are_paired(database->inode, log->inode, self->mount->inodes.linked)) {
+        ownership_break(self, log);
+    }
+}
+
+static void verified(struct op *op, int error)
+{
+    struct ownership *self = HELD(op)->ownership;
+    judge_files(self);
+    if (!op_failed(op, self->is_lost ? EIO : error)) {
+        self->verified_us = op->started_us;
+        held_call_resume(op);
+    }
+}
+
+static void verify_log(struct op *op, int error)
+{
+    struct data *log = HELD(op)->ownership->log;
+    if (error != 0) {
+        verified(op, error);
+    } else {
+        op_data(op, log, DATA_REFRESH, verified);
+    }
+}
+
+static void verify(struct op *op)
+{
+    op_data(op, HELD(op)->ownership->database, DATA_REFRESH, verify_log);
+}
+
+static bool is_verified(const struct ownership *self)
+{
+    return self->stage == STAGE_OWNING && self->verified_us != 0 &&
+           clock_now_us() < self->verified_us + VERIFIED_US;
+}
+
+/* The store verifies the log. */
+static void sync_log(struct op *op, int error)
+{
+    if (error != 0) {
+        verified(op, error);
+    } else {
+        op_data(op, HELD(op)->ownership->log, DATA_COMMIT, verified);
+    }
+}
+
+static struct ownership *borrow(struct description *log)
+{
+    struct data *database = find_sibling(log, "-wal", "");
+    if (database == NULL || !owner_is_exclusive_here(database->inode) ||
+        log->data->role != DATA_WORKING_COPY || ownership_find(database) != NULL) {
+        return NULL;
+    }
+    struct ownership *self = ownership_new(log->data, database, log->data);
+    ownership_join(self, log);
+    ownership_enter(self, STAGE_BORROWING);
+    return self;
+}
+
+void database_admit_sync(fuse_req_t request, struct shm_call *call)
+{
+    struct description *description = description_of(&call->file);
+    struct ownership *self = ownership_find(description->data);
+    self = self != NULL || description->member != NULL ? self : borrow(description);
+    if (self == NULL || self->log != description->data || self->stage == STAGE_NEW ||
+        self->is_lost) {
+        call->handle(request, call);
+        return;
+    }
+    struct op *op = &held_call_start(request, call, self)->placing.op;
+    if (!data_is_current(self->database) && data_can_be_stored(self->log)) {
+        background_start(self->log); /* the two requests overlap */
+    }
+    op_data(op, self->database, DATA_REFRESH, sync_log);
 }
 
 /* --- Becoming the owner */
@@ -199,7 +303,7 @@ static void owned(struct op *op, int error)
     struct ownership *self = HELD(op)->ownership;
     if (error == 0) {
         ownership_enter(self, STAGE_OWNING);
-        held_call_resume(op);
+        verify(op);
     } else if (error != EAGAIN) {
         op_fail(op, error);
     } else if (self->stage == STAGE_READING) {
@@ -384,6 +488,8 @@ static void begin(struct op *op, int error)
         bool is_retry = clock_now_us() < self->ownership->due_us;
         self->until_us = is_retry ? 0 : clock_now_us() + READERS_WAIT_US;
         own(op, 0);
+    } else if (!is_verified(self->ownership) && is_for_writing(&self->call)) {
+        verify(op);
     } else {
         held_call_resume(op);
     }
@@ -398,10 +504,12 @@ static int join(struct description *description)
     if (self == NULL && (database == NULL || log == NULL || !inode_has_locks(database->inode))) {
         return 0;
     }
-    /* Each knode has its own pages, and the next lookup finds the members'. */
-    if (self != NULL ? self->memory != description->data ||
-                           MEMBER(self->members.next)->description->knode != description->knode
-                     : description->data->role != DATA_WORKING_COPY) {
+    /* Each knode has its own pages, and the next lookup finds the members'. A database whose index
+     * was removed must not get a second one. */
+    if (self != NULL
+            ? self->memory != description->data ||
+                  MEMBER(self->members.next)->description->knode != description->knode
+            : description->data->role != DATA_WORKING_COPY || ownership_find(database) != NULL) {
         return EAGAIN;
     }
     ownership_join(self != NULL ? self : ownership_new(description->data, database, log),
@@ -422,13 +530,16 @@ void database_admit(fuse_req_t request, struct shm_call *call)
     const struct flock *flock = &call->flock;
     struct ownership *self = ownership_find(description->data);
     bool is_lock = flock->l_type != F_UNLCK;
+    if (is_lock && self != NULL && self->database != NULL && self->stage == STAGE_OWNING) {
+        judge_files(self); /* a new connection may have opened other files by their names */
+    }
     int error = is_lock && self != NULL && self->is_lost ? refusal_after_loss(call) : 0;
     if (error == 0 && is_lock && description->member == NULL && flock->l_start == OPEN_BYTE &&
         flock->l_len == 1 && (self == NULL || self->database != NULL)) {
         error = join(description);
     }
     self = description->member != NULL ? description->member->ownership : NULL;
-    self = self != NULL && self->database != NULL ? self : NULL;
+    self = self != NULL && self->database != NULL && self->stage != STAGE_BORROWING ? self : NULL;
     if (!is_lock && self != NULL) {
         note_unlock(self, flock);
     }
@@ -437,8 +548,7 @@ void database_admit(fuse_req_t request, struct shm_call *call)
     } else if (error != 0) {
         fuse_reply_err(request, error);
     } else if (is_lock && self != NULL &&
-               (self->stage == STAGE_NEW ||
-                (self->stage != STAGE_OWNING && is_for_writing(call)))) {
+               (self->stage == STAGE_NEW || (is_for_writing(call) && !is_verified(self)))) {
         held_call_await_turn(&held_call_start(request, call, self)->placing.op, begin);
     } else {
         call->handle(request, call);

@@ -7,6 +7,8 @@
 /* Passes a SETLK or GETLK to its handler, once the mount has what that lock needs. Otherwise it
  * replies with an error. */
 void database_admit(fuse_req_t request, struct shm_call *call);
+/* Passes an FSYNC to its handler. For a log, it first stores that and verifies the files (D6). */
+void database_admit_sync(fuse_req_t request, struct shm_call *call);
 /* Call it before a lock of the description is released or downgraded (D4). */
 void database_store_log(const struct description *description);
 /* Logs which host has this lock on the database. */

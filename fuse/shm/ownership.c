@@ -13,7 +13,10 @@
  * M3. A lost ownership stays lost. Its members and the open descriptions of its other files count
  *     as having lost a lock.
  * M4. A database's mapped file is local from STAGE_READING until its last member leaves. Its bytes
- *     are then discarded, so the cluster never has an index of the log. */
+ *     are then discarded, so the cluster never has an index of the log.
+ * M5. Other mounts leave the files alone (lock/owners.c), but other clients know nothing of locks.
+ *     If one has changed or removed a database's file, the ownership is lost before the next sync
+ *     returns. */
 #include "ownership.h"
 
 #include <errno.h>
@@ -81,7 +84,22 @@ static void lose(void *arg)
         expel_descriptions(self->log);
         expel_descriptions(self->database);
         invalidate_index(self);
+    } else if (self->is_data_file && !list_is_empty(&self->members)) {
+        expel_descriptions(self->memory);
     }
+}
+
+void ownership_break(struct ownership *self, const struct data *file)
+{
+    if (!self->is_lost) {
+        char *path = knode_find_path(self->mount, file->inode);
+        host_log(LOG_ERR,
+                 "database file was changed or removed while in use path=%s advice=\"its "
+                 "connections fail until they are closed; check the database before using it\"",
+                 path);
+        mem_free(path);
+    }
+    lose(self);
 }
 
 /* --- Life cycle */
@@ -90,8 +108,9 @@ struct ownership *ownership_find(const struct data *data)
 {
     LIST_FOR(link, &data->mount->ownerships)
     {
-        if (OWNERSHIP(link)->memory == data || OWNERSHIP(link)->database == data) {
-            return OWNERSHIP(link);
+        struct ownership *self = OWNERSHIP(link);
+        if (self->memory == data || self->database == data || self->log == data) {
+            return self;
         }
     }
     return NULL;
@@ -140,12 +159,17 @@ void ownership_unref(struct ownership *self)
 
 /* --- Members */
 
+static bool has_index(const struct ownership *self)
+{
+    return self->database != NULL && self->stage != STAGE_NEW && self->stage != STAGE_BORROWING;
+}
+
 static void update_member(struct member *member)
 {
     const struct ownership *self = member->ownership;
     struct description *description = member->description;
     description->is_expelled |= self->is_lost;
-    description->is_local_memory = self->database != NULL && self->stage != STAGE_NEW;
+    description->is_local_memory = has_index(self);
     if (self->stage == STAGE_OWNING && member->tenure == NULL && !self->is_lost) { /* M2 */
         member->tenure = tenure_begin(self->mount, description->opener.process.thread,
                                       &description->knode->shown);
@@ -166,7 +190,7 @@ void ownership_enter(struct ownership *self, enum ownership_stage stage)
     self->stage = stage;
     count_in_files(self, !self->is_lost);
     self->has_page_writes = false;
-    self->memory->is_local |= self->database != NULL; /* M4 */
+    self->memory->is_local |= has_index(self); /* M4 */
     LIST_FOR(link, &self->members)
     {
         update_member(MEMBER(link));

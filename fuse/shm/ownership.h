@@ -9,10 +9,11 @@
 #include "fuse/file/lock_place.h"
 
 enum ownership_stage {
-    STAGE_NEW,      /* it has no lock yet */
-    STAGE_READING,  /* only a database: other mounts may read it too */
-    STAGE_CLAIMING, /* only a database: it waits for those readers to leave */
-    STAGE_OWNING,   /* no other mount uses the files */
+    STAGE_NEW,       /* it has no lock yet */
+    STAGE_READING,   /* only a database: other mounts may read it too */
+    STAGE_CLAIMING,  /* only a database: it waits for those readers to leave */
+    STAGE_OWNING,    /* no other mount uses the files */
+    STAGE_BORROWING, /* only a database without an index: it relies on a process's lock */
 };
 
 /* Times are monotonic. */
@@ -24,11 +25,12 @@ struct ownership {
     uint64_t owner; /* of its locks */
     enum ownership_stage stage;
     bool has_page_writes; /* region.c: mapped pages were written back in this stage */
+    bool is_data_file;    /* region.c: of LMDB or Berkeley DB; it need not be mapped */
     bool is_lost;         /* final */
     bool is_counted;      /* in the `ownerships` of its files */
     bool is_busy;         /* a call is moving it to another stage */
     struct op_queue waiters;
-    struct data *memory;         /* the mapped file */
+    struct data *memory;         /* the mapped file; in STAGE_BORROWING, the log */
     struct data *database, *log; /* NULL for a region */
     struct locker *on_memory, *on_database;
     uint64_t due_us; /* when `on_due` is called; 0: never */
@@ -36,6 +38,7 @@ struct ownership {
     /* database.c: the last claim of another mount, and from when until when it was in the way. */
     struct lock rival;
     uint64_t rival_first_us, rival_last_us;
+    uint64_t verified_us; /* database.c: when the last verification began; or 0 */
 };
 
 /* A description of the mapped file. */
@@ -48,7 +51,7 @@ struct member {
 
 #define MEMBER(link_) container_of(link_, struct member, link)
 
-/* The ownership in which the data is the mapped file or the database, or NULL. */
+/* The ownership in which the data is one of the files, or NULL. */
 struct ownership *ownership_find(const struct data *data);
 /* Give it a member at once. `database` and `log` may both be NULL. */
 struct ownership *ownership_new(struct data *memory, struct data *database, struct data *log);
@@ -59,6 +62,14 @@ void ownership_join(struct ownership *self, struct description *description);
 /* Harmless if the description is no member. With `is_closing`, the files are stored. */
 void ownership_leave(struct description *description, bool is_closing);
 void ownership_enter(struct ownership *self, enum ownership_stage stage);
+static inline bool ownership_has_lost_file(const struct data *file)
+{
+    return !file->is_local &&
+           (file->is_overwritten || file->inode->is_detached || file->inode->is_displaced);
+}
+
+/* Another client has changed or removed `file`. The ownership is lost (M5). */
+void ownership_break(struct ownership *self, const struct data *file);
 void ownership_wake_at(struct ownership *self, uint64_t due_us,
                        void (*on_due)(struct ownership *self));
 void ownership_tick(struct mount *mount, uint64_t now_us);

@@ -16,6 +16,8 @@
  *     raises SIGBUS.
  * R6  The name of Berkeley DB's files is such a sign too. It changes __db.001 only after it has
  *     mapped the others, which can take longer than R2 waits.
+ * R7  The *data files* of LMDB and Berkeley DB are regions from their first read or sync on, whether
+ *     they are mapped or not. R2 and R3 do not apply to them.
  *
  * The lock has a table of its own. So it is independent of the processes' locks, and a fault never
  * queues behind a lock request that is waiting for that page. R1 gives the file a number
@@ -60,6 +62,44 @@ static bool has_berkeley_name(const char *name)
            strspn(name + prefix_size, "0123456789") == BERKELEY_NAME_BYTES - prefix_size;
 }
 
+/* LMDB has lock.mdb beside data.mdb, or NAME-lock beside NAME. */
+static bool are_lmdb_names(const char *lock, const char *data)
+{
+    size_t size = strlen(data);
+    return (strcmp(lock, "lock.mdb") == 0 && strcmp(data, "data.mdb") == 0) ||
+           (strncmp(lock, data, size) == 0 && strcmp(lock + size, "-lock") == 0);
+}
+
+static bool has_process(const struct ownership *self, const struct description *description)
+{
+    LIST_FOR(link, &self->members)
+    {
+        if (MEMBER(link)->description->holders.process == description->holders.process) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* R7. Berkeley DB's data files and logs can have any name. */
+static bool is_data_file(const struct description *description)
+{
+    const struct inode *file = description->data->inode;
+    LIST_FOR(link, &description->data->mount->ownerships)
+    {
+        const struct ownership *self = container_of(link, struct ownership, link);
+        const struct inode *region = self->memory->inode;
+        if (self->database == NULL && region->parent == file->parent &&
+            (has_berkeley_name(region->name)
+                 ? !has_berkeley_name(file->name) && has_process(self, description) &&
+                       !lock_object_has_wide(lockers_object(file))
+                 : are_lmdb_names(region->name, file->name))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Whether this mount has the locks that the file needs. */
 static bool is_protected(const struct data *data)
 {
@@ -86,13 +126,20 @@ void region_note_page_write(const struct description *description)
     }
 }
 
-void region_note_sync(struct description *description)
+static void exempt(struct description *description)
 {
     description->is_no_region = description->has_faulted;
     if (description->member != NULL && description->member->ownership->database == NULL) {
         /* Any other member that still changes its mapping shows that at R2. */
         description->member->ownership->has_page_writes = false;
         ownership_leave(description, false);
+    }
+}
+
+void region_note_sync(struct description *description)
+{
+    if (description->member == NULL || !description->member->ownership->is_data_file) {
+        exempt(description);
     }
 }
 
@@ -103,8 +150,9 @@ static void probed(void *arg, int error)
     const struct lock_object *locks = lockers_object(self->memory->inode);
     bool is_region =
         self->has_page_writes || locks != NULL || has_berkeley_name(self->memory->inode->name);
-    while (!list_is_empty(&self->members) && (!is_region || lock_object_has_wide(locks))) {
-        region_note_sync(MEMBER(self->members.next)->description);
+    while (!list_is_empty(&self->members) && !self->is_data_file &&
+           (!is_region || lock_object_has_wide(locks))) {
+        exempt(MEMBER(self->members.next)->description);
     }
     ownership_unref(self);
 }
@@ -127,6 +175,7 @@ static void probe(struct ownership *self)
 
 static void refreshed(struct op *op, int error)
 {
+    HELD(op)->ownership->memory->is_overwritten = false;
     if (!op_failed(op, error == ESTALE ? 0 : error)) {
         held_call_resume(op);
     }
@@ -160,11 +209,11 @@ static void taken(struct op *op, int error)
     } else if (error == EIO || error == EINTR) {
         op_fail(op, error);
     } else if (error != 0) {
-        region_note_sync(description_of(&HELD(op)->call.file));
+        exempt(description_of(&HELD(op)->call.file));
         held_call_resume(op);
     } else {
         ownership_enter(self, STAGE_OWNING);
-        ownership_wake_at(self, clock_now_us() + PROBE_AFTER_US, probe);
+        ownership_wake_at(self, self->is_data_file ? 0 : clock_now_us() + PROBE_AFTER_US, probe);
         op_data(op, self->memory, DATA_REFRESH, refreshed);
     }
 }
@@ -191,7 +240,7 @@ static void begin(struct op *op, int error)
     }
 }
 
-static void admit_fault(fuse_req_t request, struct shm_call *call)
+static void admit_use(fuse_req_t request, struct shm_call *call)
 {
     struct description *description = description_of(&call->file);
     struct data *data = description->data;
@@ -206,7 +255,8 @@ static void admit_fault(fuse_req_t request, struct shm_call *call)
     }
     CHECK(description->member != NULL);
     struct ownership *self = description->member->ownership;
-    if (data->is_created) {
+    self->is_data_file |= is_data_file(description);
+    if (data->is_created && !self->is_data_file) {
         /* A lock would store the file half-written. Its pages are dropped once it is stored anyway,
          * so that there is another fault. */
         ownership_wake_at(self, self->due_us != 0 ? self->due_us : clock_now_us() + NEW_FILE_US,
@@ -215,6 +265,24 @@ static void admit_fault(fuse_req_t request, struct shm_call *call)
     } else {
         description->has_faulted = true;
         held_call_await_turn(&held_call_start(request, call, self)->placing.op, begin);
+    }
+}
+
+/* R7 */
+void region_admit_data(fuse_req_t request, struct shm_call *call)
+{
+    struct description *description = description_of(&call->file);
+    const struct data *data = description->data;
+    struct ownership *self = description->member != NULL ? description->member->ownership : NULL;
+    if (self != NULL && self->is_data_file && !self->is_busy && self->stage == STAGE_OWNING &&
+        ownership_has_lost_file(data)) {
+        ownership_break(self, data);
+    }
+    if (may_be_region(description) && is_data_file(description) && !is_protected(data) &&
+        !description_lock_is_lost(description) && data->mount->outage.began_us == 0) {
+        admit_use(request, call);
+    } else {
+        call->handle(request, call);
     }
 }
 
@@ -237,11 +305,11 @@ void region_admit_page(fuse_req_t request, struct shm_call *call)
     enum caller_reads reads =
         is_settled ? CALLER_READS_IN_CALL : caller_reads(fuse_req_ctx(request)->pid);
     if (reads == CALLER_READS_MAPPING || (reads == CALLER_READS_UNSEEN && description->is_direct)) {
-        admit_fault(request, call);
+        admit_use(request, call);
     } else if (reads == CALLER_READS_UNSEEN && description->unsure_reads < UNSURE_READS_MAX) {
         description->unsure_reads++;
         op_poll(&held_call_start(request, call, NULL)->placing.op, look_again);
     } else {
-        call->handle(request, call);
+        region_admit_data(request, call);
     }
 }

@@ -5,8 +5,10 @@
 
 #include "ownership.h"
 
-/* Passes the request to its handler, unless another mount has the file as a region. */
+/* These pass the request to its handler, once the mount owns the file if it has to. The first is
+ * for a READ of pages, and the second for any other READ and for FSYNC. */
 void region_admit_page(fuse_req_t request, struct shm_call *call);
+void region_admit_data(fuse_req_t request, struct shm_call *call);
 
 /* A new description joins the region that this mount has of its file, if any (R4). */
 void region_note_open(struct description *description);
