@@ -344,6 +344,11 @@ void commit_send(struct data *data)
         task_end(data, 0); /* the changes are superseded, and their replacement is not whole yet */
         return;
     }
+    if (data->changes.has_old_pages && data_is_dirty(data)) {
+        data_abandon(data, "conflict");
+        task_end(data, ESTALE);
+        return;
+    }
     if (needs_owner_check(data)) {
         check_owners(data);
         return;

@@ -759,6 +759,7 @@ static void changes_add(struct changes *changes, enum data_change kind, uint64_t
     }
     if (changes->kind == DATA_CLEAN || kind == DATA_REPLACED) {
         changes->kind = kind;
+        changes->has_old_pages = false;
     } else if (changes->kind != kind && changes->kind != DATA_REPLACED) {
         changes->kind = DATA_EDITED;
     }
@@ -861,6 +862,14 @@ static int prepare_change(struct data *data, enum data_change kind, uint64_t siz
     return 0;
 }
 
+static void note_old_pages(struct data *data, bool has_any)
+{
+    data->changes.has_old_pages |= has_any;
+    if (data->task != NULL && data->task->is_sending) {
+        data->task->recent.has_old_pages |= has_any; /* I2 */
+    }
+}
+
 int data_write(struct data *data, struct data_write *write)
 {
     struct buffer *buffer = &data->buffer;
@@ -880,6 +889,7 @@ int data_write(struct data *data, struct data_write *write)
             buffer_write(buffer, offset, (const uint8_t *)write->bytes + write->done, size, &done);
         if (done > 0 || buffer->size != size_before) {
             note_change(data, write->kind, offset, offset + done);
+            note_old_pages(data, write->is_old_page);
         }
         write->done += done;
     }

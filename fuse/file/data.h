@@ -34,6 +34,7 @@ struct changes {
     struct ranges ranges;
     struct ranges appends;              /* with any kind: the bytes that O_APPEND wrote */
     struct cairn_attributes attributes; /* to set */
+    bool has_old_pages;                 /* so they can never be stored (pages.c, P7) */
     struct labels labels;               /* of all who have made them */
 };
 
@@ -252,6 +253,7 @@ struct data_write {
     const void *bytes;
     size_t size;
     size_t done;     /* bytes written so far */
+    bool is_old_page;            /* pages.c, P7 */
     bool is_blocked, is_waiting; /* private */
 };
 

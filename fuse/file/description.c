@@ -86,6 +86,7 @@ void description_close(struct description *description)
     list_remove(&description->in_knode);
     leave_data(description);
     knode_forget(mount, description->knode, 1);
+    ranges_clear(&description->new_pages);
     free(description);
 }
 

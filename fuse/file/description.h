@@ -30,12 +30,17 @@ struct description {
     struct holders holders;
     bool has_locked;       /* ever; it then counts as a writer, even if it cannot write */
     struct locker *locker; /* belongs to ops/file_lock.c; NULL until its first lock request */
+    /* pages.c, P7: whether its knode may have pages of a former version, and which are not. */
+    bool has_old_pages;
+    struct ranges new_pages;
     /* For shm/. */
     struct member *member; /* or NULL */
     bool is_local_memory;  /* its file's bytes and locks stay on this host */
     bool is_expelled;      /* it counts as having lost a lock */
     bool has_faulted;      /* a page fault has come through it */
     bool is_no_region;     /* its mappings are known not to be shared memory */
+    bool seems_unchanged;  /* they had no changes when the mount looked */
+    bool has_late_changes; /* they have had some since */
     uint8_t unsure_reads;  /* page reads that have waited for /proc */
 };
 

@@ -18,7 +18,10 @@
  * P6  The kernel fills the last page with zeros, its *padding*. When a reply gives it a larger size,
  *     it takes the size first and drops that page afterwards, so a reader can get the zeros. Beside
  *     a reader, the size is therefore raised as in P3 before attributes show it. A write does so
- *     only if there is padding, because it may have to wait for a commit (P5). */
+ *     only if there is padding, because it may have to wait for a commit (P5).
+ * P7  The kernel writes a mapped page back whole, and does not say when it was changed. If the page
+ *     was loaded before the data moved on to another client's version, it would undo that client's
+ *     changes. So it is a conflict, as if the data had not moved on: it is saved and not stored. */
 #include "pages.h"
 
 #include <errno.h>
@@ -119,6 +122,43 @@ bool pages_would_show_padding(const struct knode *knode, const struct data *data
 {
     return knode->padding_size != 0 && is_followed(knode, data) &&
            data_size(data) >= knode->padding_size;
+}
+
+/* --- Pages of a former version (P7) */
+
+void pages_note_foreign_version(struct data *data, uint64_t same_size)
+{
+    LIST_FOR(link, &data->descriptions)
+    {
+        struct description *at = DESCRIPTION(link);
+        if (!at->has_old_pages && at->can_read && at->can_write) {
+            at->has_old_pages = true;
+            ranges_add(&at->new_pages, 0, UINT64_MAX);
+        }
+        ranges_limit(&at->new_pages, 0, same_size);
+    }
+}
+
+void pages_note_filled(const struct knode *knode, uint64_t start, uint64_t end)
+{
+    LIST_FOR(link, &knode->descriptions)
+    {
+        if (KNODE_DESCRIPTION(link)->has_old_pages) {
+            ranges_add(&KNODE_DESCRIPTION(link)->new_pages, start, end);
+        }
+    }
+}
+
+bool pages_are_old(const struct knode *knode, uint64_t start, uint64_t end)
+{
+    LIST_FOR(link, &knode->descriptions)
+    {
+        const struct description *at = KNODE_DESCRIPTION(link);
+        if (at->has_old_pages && !ranges_cover(&at->new_pages, start, end)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* --- Invalidation */

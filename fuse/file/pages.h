@@ -30,6 +30,13 @@ bool pages_would_show_padding(const struct knode *knode, const struct data *data
 /* Whether the size must be raised, or is being raised, before a reply may show it (P6). */
 bool pages_lag(const struct knode *knode, const struct data *data);
 
+/* The data is about to move on to another client's version, with the same first bytes. */
+void pages_note_foreign_version(struct data *data, uint64_t same_size);
+/* The kernel is about to put the present bytes of this range into its pages. */
+void pages_note_filled(const struct knode *knode, uint64_t start, uint64_t end);
+/* Whether any page of the range may have been filled from a former version (P7). */
+bool pages_are_old(const struct knode *knode, uint64_t start, uint64_t end);
+
 /* Whether raising the size needs a chunk that has not arrived. Wait with op_data_progress then. */
 bool pages_await_chunk(const struct knode *knode, struct data *data);
 /* Whether a size was left too small because of unstored appends (P5). Wait for one DATA_COMMIT then,

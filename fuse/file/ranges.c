@@ -44,6 +44,15 @@ void ranges_limit(struct ranges *ranges, uint64_t start, uint64_t end)
     ranges->count = count;
 }
 
+bool ranges_cover(const struct ranges *ranges, uint64_t start, uint64_t end)
+{
+    size_t after = ranges->count;
+    while (after > 0 && ranges->items[after - 1].start > start) {
+        after--;
+    }
+    return after > 0 && ranges->items[after - 1].end >= end;
+}
+
 struct ranges ranges_copy(const struct ranges *ranges)
 {
     struct ranges copy = { 0 };

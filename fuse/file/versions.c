@@ -89,8 +89,8 @@ static void compare(struct data *data)
     }
 }
 
-/* Chunks are fetched only for readers or owners of a short file, which a host may just have cut into
- * chunks. */
+/* Chunks are fetched only for readers or owners of a short file, which a host may just have cut
+ * into chunks. */
 static bool is_worth_comparing(const struct data *data)
 {
     bool has_chunks = data->buffer.content != NULL || data->task->other.content != NULL;
@@ -122,7 +122,10 @@ void task_take_version(struct data *data, struct cairn_result *result, task_step
 void data_adopt(struct data *data)
 {
     struct task *task = data->task;
-    data->is_overwritten |= !task->is_extension || task->other.size != data_size(data);
+    if (data->is_loaded && (!task->is_extension || task->other.size != data_size(data))) {
+        data->is_overwritten = true;
+        pages_note_foreign_version(data, task->is_extension ? seen_size(data) : 0);
+    }
     move_on(data, &task->other, &task->other_meta, task->is_extension);
 }
 

@@ -81,8 +81,13 @@ static void reply_small(fuse_req_t request, const struct buffer *buffer, uint64_
                    size < available ? size : (size_t)available);
 }
 
-static void note_read(const struct description *description, uint64_t end, bool is_page)
+static void note_read(const struct description *description, uint64_t start, size_t size,
+                      bool is_page)
 {
+    uint64_t end = start + size;
+    if (is_page) {
+        pages_note_filled(description->knode, start, end);
+    }
     if (is_page && end > data_size(description->data)) {
         pages_note_padding(description->knode, data_size(description->data));
     }
@@ -143,7 +148,7 @@ static void read_loaded(struct op *op, int error)
         return;
     }
     if (error == 0 && data->buffer.content == NULL) {
-        note_read(self->description, self->offset + self->size, self->is_page);
+        note_read(self->description, self->offset, self->size, self->is_page);
         reply_small(op->request, &data->buffer, self->offset, self->size);
         op_free(op);
         return;
@@ -157,7 +162,7 @@ static void read_loaded(struct op *op, int error)
     } else if (error != 0) {
         op_fail(op, error);
     } else {
-        note_read(self->description, self->offset + self->size, self->is_page);
+        note_read(self->description, self->offset, self->size, self->is_page);
         fuse_reply_buf(op->request, (const char *)self->bytes, self->done);
         op_free(op);
     }
@@ -188,7 +193,7 @@ static void read_admitted(fuse_req_t request, struct shm_call *call)
     bool must_ask = may_have_grown(description, (uint64_t)offset, end) || !data_is_ready(data);
     if (!must_ask && data->buffer.content == NULL && !meets_resize(description, end) &&
         !meets_appends(description, end)) {
-        note_read(description, end, is_page);
+        note_read(description, (uint64_t)offset, size, is_page);
         reply_small(request, &data->buffer, (uint64_t)offset, size);
         return;
     }
@@ -218,15 +223,19 @@ void ops_read(fuse_req_t request, fuse_ino_t number, size_t size, off_t offset,
 static int write_bytes(fuse_req_t request, struct description *description, struct data *data,
                        struct data_write *write, bool is_page)
 {
+    uint64_t end = write->offset + write->size;
     int error = description_write_error(description);
+    write->is_old_page = is_page && pages_are_old(description->knode, write->offset, end);
     error = error != 0 ? error : data_write(data, write);
     if (write->done > 0) {
         description_note_change(description, write->kind);
     }
     if (error == 0) {
         struct knode *knode = description->knode;
-        uint64_t end = write->offset + write->size;
         bool is_applied = is_page || !description->is_direct;
+        if (is_applied && !is_page) {
+            pages_note_filled(knode, write->offset, end);
+        }
         /* The reply must not be what raises the size over padding (file/pages.c, P6). */
         if (is_applied || !pages_would_show_padding(knode, data)) {
             knode->size = end > knode->size ? end : knode->size;

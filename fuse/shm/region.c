@@ -6,22 +6,25 @@
  *     not apply under a lock of more than one byte, which makes mappings coherent by itself
  *     (ops/file_lock.c). A lock of one byte is only a sign that a process has the file open.
  * R2  A moment later, the mount has the kernel write the changed pages back. If it has written none
- *     since R1, and there is no such sign, the file is no region, and the members leave. An open,
- *     a close, a read or another mmap can write pages back earlier.
+ *     since R1, and there is no such sign, the members leave. An open, a close, a read or another
+ *     mmap can write pages back earlier. If a page is written back later, the mount drops the
+ *     pages. The next fault then makes the file a region, unless R3 applies by then.
  * R3  Neither is it a region for a description that unlocks or syncs it after a fault.
  * R4  Otherwise the mount owns it until all its read-write descriptions are closed. One that is
  *     opened later may find its pages loaded, so it is a member even without a fault.
- * R5  Other mounts wait for a short time. Then they refuse to open the file for writing, or to change
- *     it otherwise (lock/owners.c). A fault through a descriptor that is already open fails, which
- *     raises SIGBUS.
+ * R5  Other mounts wait for a short time. Then they refuse to open the file for writing, or to
+ *     change it otherwise (lock/owners.c). A fault through a descriptor that is already open fails,
+ *     which raises SIGBUS.
  * R6  The name of Berkeley DB's files is such a sign too. It changes __db.001 only after it has
  *     mapped the others, which can take longer than R2 waits.
- * R7  The *data files* of LMDB and Berkeley DB are regions from their first read or sync on, whether
- *     they are mapped or not. R2 and R3 do not apply to them.
+ * R7  The *data files* of LMDB and Berkeley DB are regions from their first read or sync on,
+ *     whether they are mapped or not. R2 and R3 do not apply to them.
+ *
+ * Nothing that is stored depends on the time of R2. If two hosts change the file before either has
+ * it as a region, the second store is a conflict (file/pages.c, P7).
  *
  * The lock has a table of its own. So it is independent of the processes' locks, and a fault never
- * queues behind a lock request that is waiting for that page. R1 gives the file a number
- * (file/lock_place.c), so only opens of numbered files have to read the table. */
+ * queues behind a lock request that is waiting for that page. */
 #include "region.h"
 
 #include <errno.h>
@@ -51,7 +54,7 @@ static bool may_be_region(const struct description *description)
 {
     const struct data *data = description->data;
     return description->can_read && description->can_write && !description->is_no_region &&
-           data->role == DATA_WORKING_COPY && !data->is_local;
+           !description->seems_unchanged && data->role == DATA_WORKING_COPY && !data->is_local;
 }
 
 /* R6 */
@@ -124,6 +127,17 @@ void region_note_page_write(const struct description *description)
     if (description->member != NULL) {
         description->member->ownership->has_page_writes = true;
     }
+    bool is_late = false;
+    LIST_FOR(link, &description->knode->descriptions)
+    {
+        struct description *at = KNODE_DESCRIPTION(link);
+        is_late |= at->seems_unchanged && !at->is_no_region;
+        at->has_late_changes |= at->seems_unchanged;
+        at->seems_unchanged = false;
+    }
+    if (is_late) {
+        pages_drop(description->data->mount, description->knode);
+    }
 }
 
 static void exempt(struct description *description)
@@ -150,9 +164,16 @@ static void probed(void *arg, int error)
     const struct lock_object *locks = lockers_object(self->memory->inode);
     bool is_region =
         self->has_page_writes || locks != NULL || has_berkeley_name(self->memory->inode->name);
+    LIST_FOR(link, &self->members)
+    {
+        is_region |= MEMBER(link)->description->has_late_changes;
+    }
     while (!list_is_empty(&self->members) && !self->is_data_file &&
            (!is_region || lock_object_has_wide(locks))) {
-        exempt(MEMBER(self->members.next)->description);
+        struct description *description = MEMBER(self->members.next)->description;
+        description->seems_unchanged = description->has_faulted;
+        description->is_no_region = description->has_faulted && lock_object_has_wide(locks);
+        ownership_leave(description, false);
     }
     ownership_unref(self);
 }
@@ -221,7 +242,11 @@ static void taken(struct op *op, int error)
 static void take(struct op *op, int error)
 {
     struct held_call *self = HELD(op);
-    if (error != 0) {
+    struct description *description = description_of(&self->call.file);
+    if (description->is_stale) {
+        description->is_expelled = true; /* another host has created the file first */
+        op_fail(op, EIO);
+    } else if (error != 0) {
         taken(op, error);
     } else {
         const struct inode *inode = self->placing.inode;
@@ -256,9 +281,9 @@ static void admit_use(fuse_req_t request, struct shm_call *call)
     CHECK(description->member != NULL);
     struct ownership *self = description->member->ownership;
     self->is_data_file |= is_data_file(description);
-    if (data->is_created && !self->is_data_file) {
-        /* A lock would store the file half-written. Its pages are dropped once it is stored anyway,
-         * so that there is another fault. */
+    if (data->is_created && (data->creator.flags & O_TRUNC) && !self->is_data_file) {
+        /* Its creator shares it with nobody, and a lock would store it half-written. Its pages are
+         * dropped once it is stored anyway, so that there is another fault. */
         ownership_wake_at(self, self->due_us != 0 ? self->due_us : clock_now_us() + NEW_FILE_US,
                           drop_pages);
         call->handle(request, call);
