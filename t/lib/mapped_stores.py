@@ -61,19 +61,35 @@ def map_file(path):
     kept["map"] = mmap.mmap(kept["file"], 0)
 
 
+def create_map(path):
+    """The same for a file that may be new."""
+    kept["file"] = os.open(path, os.O_RDWR | os.O_CREAT)
+    os.ftruncate(kept["file"], mmap.PAGESIZE)
+    kept["map"] = mmap.mmap(kept["file"], 0)
+
+
+def write(path, flags):
+    """Writes a byte to a file that is opened with these flags."""
+    file = os.open(path, flags)
+    try:
+        os.write(file, b"x")
+    finally:
+        os.close(file)
+
+
 def map_again():
     """Maps the file once more, which makes the kernel write its changed pages back."""
     kept["other map"] = mmap.mmap(kept["file"], 0)
 
 
-def peek():
-    """Returns the first byte."""
-    return kept["map"][0]
+def peek(offset=0):
+    """Returns a byte."""
+    return kept["map"][offset]
 
 
-def poke(value):
-    """Sets the first byte."""
-    kept["map"][0] = value
+def poke(value, offset=0):
+    """Sets a byte."""
+    kept["map"][offset] = value
 
 
 def sync():

@@ -53,15 +53,15 @@ subtest 'an owner' => sub {
 
     # The least of several runs, because heartbeats and lease renewals count too.
     my $cost = sub {
-        my ($sql, $name) = @_;
+        my ($sql, @names) = @_;
         return min map {
-            my $before = counter($cluster, $name);
+            my $before = counter($cluster, @names);
             $owner->run(join ';', ($sql) x 20);
-            counter($cluster, $name) - $before;
+            counter($cluster, @names) - $before;
         } 1 .. 5;
     };
     is($cost->($insert, 'proposals'), 20, 'commits with one write');
-    cmp_ok($cost->($count, 'requests') - $cost->('select 1', 'requests'), '<', 10, 'reads without a request');
+    cmp_ok($cost->($count, qw(gets looks scans)), '<', 10, 'reads without a request');
 
     my ($before, $began) = (read_bytes("$far-wal"), time);
     $owner->run("pragma synchronous=normal; $insert");

@@ -7,10 +7,9 @@
 use strict;
 use warnings;
 use Cwd qw(abs_path);
-use File::Basename qw(dirname);
-use IPC::Open2 qw(open2);
 use Test::More;
-use Cairn::Cluster qw(scaled wait_until);
+use Cairn::Cluster qw(wait_until);
+use Cairn::Mapped qw(answer finish once start when_free);
 use Cairn::Mount qw(can_mount read_bytes write_bytes);
 use Cairn::Sqlite qw(end_lock_sessions);
 
@@ -21,43 +20,6 @@ my @mount   = (source => $cluster->endpoints, options => 'hard');
 my $shim    = abs_path($ENV{BUILD} // 'build') . '/t/kernel_shim.so';
 my ($here, $there) = map { Cairn::Mount->new(@mount) } 1, 2;
 my $old_kernel = Cairn::Mount->new(@mount, launcher => [ 'env', "LD_PRELOAD=$shim", 'SHIM_NO_DIRECT_MMAP=1' ]);
-
-# Starts a process in the mount, and sends it its first line.
-sub start {
-    my ($mount, $line) = @_;
-    my $pid = open2(my $out, my $in, 'python3', '-S', dirname(__FILE__) . '/../lib/mapped_stores.py');
-    print {$in} "os.chdir('" . $mount->root . "'); $line\n";
-    return { pid => $pid, in => $in, out => $out };
-}
-
-sub answer {
-    my ($process, $line) = @_;
-    print { $process->{in} } "$line\n" if $line;
-    local $SIG{ALRM} = sub { die 'no answer' };
-    alarm scaled(90);
-    my $answer = readline $process->{out};
-    alarm 0;
-    return $answer =~ s/\n//r if defined $answer;
-    waitpid $process->{pid}, 0;
-    return 'signal ' . ($? & 127);
-}
-
-sub finish { close $_->{in} and waitpid $_->{pid}, 0 for @_; return }
-
-sub once {
-    my $process = start(@_);
-    my $answer  = answer($process);
-    finish($process);
-    return $answer;
-}
-
-# The mount's release of a file follows its last close by a moment, which may be long under load.
-sub when_free {
-    my @arguments = @_;
-    my $answer;
-    wait_until('the file to be free', sub { ($answer = once(@arguments)) ne 'ETXTBSY' });
-    return $answer;
-}
 
 mkdir $here->path($_) or die "$_: $!" for qw(lmdb lmdb-old berkeley);
 write_bytes($here->path($_), "\0" x 4096) for qw(plain twice __db.001 late read synced locked byte lost);

@@ -49,4 +49,10 @@ like((run_command([ 'python3', '-c', $probe, "$old-shm" ]))[2], qr/BlockingIOErr
 $reader->finish;
 is(sql_once($old, "$insert; $count; pragma integrity_check"), '3 ok', 'until it closes');
 
+$owner = connected($new);
+is($owner->run("pragma synchronous=full; $insert"), 'ok', 'the current mount owns the database again');
+rename "$old-wal", "$old-wal.away" or die "rename: $!";
+isnt($owner->run($insert), 'ok', 'and commits nothing after the released one has renamed its log');
+$owner->finish;
+
 done_testing;
