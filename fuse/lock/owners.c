@@ -70,7 +70,7 @@ static bool is_exclusive_lock(const struct lock *lock)
 bool owner_is_exclusive_here(const struct inode *inode)
 {
     const struct lock_object *object = inode != NULL ? lockers_object(inode) : NULL;
-    for (size_t i = 0; i < lock_object_count(object); i++) {
+    for (size_t i = 0; object != NULL && i < object->grants.table.count; i++) {
         if (is_exclusive_lock(&object->grants.table.locks[i])) {
             return true;
         }
