@@ -45,7 +45,10 @@ sub bytes_of { return substr "file $_[0]\n" x ($size / 7 + 1), 0, $size }
 
 sub wrong_files {
     my ($top) = @_;
-    return [ grep { read_bytes("$top/$_") ne bytes_of($_) } 1 .. $files ];
+    return [ map {
+        my $got = read_bytes("$top/$_");
+        $got eq bytes_of($_) ? () : sprintf '%s: %d bytes: %.60s', $_, length $got, $got;
+    } 1 .. $files ];
 }
 
 sub start_rename {
@@ -101,7 +104,7 @@ $mount->destroy;
 waitpid $renamer, 0;
 my ($here, $there) = (mount_with(), mount_with());
 like(my $name = names($there->root), qr/^[ab]$/, 'a killed mount leaves it one name');
-is_deeply(wrong_files($there->path($name)), [], 'and all its bytes');
+is_deeply(wrong_files($there->path($name)), [], 'and all its bytes') or diag $there->log_text;
 rename $here->path('b'), $here->path('a') if $name eq 'b';    # the kill came late
 
 open my $log, '>>', $here->path('a/log') or die "log: $!";
