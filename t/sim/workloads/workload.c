@@ -1,7 +1,8 @@
 /* The driver of the workloads: see workload.h. Sessions and their calls, the phases of a run, what
  * holds for every call whatever its workload:
  *
- *   W1  a call is answered by its deadline and a little, not counting stops of its client
+ *   W1  a call is answered by its deadline and a little, not counting stops of its client; on
+ *       slow links, the deadline counts from the client's last slow transfer (transport/bulk.c)
  *   W2  no answer is one that nothing here explains (damage, malformed, …)
  *   W3  when all is well again (calm), calls succeed, and soon; writes may wait for a long flush
  *   W4  a scan's keys come in strict order, once each, within its limit
@@ -271,7 +272,10 @@ static void end_call(struct session *session, const char *what, uint64_t calm_us
     if (took_us > workload->stats.longest_us) {
         workload->stats.longest_us = took_us;
     }
-    if (took_us > session->bound_us) {
+    uint64_t idle_us = workload->config.has_slow_links
+                           ? core_bulk_idle_us(session->caller->core, caller_now_us(session->caller))
+                           : UINT64_MAX;
+    if (took_us > session->bound_us && idle_us > session->bound_us) {
         part_fail(session->part, "%s answered after %lu ms, its deadline was %lu ms", what,
                   took_us / 1000, (session->bound_us - ANSWER_SLACK_US) / 1000);
     }

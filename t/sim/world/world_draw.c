@@ -654,6 +654,7 @@ static void init_workload(struct world *world)
         .judges_lives = judges_lives(world),
         .judges_early = judges_early(world),
         .has_long_lives = world->bias == BIAS_CONGESTION,
+        .has_slow_links = world->bias == BIAS_CONGESTION,
         .stops_until_us = may_stop ? BEGIN_US + world->trouble_us : 0,
         .chunk_bytes = world->chunk_bytes,
         .keeps_all_keys = world->bias == BIAS_HISTORY && world->mix != 1U << WORKLOAD_HISTORY,
