@@ -390,7 +390,7 @@ static int take_options(struct promotion *promotion)
     if (at && !units_parse_number(at, &promotion->at_number)) {
         problem = iso_time_parse_when(at, &promotion->at_us, &warning);
     }
-    if (warning) {
+    if (at && warning) {
         ctl_warn("--at %s: %s", at, warning);
     }
     return problem
