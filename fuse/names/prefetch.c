@@ -18,6 +18,8 @@ enum {
     TREE_NAMES_MAX = 2 * TREE_KEYS_MAX,
     DIRECTORY_MISSES = 4,
     DIRECTORY_NAMES_MAX = 4096,
+    /* The nodes read and verify each value that they list, unless it is stored in chunks. */
+    DIRECTORY_BYTES_MAX = 16 << 20,
     VALUES_MIN = 16,
     VALUES_MAX = 256,
     VALUE_BYTES_MAX = 64 << 10,
@@ -222,6 +224,7 @@ struct directory_scan {
     struct cache *cache;
     struct dir *dir;
     uint64_t offset;
+    uint64_t bytes; /* of the listed values that are not in chunks */
 };
 
 static void directory_read(void *arg, int error)
@@ -231,8 +234,9 @@ static void directory_read(void *arg, int error)
     int found = 0;
     while (error == 0 && (found = dir_peek(scan->dir, &scan->offset, &entry)) == 1) {
         scan->offset++;
+        scan->bytes += entry->has_meta && entry->meta.attributes.form == 0 ? entry->meta.size : 0;
     }
-    if (found < 0 && scan->offset < DIRECTORY_NAMES_MAX) {
+    if (found < 0 && scan->offset < DIRECTORY_NAMES_MAX && scan->bytes < DIRECTORY_BYTES_MAX) {
         dir_seek(scan->dir, scan->offset, directory_read, scan);
         return;
     }

@@ -88,6 +88,12 @@ my $mount = mount_with();
 if (!$ENV{RENAME_MIB}) {
     my $scans = sub { decode_json(as(qw(root status n1 -o json)))->{counters}{scans} };
     my $before = $scans->();
+    stat $mount->path("a/$_") or die "stat: $!" for 90 .. 99;
+    sleep 1;    # for the listing in the background
+    cmp_ok($scans->() - $before, '<', 4, 'a few lookups do not make the nodes verify all 80 MiB');
+    $mount->unmount;
+    $mount  = mount_with();
+    $before = $scans->();
     names($mount->path('a'));
     cmp_ok($scans->() - $before, '>=', 5, 'a page of metadata does not verify all 80 MiB at once');
 }
