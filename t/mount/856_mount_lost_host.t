@@ -35,7 +35,8 @@ sub asks_no_node {
     my $before = counter($cluster, qw(gets scans looks));
     for (1 .. 20) {
         -f $mount->path($file) or die "$file: $!";
-        error_of(sub { stat $mount->path("$file.new") }) eq 'ENOENT' or die "$file.new: $!";
+        error_of(sub { stat $mount->path("$file.new") }) eq 'ENOENT'
+            or die "$file.new: $!\n", $mount->log_text;
     }
     return counter($cluster, qw(gets scans looks)) == $before;
 }
