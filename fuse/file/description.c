@@ -181,7 +181,7 @@ enum data_change description_change_kind(const struct description *description)
     if (description->is_blind && !description->can_read && data->buffer.content == NULL) {
         return DATA_REPLACED;
     }
-    /* Whoever has overwritten an owned file has taken no lock, so its version gets no patches. */
+    /* A client that overwrites an owned file takes no lock, so its version must not be patched. */
     return description_has_range_lock(description) && data->ownerships == 0 ? DATA_PATCHED
                                                                             : DATA_EDITED;
 }

@@ -213,7 +213,7 @@ static void conclude(struct owner_query *query, int error)
     proceed(self);
 }
 
-/* A user who may not read the database cannot see its locks. */
+/* Without read permission on the database, its locks are hidden, and it counts as unowned. */
 static int errno_of(int status)
 {
     return status == CAIRN_NOT_FOUND || status == CAIRN_DENIED ? 0 : data_errno(status);
