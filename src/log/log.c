@@ -600,6 +600,9 @@ void log_free(struct log *log)
     log_segments_fini(log, log->chain, log->chain_count);
     log_segments_fini(log, log->spares, log->spare_count);
     log_segments_fini(log, log->freed, log->freed_count);
+    if (log->keeper.file) {
+        env_file_close(env, log->keeper.file); /* the next start removes an unfinished file */
+    }
     if (log->votes.file) {
         env_file_close(env, log->votes.file);
     }

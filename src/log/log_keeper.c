@@ -79,8 +79,9 @@ static void keeper_work(struct env_job *job)
             keeper->status = env_dir_sync(env, directory, &keeper->err);
         }
     } else {
-        keeper->status = log_segment_make(env, directory, &keeper->header, keeper->reuse,
-                                          &keeper->file, &keeper->err);
+        keeper->status =
+            log_segment_make_part(env, directory, &keeper->header, keeper->reuse, keeper->zeroed,
+                                  keeper->zero_to, &keeper->file, &keeper->err);
     }
 }
 
@@ -102,6 +103,7 @@ static void keeper_done(struct env_job *job)
     struct log_keeper *keeper = container_of(job, struct log_keeper, job);
     struct log *log = keeper->log;
     keeper->is_busy = false;
+    keeper->zeroed = keeper->file && keeper->zero_to < keeper->header.bytes ? keeper->zero_to : 0;
     log->is_telling = true;
     if (keeper->status == ERR_DISK_FULL) {
         if (!log->is_spare_refused) { /* once, not at every retry */
@@ -121,10 +123,14 @@ static void keeper_done(struct env_job *job)
         }
     } else if (keeper->status < 0) {
         log_fail(log, &keeper->err);
+    } else if (keeper->zeroed > 0) {
+        log->is_retry_due = false;
+        env_timer_start(log->config.env, &log->retry, LOG_ZERO_PAUSE_US);
     } else if (!keeper->remove) {
         struct log_segment *spare = MEM_NEW(struct log_segment);
         spare->number = (uint32_t)keeper->header.number;
         spare->file = keeper->file;
+        keeper->file = NULL;
         spare->sectors = log->segment_sectors;
         spare->used = 1;
         log->spares[log->spare_count++] = spare;
@@ -157,6 +163,25 @@ static uint32_t freed_take(struct log *log, bool is_to_reuse)
     return 0;
 }
 
+/* How many bytes of a new file must be zeroed without a pause. The zeroes stay ahead of the writer,
+ * so that the file is ready when the current segment is half full. All are due if the log has no
+ * spare left, or refuses entries until it has both. */
+static uint64_t zeroes_due(const struct log *log)
+{
+    if (log->spare_count == 0 || log->is_spare_refused) {
+        return log->config.segment_bytes;
+    }
+    return 2 * (uint64_t)log_current(log)->used * LOG_RECORD_SECTOR;
+}
+
+/* Where the next job's zeroes end: behind the piece that holds the last byte due. */
+static uint64_t zeroes_end(const struct log *log)
+{
+    uint64_t due = zeroes_due(log) > log->keeper.zeroed ? zeroes_due(log) : log->keeper.zeroed;
+    uint64_t end = (due / LOG_ZERO_PIECE_BYTES + 1) * LOG_ZERO_PIECE_BYTES;
+    return end < log->config.segment_bytes ? end : log->config.segment_bytes;
+}
+
 static void keeper_start(struct log *log, uint64_t reuse, uint64_t remove)
 {
     struct log_keeper *keeper = &log->keeper;
@@ -170,6 +195,7 @@ static void keeper_start(struct log *log, uint64_t reuse, uint64_t remove)
                                                   .level = log->config.level };
     keeper->reuse = reuse;
     keeper->remove = remove;
+    keeper->zero_to = reuse ? keeper->header.bytes : zeroes_end(log);
     keeper->is_busy = true;
     keeper->job.work = keeper_work;
     keeper->job.done = keeper_done;
@@ -183,7 +209,11 @@ void log_keeper_step(struct log *log)
         log->is_suspended) {
         return;
     }
-    if (log->spare_count < LOG_SPARES) {
+    if (log->keeper.zeroed > 0) {
+        if (log->is_retry_due || log->keeper.zeroed < zeroes_due(log)) {
+            keeper_start(log, 0, 0);
+        }
+    } else if (log->spare_count < LOG_SPARES) {
         uint32_t reuse = freed_take(log, true);
         if (reuse != 0 || !log->is_spare_refused || log->is_retry_due) {
             log->is_retry_due = false;

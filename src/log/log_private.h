@@ -37,6 +37,10 @@ enum {
     LOG_HANGS_US = 200 * 1000,
     /* A segment that could not be made for want of space is tried again after. */
     LOG_SPARE_RETRY_US = 1000000,
+    /* A new segment is zeroed in pieces, with a pause after each: about 30 MiB/s. A batch that is
+     * synced meanwhile waits for one piece at most. */
+    LOG_ZERO_PIECE_BYTES = 256 << 10,
+    LOG_ZERO_PAUSE_US = 8000,
     LOG_MEMORY_RETRY_US = 10000,
     /* What a segment's checkpoint says of a group at most: start, state, suspicion. */
     LOG_CHECKPOINT_RECORDS = 3,
@@ -127,7 +131,8 @@ struct log_keeper {
     bool is_busy;
     struct log_record_segment header; /* number 0: remove only */
     uint64_t reuse, remove;
-    struct env_file *file;
+    uint64_t zeroed, zero_to; /* bytes of a new file: written so far, and after this job */
+    struct env_file *file;    /* of the segment that is being made, or NULL */
     int status;
     struct err err;
 };

@@ -44,14 +44,15 @@ bool log_segment_parse(const char *name, uint64_t *number, bool *is_spare)
     return *number > 0 && *number < UINT32_MAX;
 }
 
-static int write_zeroes(struct env *env, struct env_file *file, uint64_t bytes, struct err *err)
+static int write_zeroes(struct env *env, struct env_file *file, uint64_t from, uint64_t to,
+                        struct err *err)
 {
-    uint64_t most = bytes < ZERO_BYTES ? bytes : ZERO_BYTES;
+    uint64_t most = to - from < ZERO_BYTES ? to - from : ZERO_BYTES;
     uint8_t *memory = mem_zalloc((size_t)most + ENV_FILE_DIRECT_ALIGN);
     const uint8_t *zeroes = env_direct_align(memory);
     int rc = 0;
-    for (uint64_t at = 0; rc == 0 && at < bytes; at += ZERO_BYTES) {
-        uint64_t size = bytes - at < ZERO_BYTES ? bytes - at : ZERO_BYTES;
+    for (uint64_t at = from; rc == 0 && at < to; at += ZERO_BYTES) {
+        uint64_t size = to - at < ZERO_BYTES ? to - at : ZERO_BYTES;
         rc = env_file_write(env, file, at, zeroes, size, err);
     }
     mem_free(memory);
@@ -59,11 +60,11 @@ static int write_zeroes(struct env *env, struct env_file *file, uint64_t bytes, 
 }
 
 static int make_spare(struct env *env, const char *directory, const char *spare, uint64_t reuse,
-                      uint64_t bytes, struct env_file **file, struct err *err)
+                      uint64_t from, uint64_t to, struct env_file **file, struct err *err)
 {
     if (reuse == 0) {
-        int rc = env_file_open(env, spare, SEGMENT_FILE | ENV_FILE_CREATE, file, err);
-        return rc < 0 ? rc : write_zeroes(env, *file, bytes, err);
+        int rc = *file ? 0 : env_file_open(env, spare, SEGMENT_FILE | ENV_FILE_CREATE, file, err);
+        return rc < 0 ? rc : write_zeroes(env, *file, from, to, err);
     }
     char old[512];
     log_segment_path(old, directory, reuse, "log");
@@ -78,16 +79,30 @@ int log_segment_make(struct env *env, const char *directory,
                      const struct log_record_segment *header, uint64_t reuse, struct env_file **out,
                      struct err *err)
 {
-    CHECK(header->number > reuse);
+    *out = NULL;
+    return log_segment_make_part(env, directory, header, reuse, 0, header->bytes, out, err);
+}
+
+int log_segment_make_part(struct env *env, const char *directory,
+                          const struct log_record_segment *header, uint64_t reuse, uint64_t from,
+                          uint64_t to, struct env_file **out, struct err *err)
+{
+    CHECK(header->number > reuse && from < to && to <= header->bytes);
+    CHECK((from > 0) == (*out != NULL) && (reuse == 0 || to - from == header->bytes));
     char spare[512], final[512];
     uint8_t sector[LOG_RECORD_SECTOR];
-    struct env_file *file = NULL;
+    struct env_file *file = *out;
     struct err ignored;
 
+    *out = NULL;
     log_segment_path(spare, directory, header->number, "spare");
     log_segment_path(final, directory, header->number, "log");
     log_record_pack_segment(header, sector);
-    int rc = make_spare(env, directory, spare, reuse, header->bytes, &file, err);
+    int rc = make_spare(env, directory, spare, reuse, from, to, &file, err);
+    if (rc == 0 && to < header->bytes) {
+        *out = file;
+        return 0;
+    }
     if (rc < 0 || (rc = env_file_write(env, file, 0, sector, sizeof sector, err)) < 0 ||
         (rc = env_file_sync(env, file, err)) < 0 ||
         (rc = env_file_rename(env, spare, final, err)) < 0) {

@@ -27,6 +27,12 @@ bool log_segment_parse(const char *name, uint64_t *number, bool *is_spare);
 int log_segment_make(struct env *env, const char *directory,
                      const struct log_record_segment *header, uint64_t reuse, struct env_file **out,
                      struct err *err);
+/* The same in steps, for a new file: writes the zeroes of [from, to), and completes the segment if
+ * `to` is its end. *out is NULL before the first step and after a failure, and the open file
+ * otherwise. A reused file takes one step. */
+int log_segment_make_part(struct env *env, const char *directory,
+                          const struct log_record_segment *header, uint64_t reuse, uint64_t from,
+                          uint64_t to, struct env_file **out, struct err *err);
 /* Opens a segment and checks that its header names `number` and `owner`. ERR_CLUSTER_MISMATCH,
  * ERR_CORRUPT, ERR_FORMAT. */
 int log_segment_open(struct env *env, const char *directory, uint64_t number,
