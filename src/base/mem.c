@@ -167,7 +167,7 @@ static void *huge_page_map(void)
 
 void mem_will_read(struct span bytes)
 {
-    enum { WORTH_A_CALL = 64 << 10 };
+    enum { WORTH_A_CALL = 8 << 10 };
     if (bytes.size >= WORTH_A_CALL) {
         size_t before = (uintptr_t)bytes.data % (size_t)getpagesize();
         (void)madvise((void *)(uintptr_t)(bytes.data - before), before + bytes.size, MADV_WILLNEED);
