@@ -686,7 +686,7 @@ int main(int argc, char **argv)
         fail("cannot create a directory for the stores");
     }
     /* With more partitions, so few puts would mostly count the fixed cost of flushing a replica. */
-    cluster->partitions = has_indexes ? LIMIT_PARTITIONS_MIN : 0;
+    cluster->partitions = has_indexes ? LIMIT_PARTITIONS_BASE : 0;
     init_cluster(cluster);
     cluster->writes_json = has_indexes;
     run_preload(cluster, has_user);

@@ -6,7 +6,7 @@
 
 const char batch_range_limit_text[] =
     "a transaction may check at most 256 key ranges, with 16,384 keys and 64 MiB of values per "
-    "partition in total; use narrower ranges";
+    "partition in total (fewer than 16 partitions count as 16); use narrower ranges";
 const char batch_range_level_text[] = "range conditions require Cairn 0.2.0; upgrade all nodes";
 
 void range_summary_add(struct range_summary *summary, struct span key, uint64_t version,
@@ -17,13 +17,15 @@ void range_summary_add(struct range_summary *summary, struct span key, uint64_t 
     summary->digest += hash_u64(hash_key(0, key) ^ hash_u64(version));
 }
 
-bool range_cost_add(struct range_cost *cost, const struct range_summary *summary)
+bool range_cost_add(struct range_cost *cost, const struct range_summary *summary,
+                    uint64_t partitions)
 {
     cost->ranges++;
     cost->keys += summary->keys;
     cost->bytes += summary->bytes;
-    return cost->ranges <= BATCH_RANGES_MAX && cost->keys <= BATCH_RANGE_KEYS_MAX &&
-           cost->bytes <= BATCH_RANGE_BYTES_MAX;
+    return cost->ranges <= BATCH_RANGES_MAX &&
+           cost->keys <= limit_scaled(BATCH_RANGE_KEYS_MAX, partitions) &&
+           cost->bytes <= limit_scaled(BATCH_RANGE_BYTES_MAX, partitions);
 }
 
 static uint8_t *pack_bound(uint8_t *at, struct span bound)

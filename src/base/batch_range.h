@@ -28,8 +28,8 @@
  * within one log entry, which is why they are needed. More: ERR_LIMIT. */
 enum {
     BATCH_RANGES_MAX = 256,
-    BATCH_RANGE_KEYS_MAX = 16384,     /* per partition */
-    BATCH_RANGE_BYTES_MAX = 64 << 20, /* per partition; a directory that the mount renames */
+    BATCH_RANGE_KEYS_MAX = 16384,     /* per partition (limit_scaled) */
+    BATCH_RANGE_BYTES_MAX = 64 << 20, /* the same; a directory that the mount renames */
 };
 /* What the user is told about these limits, and about a cluster below LEVEL_0_2. */
 extern const char batch_range_limit_text[], batch_range_level_text[];
@@ -61,8 +61,10 @@ struct range_cost {
 /* Adds a key. `bytes` is the size of its value, or 0 for a large value. */
 void range_summary_add(struct range_summary *summary, struct span key, uint64_t version,
                        uint64_t bytes);
-/* Adds a range. Returns false if the total exceeds one of the limits above. */
-bool range_cost_add(struct range_cost *cost, const struct range_summary *summary);
+/* Adds a range. Returns false if the total exceeds one of the limits above, in a cluster of so many
+ * `partitions`. */
+bool range_cost_add(struct range_cost *cost, const struct range_summary *summary,
+                    uint64_t partitions);
 
 /* Returns the item for a range that is within the limits. The item points into `room`. */
 struct batch_item batch_range_pack(const struct batch_range *range, uint8_t room[BATCH_RANGE_ROOM]);

@@ -2,6 +2,8 @@
 #ifndef BASE_LIMITS_H
 #define BASE_LIMITS_H
 
+#include <stdint.h>
+
 enum {
     /* Keys: LMDB's default limit. Longer: ERR_KEY_TOO_LONG. */
     LIMIT_KEY_BYTES = 511,
@@ -56,7 +58,8 @@ enum {
     LIMIT_REPLICAS = 9,
     /* Whom a replica deals with in its group: the members, and on their way to be such as many as fit; the others wait. */
     LIMIT_RAFT_PEERS = LIMIT_REPLICAS + 1,
-    LIMIT_PARTITIONS_MIN = 16,
+    /* A cluster with fewer partitions needs LEVEL_0_4, and has the totals of so many (limit_scaled). */
+    LIMIT_PARTITIONS_BASE = 16,
     LIMIT_PARTITIONS_MAX = 4096,
     /* The name of a node or of a cluster: it stands in every line of a log and in tables. Longer: refused at the start. */
     LIMIT_NAME_BYTES = 63,
@@ -78,7 +81,7 @@ enum {
     LIMIT_INDEX_LIST_BYTES = 256 << 10,
     /* A session's remembered results per group. A client may have that many writes unanswered. More: ERR_BUSY. */
     LIMIT_SESSION_RESULTS = 1024,
-    /* Sessions per group. More: ERR_BUSY until the oldest is ten minutes old. */
+    /* Sessions per group (limit_scaled). More: ERR_BUSY until the oldest is ten minutes old. */
     LIMIT_SESSIONS = 65536,
     /* Raft: bytes and messages in flight to one follower of one group, and bytes of one append message. */
     LIMIT_RAFT_INFLIGHT_BYTES = 16 << 20,
@@ -132,6 +135,19 @@ enum {
     /* Bodies and answers that the door holds, over all connections. More: 503 for requests with a body and for gets. */
     LIMIT_HTTP_HELD_BYTES = 512 << 20,
 };
+
+/* Returns what one partition may have of a `limit` per partition, in a cluster of so many
+ * `partitions` (a power of two). Fewer than LIMIT_PARTITIONS_BASE divide the total of that many, so
+ * whatever fits a cluster of 16 partitions also fits a smaller one.
+ *
+ * Use it for each limit on something that is spread over the partitions, such as keys or sessions.
+ * Do not use it for something that every partition has in full, such as a transaction's ranges, or
+ * for the size of one step of a longer job, which bounds a pause of the event loop. */
+static inline uint64_t limit_scaled(uint64_t limit, uint64_t partitions)
+{
+    return partitions < LIMIT_PARTITIONS_BASE ? limit * (LIMIT_PARTITIONS_BASE / partitions)
+                                              : limit;
+}
 
 _Static_assert(LIMIT_ENTRY_BYTES * 2 < LIMIT_LOG_SEGMENT_BYTES, "a batch of one entry fits a segment");
 _Static_assert(LIMIT_FRAME_BYTES > LIMIT_ENTRY_BYTES, "an entry fits a frame");

@@ -1264,7 +1264,7 @@ int cairn_index_remove(struct cairn *cairn, uint64_t id);
  *
  * A transaction with a range involves every partition, and writes into the range wait until it has
  * ended. It may have 256 ranges, which together may contain 16,384 keys and 64 MiB of values per
- * partition. Large values do not count toward the 64 MiB. */
+ * partition. Fewer than 16 partitions count as 16. Large values do not count toward the 64 MiB. */
 
 /* Blocking. Records the state of a range in a snapshot, and stores it in *out. The range is given
  * by options->from, to and prefix. options->consistency must be CAIRN_SNAPSHOT. Only `snapshot` and

@@ -108,10 +108,10 @@ static void prefer_primary(const struct topology *topology, struct topology_part
 
 int placement_make(struct topology *topology, uint32_t partitions, struct err *err)
 {
-    if (partitions < LIMIT_PARTITIONS_MIN || partitions > LIMIT_PARTITIONS_MAX ||
+    if (partitions < 1 || partitions > LIMIT_PARTITIONS_MAX ||
         (partitions & (partitions - 1)) != 0) {
-        return err_set(err, ERR_USAGE, "partitions must be a power of two from %d to %d, not %u",
-                       LIMIT_PARTITIONS_MIN, LIMIT_PARTITIONS_MAX, partitions);
+        return err_set(err, ERR_USAGE, "partitions must be a power of two from 1 to %d, not %u",
+                       LIMIT_PARTITIONS_MAX, partitions);
     }
     if (topology->replicas < 1 || topology->replicas > LIMIT_REPLICAS) {
         return err_set(err, ERR_USAGE, "replicas must be from 1 to %d, not %u", LIMIT_REPLICAS,
@@ -139,7 +139,7 @@ int placement_make(struct topology *topology, uint32_t partitions, struct err *e
             continue;
         }
         partition->bits = bits;
-        partition->prefix = (uint64_t)(group - 1) << (64 - bits);
+        partition->prefix = bits == 0 ? 0 : (uint64_t)(group - 1) << (64 - bits);
         place_partition(topology, partition, copies, loads);
         prefer_primary(topology, partition, primaries);
     }

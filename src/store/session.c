@@ -60,7 +60,7 @@ struct session {
 
 void session_table_init(struct session_table *table)
 {
-    *table = (struct session_table){ 0 };
+    *table = (struct session_table){ .count_max = LIMIT_SESSIONS };
     pool_init(&table->pool, sizeof(struct session));
     list_init(&table->by_use);
     list_init(&table->dirty);
@@ -261,7 +261,7 @@ static bool forget_far_ahead(struct session_table *table, uint64_t time)
 
 bool session_table_expire(struct session_table *table, uint64_t time)
 {
-    if (table->count >= LIMIT_SESSIONS && !forget_far_ahead(table, time)) {
+    if (table->count >= table->count_max && !forget_far_ahead(table, time)) {
         return false;
     }
     if (is_kept(table->oldest_time, time)) {
@@ -367,7 +367,7 @@ int session_admit(struct session_table *table, const struct command *command,
         return ERR_LATE;
     }
     if (!session) {
-        return table->count >= LIMIT_SESSIONS ? ERR_BUSY : 0;
+        return table->count >= table->count_max ? ERR_BUSY : 0;
     }
     trim(table, session, command->lowest);
     return session->count >= LIMIT_SESSION_RESULTS ? ERR_BUSY : 0;
@@ -416,7 +416,7 @@ void session_record(struct session_table *table, const struct command *command,
 {
     struct session *session = find(table, command->session);
     if (!session) {
-        CHECK(table->count < LIMIT_SESSIONS);
+        CHECK(table->count < table->count_max);
         session = add(table, command->session);
         session->lowest = command->lowest;
     }
@@ -561,7 +561,7 @@ int session_table_load(struct session_table *table, struct span id, struct span 
     }
     struct session_id session_id = { __builtin_bswap64(get_u64(id.data)),
                                      __builtin_bswap64(get_u64(id.data + 8)) };
-    if (find(table, session_id) || table->count == LIMIT_SESSIONS) {
+    if (find(table, session_id) || table->count == table->count_max) {
         return err_set(err, ERR_CORRUPT,
                        "stored session is a duplicate, or exceeds the limit on sessions");
     }

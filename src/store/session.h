@@ -39,6 +39,7 @@ struct session_table {
     struct list dirty;    /* changed since session_table_pack */
     struct buf removed;   /* ids (16 bytes each) forgotten since then */
     size_t count;
+    size_t count_max;       /* LIMIT_SESSIONS, unless the owner sets it before the first session */
     struct session *spare;  /* made by session_reserve for a session that is new */
     struct mem_gate *gate;  /* the owner's to set, NULL as a rule */
 };

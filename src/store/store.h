@@ -89,6 +89,8 @@ struct store_partition {
  * of an empty one. To be said after each store_replica_open, always the same, before anything is applied. A base needs LEVEL_STATE. */
 void store_replica_begin(struct store_replica *replica, uint64_t version_base, const struct store_member *members, size_t count);
 const struct store_partition *store_replica_partition(const struct store_replica *replica);
+/* Returns the number of partitions for limit_scaled. The control group's limits are not scaled. */
+uint64_t store_partition_count(const struct store_replica *replica);
 /* The replica is gone for good: frees it and removes what is stored of it, bit by bit. Outside of turns. False: a flush, an image or a scrub
  * is under way there; to be tried again later. */
 bool store_replica_drop(struct store_replica *replica);

@@ -468,6 +468,12 @@ void store_replica_free(struct store_replica *replica)
     mem_free(replica);
 }
 
+uint64_t store_partition_count(const struct store_replica *replica)
+{
+    uint32_t bits = replica->partition.bits;
+    return replica->group == 0 || bits >= 64 ? LIMIT_PARTITIONS_MAX : 1ull << bits;
+}
+
 int store_replica_open(struct store *store, uint32_t group, uint64_t id, uint64_t hash_seed,
                        uint64_t prefix, uint32_t bits, struct store_replica **out, struct err *err)
 {
@@ -487,6 +493,7 @@ int store_replica_open(struct store *store, uint32_t group, uint64_t id, uint64_
     list_init(&replica->moments);
     replica->sessions = MEM_NEW(struct session_table);
     session_table_init(replica->sessions);
+    replica->sessions->count_max = limit_scaled(LIMIT_SESSIONS, store_partition_count(replica));
     replica->txns = MEM_NEW(struct txn_table);
     txn_table_init(replica->txns);
     txn_table_join(replica->txns, &store->txn_count);

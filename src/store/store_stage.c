@@ -60,6 +60,7 @@ struct store_stage {
     bool has_data;    /* the database is made, and `data` its handle */
     struct store_name name;
     uint64_t hash_seed;
+    size_t sessions_max;
     struct store_meta meta; /* of what is there so far */
     struct store_totals totals;
 
@@ -161,6 +162,7 @@ int store_stage_open(struct store_replica *replica, uint64_t index, uint64_t ter
     stage->name = store_replica_name(replica);
     stage->name.generation = ++replica->generation_last;
     stage->hash_seed = replica->hash_seed;
+    stage->sessions_max = replica->sessions->count_max;
     stage->meta = (struct store_meta){ .generation = stage->name.generation,
                                        .applied = index,
                                        .image_index = index,
@@ -585,6 +587,7 @@ static void install_work(struct store_job *job)
         session_table_init(stage->table);
     }
     if (stage->table && stage->txns && stage->expiries) {
+        stage->table->count_max = stage->sessions_max;
         stage->table->gate = env_gate(stage->store->config.env, MEM_IMAGE);
         stage->status = swap(stage, txn);
     } else {

@@ -42,7 +42,7 @@ int range_add(struct cairn_range *range, const struct topology *topology,
     struct range_cost cost = { 0 };
     range_summary_add(summary, key, entry->meta.version & ~NAME_VERSION,
                       entry->meta.attributes.form == CAIRN_LARGE ? 0 : entry->meta.size);
-    return range_cost_add(&cost, summary) ? 0 : ERR_LIMIT;
+    return range_cost_add(&cost, summary, range->part_count) ? 0 : ERR_LIMIT;
 }
 
 struct batch_item range_item(const struct cairn_range *range, size_t index,

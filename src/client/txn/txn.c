@@ -860,7 +860,8 @@ static int count_range(struct core_txn *txn, const struct cairn_range *range)
                  : range->part_count != txn->range_parts ? ERR_USAGE
                                                          : 0;
     for (size_t i = 0; i < range->part_count && status == 0; i++) {
-        status = range_cost_add(&txn->range_costs[i], &range->parts[i].summary) ? 0 : ERR_LIMIT;
+        const struct range_summary *summary = &range->parts[i].summary;
+        status = range_cost_add(&txn->range_costs[i], summary, range->part_count) ? 0 : ERR_LIMIT;
     }
     return status;
 }

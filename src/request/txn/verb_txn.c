@@ -280,7 +280,7 @@ static int divide(struct request *request, struct span payload, struct division 
 }
 
 /* Whether the range conditions of each partition are within the limits. */
-static bool do_ranges_fit(const struct division *division)
+static bool do_ranges_fit(const struct division *division, const struct topology *topology)
 {
     struct range_cost part = { 0 };
     for (size_t i = 0; division->has_ranges && i < division->count; i++) {
@@ -292,7 +292,7 @@ static bool do_ranges_fit(const struct division *division)
         }
         if (batch_next(&bytes, &item) && item.kind == BATCH_RANGE) {
             struct batch_range range = batch_range_unpack(&item);
-            if (!range_cost_add(&part, &range.summary)) {
+            if (!range_cost_add(&part, &range.summary, topology->partition_count - 1)) {
                 return false;
             }
         }
@@ -732,7 +732,7 @@ static int take_txn(struct request *request, const Cairn__V1__TxnRequest *messag
     txn->is_patient = message->is_patient;
     txn->guards_xattrs = message->guards_xattrs;
     txn->next = txn->expired = expired;
-    if (!do_ranges_fit(&division)) {
+    if (!do_ranges_fit(&division, request->host->groups->topology)) {
         *limit = batch_range_limit_text;
         return ERR_LIMIT;
     }

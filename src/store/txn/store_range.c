@@ -43,10 +43,11 @@ int store_range_check(struct store_replica *replica, const struct batch_range *r
 {
     /* The client and the coordinator refuse what exceeds the limits. But no node sees all pieces of
      * a staged part before this point. */
-    *status = range->group != replica->group           ? ERR_WRONG_PARTITION
-              : store_range_conflicts(replica, range)  ? ERR_LOCKED
-              : !range_cost_add(cost, &range->summary) ? ERR_CONDITION_FAILED
-                                                       : 0;
+    uint64_t partitions = store_partition_count(replica);
+    *status = range->group != replica->group                       ? ERR_WRONG_PARTITION
+              : store_range_conflicts(replica, range)              ? ERR_LOCKED
+              : !range_cost_add(cost, &range->summary, partitions) ? ERR_CONDITION_FAILED
+                                                                   : 0;
     if (*status != 0) {
         return 0;
     }

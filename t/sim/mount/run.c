@@ -105,7 +105,7 @@ static void run_bend(struct world *world)
         site_bend(run);
     }
     world->victim = 0;
-    world->partitions = LIMIT_PARTITIONS_MIN;
+    world->partitions = LIMIT_PARTITIONS_BASE;
     world->segment_bytes = 1 << 20;
     world->log_bytes = 8 * world->segment_bytes;
     world->flush_bytes = 1 << 20;

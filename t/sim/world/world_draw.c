@@ -146,12 +146,12 @@ static uint32_t lost_node_count(const struct world *world)
 static void bend_indexes(struct world *world, struct random *draw)
 {
     world->mix = 1U << WORKLOAD_INDEXES;
-    world->partitions = LIMIT_PARTITIONS_MIN;
+    world->partitions = LIMIT_PARTITIONS_BASE;
     world->may_strike[FAULT_CRASH] = true;
     world->flush_bytes = (16 << 10) << random_below(draw, 4);
     world->scrub_interval_ms = (uint32_t)random_between(draw, 2000, 10000);
     world->segment_bytes = 1 << 16;
-    world->log_bytes = 4 * world->segment_bytes * (world->partitions / LIMIT_PARTITIONS_MIN);
+    world->log_bytes = 4 * world->segment_bytes * (world->partitions / LIMIT_PARTITIONS_BASE);
     world->fault_interval_us = (uint32_t)random_between(draw, 300000, 2ULL * SECOND_US);
     if (!world->options->fault_seconds) {
         world->trouble_us = random_between(draw, 3, 7) * SECOND_US;
@@ -187,7 +187,7 @@ static void bend_run(struct world *world, struct random *draw)
         world->mix &= ~(1u << WORKLOAD_LARGE);
         world->mix |= 1u << (random_percent(draw, 50) ? WORKLOAD_SET : WORKLOAD_SCAN);
         world->segment_bytes = 1 << 16;
-        world->log_bytes = 4 * world->segment_bytes * (world->partitions / LIMIT_PARTITIONS_MIN);
+        world->log_bytes = 4 * world->segment_bytes * (world->partitions / LIMIT_PARTITIONS_BASE);
         world->flush_bytes = 64 << 10;
         world->flush_idle_ms = (uint32_t)random_between(draw, 100, 500);
         world->image_chunk_bytes = 4096u << random_below(draw, 3);
@@ -203,7 +203,7 @@ static void bend_run(struct world *world, struct random *draw)
         world->mix = 1u << WORKLOAD_SCAN;
         world->scans_large = random_percent(draw, 60);
         world->segment_bytes = 1 << 20;
-        world->log_bytes = 6 * world->segment_bytes * (world->partitions / LIMIT_PARTITIONS_MIN);
+        world->log_bytes = 6 * world->segment_bytes * (world->partitions / LIMIT_PARTITIONS_BASE);
         world->fault_interval_us = (uint32_t)random_between(draw, 300000, 2 * SECOND_US);
         return;
     case BIAS_DISKS:
@@ -218,7 +218,7 @@ static void bend_run(struct world *world, struct random *draw)
         world->mix &= 1u << WORKLOAD_REGISTER | 1u << WORKLOAD_SET;
         world->mix |= 1u << WORKLOAD_MULTI | 1u << WORKLOAD_RECREATE;
         world->segment_bytes = random_percent(draw, 50) ? 1 << 16 : 1 << 20;
-        world->log_bytes = 4 * world->segment_bytes * (world->partitions / LIMIT_PARTITIONS_MIN);
+        world->log_bytes = 4 * world->segment_bytes * (world->partitions / LIMIT_PARTITIONS_BASE);
         world->flush_bytes = 64 << 10;
         world->flush_idle_ms = (uint32_t)random_between(draw, 100, 500);
         world->fault_interval_us = (uint32_t)random_between(draw, 300000, 2 * SECOND_US);
@@ -234,7 +234,7 @@ static void bend_run(struct world *world, struct random *draw)
         world->mix &= ~(1u << WORKLOAD_LARGE);
         world->mix |= 1u << (random_percent(draw, 50) ? WORKLOAD_SET : WORKLOAD_MULTI);
         world->segment_bytes = 1 << 16;
-        world->log_bytes = 4 * world->segment_bytes * (world->partitions / LIMIT_PARTITIONS_MIN);
+        world->log_bytes = 4 * world->segment_bytes * (world->partitions / LIMIT_PARTITIONS_BASE);
         world->fault_interval_us = (uint32_t)random_between(draw, SECOND_US, 4 * SECOND_US);
         return;
     case BIAS_SNAPSHOTS:
@@ -267,7 +267,7 @@ static void bend_run(struct world *world, struct random *draw)
         world->may_strike[FAULT_CRASH] = true;
         world->mix = 1u << WORKLOAD_RECREATE | 1u << WORKLOAD_TXN | 1u << WORKLOAD_REGISTER;
         world->segment_bytes = 1 << 16;
-        world->log_bytes = 4 * world->segment_bytes * (world->partitions / LIMIT_PARTITIONS_MIN);
+        world->log_bytes = 4 * world->segment_bytes * (world->partitions / LIMIT_PARTITIONS_BASE);
         world->flush_bytes = 64 << 10;
         world->fault_interval_us = (uint32_t)random_between(draw, 300000, 2 * SECOND_US);
         return;
@@ -367,7 +367,7 @@ static void bend_run(struct world *world, struct random *draw)
     case BIAS_PATCHES:
         world->mix = 1u << WORKLOAD_PATCH;
         world->segment_bytes = 1 << 20;
-        world->log_bytes = 4 * world->segment_bytes * (world->partitions / LIMIT_PARTITIONS_MIN);
+        world->log_bytes = 4 * world->segment_bytes * (world->partitions / LIMIT_PARTITIONS_BASE);
         if (!world->options->fault_seconds) {
             world->trouble_us = random_between(draw, 5, 15) * SECOND_US;
         }
@@ -429,7 +429,7 @@ static void draw_run(struct world *world)
     for (int i = FAULT_FLIP_LOG; i <= FAULT_MISDIRECTED; i++) {
         world->may_strike[i] = may_rot && random_percent(draw, 60);
     }
-    world->partitions = LIMIT_PARTITIONS_MIN << random_percent(draw, 15);
+    world->partitions = LIMIT_PARTITIONS_BASE << random_percent(draw, 15);
     world->replicas = world->node_count < 5 ? world->node_count : random_percent(draw, 50) ? 3 : 5;
     world->victim = (uint32_t)random_below(draw, world->node_count);
     world->fault_interval_us = (uint32_t)random_between(draw, 100000, 5 * SECOND_US);
@@ -449,7 +449,7 @@ static void draw_run(struct world *world)
     bool has_large_values = world->mix >> WORKLOAD_LARGE & 1;
     world->segment_bytes = (uint64_t)1 << random_between(draw, has_large_values ? 20 : 16, 20);
     world->log_bytes = world->segment_bytes * random_between(draw, 4, 8) *
-                       (world->partitions / LIMIT_PARTITIONS_MIN);
+                       (world->partitions / LIMIT_PARTITIONS_BASE);
     world->bias = draw_bias(draw);
     if (world->options->bias != BIAS_DRAWN) {
         world->bias = world->options->bias;

@@ -42,7 +42,7 @@ void world_bend_health(struct world *world, struct random *draw)
     bool is_even = random_percent(draw, 50);
     world->node_count = count;
     world->replicas = count >= 5 && random_percent(draw, 25) ? 5 : 3;
-    world->partitions = LIMIT_PARTITIONS_MIN;
+    world->partitions = LIMIT_PARTITIONS_BASE;
     world->mix = 1U << WORKLOAD_REGISTER; /* it never begins */
     world->scrub_interval_ms = SCRUB_MS;
     for (uint32_t i = 0; i < count; i++) {

@@ -80,7 +80,7 @@ static void test_bad_counts(void **state)
     struct err err;
     make_topology(&topology, 3, 16, 3);
     assert_int_equal(placement_make(&topology, 15, &err), ERR_USAGE);
-    assert_int_equal(placement_make(&topology, 8, &err), ERR_USAGE);
+    assert_int_equal(placement_make(&topology, 0, &err), ERR_USAGE);
     assert_int_equal(placement_make(&topology, 8192, &err), ERR_USAGE);
     topology.replicas = 0;
     assert_int_equal(placement_make(&topology, 16, &err), ERR_USAGE);

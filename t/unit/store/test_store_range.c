@@ -243,7 +243,10 @@ static void the_cost_is_bounded(void **state)
     }
     struct batch_range full = read_range(fixture, "k", "l"), empty = read_range(fixture, "a", "b");
     assert_int_equal(check(fixture, full), 0);
-    assert_int_equal(apply(fixture, 0, TXN_ALONE, &full, 2, NULL).status, ERR_CONDITION_FAILED);
+    size_t all = LIMIT_PARTITIONS_BASE; /* the fixture is the only partition of its cluster */
+    assert_int_equal(apply(fixture, 0, TXN_ALONE, &full, all, NULL).status, 0);
+    assert_int_equal(apply(fixture, 0, TXN_ALONE, &full, all + 1, NULL).status,
+                     ERR_CONDITION_FAILED);
     assert_int_equal(apply(fixture, 0, TXN_ALONE, &empty, BATCH_RANGES_MAX + 1, NULL).status,
                      ERR_CONDITION_FAILED);
     uint64_t number = 1;
