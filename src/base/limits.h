@@ -22,6 +22,9 @@ enum {
     LIMIT_SCAN_PAGE_ENTRIES = 4096,
     /* Keys that a scan which only counts them looks at before it answers: two or three milliseconds of the loop. */
     LIMIT_SCAN_COUNTED = 1 << 15,
+    /* The integers whose keys a scan may have the nodes look up. If none exists, one page does all
+     * of these lookups. */
+    LIMIT_SCAN_NUMBERS = 8192,
     /* The work after which the page of a scan with a query ends, in bytes scanned: about 700 records
      * of 200 bytes, or 90 while the node serves other requests, which wait that long. */
     LIMIT_QUERY_PAGE_WORK = 256 << 10,

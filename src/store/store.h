@@ -244,6 +244,10 @@ bool store_has_txns(const struct store_replica *replica);
 bool store_is_locked(const struct store_replica *replica, struct span key, bool is_write, uint64_t index);
 /* The same for reading any key of [from, to); empty spans are open ends. */
 bool store_range_is_locked(const struct store_replica *replica, struct span from, struct span to, uint64_t index);
+/* The same for those keys of the range that are among `numbers` (query/key_numbers.h). */
+struct key_numbers;
+bool store_numbers_are_locked(const struct store_replica *replica, struct span from, struct span to,
+                              const struct key_numbers *numbers, uint64_t index);
 struct batch_item;
 /* Calls `matches` for the items of a COMMAND_TXN, staged or not, until it returns true. Returns
  * whether it did. Items that cannot be read are left out: applying the command reports that. */
@@ -264,6 +268,9 @@ bool store_list_fences(const struct store_replica *replica, uint64_t *cursor, st
 bool store_is_due(const struct store_replica *replica, struct span key, uint64_t by_us);
 /* That of any key of [from, to)? Empty spans are open ends. */
 bool store_range_is_due(const struct store_replica *replica, struct span from, struct span to, uint64_t by_us);
+/* The same for those keys of the range that are among `numbers`. */
+bool store_numbers_are_due(const struct store_replica *replica, struct span from, struct span to,
+                           const struct key_numbers *numbers, uint64_t by_us);
 /* That of a key in a transaction's part (a COMMAND_TXN's value)? Keys that are locked are judged by that. */
 bool store_txn_is_due(const struct store_replica *replica, struct span value, uint64_t by_us);
 /* Appends the value of a COMMAND_EXPIRE for keys whose end has come by now, as many as one entry should have. False: there is none, or one is under
