@@ -3,7 +3,8 @@
  * Before it returns its first row, the scan reads all rows from a tentative snapshot (cairn.h),
  * keeps them in memory and validates them. If they have not changed, they were the table's state at
  * one instant, and are returned from memory. Otherwise, or if there are too many, they are dropped
- * and the scan starts again with a read snapshot. See docs/internals/validated-reads.md.
+ * and the scan starts again with a read snapshot. The nodes' responses often make the validation
+ * unnecessary. See docs/internals/validated-reads.md.
  *
  * fdw_scan.c calls small_read_try before the scan's first run, small_read_next for each row, and
  * small_read_end when the scan is closed, also after an error.
@@ -17,6 +18,8 @@
 #include "optimizer/clauses.h"
 #include "optimizer/optimizer.h"
 #include "utils/memutils.h"
+
+#include "client/snapshot/client_tentative.h"
 
 enum {
     ROWS_MAX = 2048,
@@ -246,7 +249,7 @@ void small_read_try(ForeignScanState *node)
     is_valid = read_rows(node, read, wanted);
     ExecClearTuple(node->ss.ss_ScanTupleSlot);
     scan_stop(state);
-    if (is_valid) {
+    if (is_valid && !tentative_snapshot_is_exact(state->tentative)) {
         state->round_trips++;
         is_valid = connection_validate(state->connection, state->tentative);
     }

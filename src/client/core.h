@@ -171,6 +171,8 @@ int core_tentative_open(struct core *core, struct cairn_snapshot *out);
 enum { CORE_VALIDATED = 1 };
 int core_tentative_validate(struct core *core, uint64_t snapshot, void (*done)(void *arg, int status),
                             void *arg, uint64_t now_us);
+/* As tentative_snapshot_is_exact (snapshot/client_tentative.h). */
+bool core_tentative_is_exact(struct core *core, uint64_t snapshot);
 /* Ends a pending validation without its callback. */
 void core_tentative_abandon(struct core *core, uint64_t snapshot);
 /* The same, and frees the snapshot's state. */

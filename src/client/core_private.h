@@ -811,6 +811,7 @@ struct core {
     struct tickets *tickets;       /* NULL: no internal record has been seen */
     struct list tentatives;
     uint64_t last_tentative; /* id */
+    struct ring_marks *ring_marks; /* snapshot/one_round.h; NULL: no node has sent one */
     struct list streams;
     bool streams_dirty; /* a scan may want a page or have something to say */
     struct list locks;

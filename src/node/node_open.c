@@ -244,6 +244,7 @@ static void begin_parts(struct node *node)
                                  .latencies = &node->latencies,
                                  .hlc = &node->hlc,
                                  .started_us = node->started_us,
+                                 .boot_id = node->boot_id,
                                  .name = node->config.name,
                                  .value_bytes_max = node->config.value_bytes,
                                  .replaced_ms = node->config.keep_replaced_ms,

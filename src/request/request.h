@@ -101,6 +101,7 @@ struct request_host {
     struct latencies *latencies;
     struct hlc *hlc;       /* the node's hybrid logical clock, which stamps log entries */
     uint64_t node_id, started_us;
+    uint64_t boot_id; /* random; another one after each start */
     const char *name;
     uint64_t value_bytes_max; /* size limit of a large value */
     uint64_t replaced_ms;     /* how long chunks are kept after their last reference is gone */

@@ -231,6 +231,7 @@ void changes_note(struct changes *changes, uint32_t number, enum change_kind kin
     struct group_state *group = &changes->groups[number];
     if (!changes->records && !take_memory(changes)) {
         group->known_from = entry->index;
+        changes->begun++;
         return;
     }
     size_t attributes_size = attributes ? sizeof *attributes : 0;
@@ -364,6 +365,25 @@ bool changes_may_match(const struct changes *changes, uint32_t number, uint64_t 
         if (matches(ctx, span_of(slot->rest + key_at, slot->key_size))) {
             return true;
         }
+    }
+    return false;
+}
+
+bool changes_may_match_from(const struct changes *changes, uint32_t number, uint64_t at,
+                            bool (*matches)(void *ctx, struct span key), void *ctx)
+{
+    CHECK(number < changes->group_count);
+    const struct group_state *group = &changes->groups[number];
+    for (uint64_t last = group->last; last > at;) {
+        const struct slot *slot = slot_of_group(changes, group, last);
+        if (!slot) {
+            return true;
+        }
+        size_t key_at = slot->has_attributes ? sizeof(struct attributes) : 0;
+        if (matches(ctx, span_of(slot->rest + key_at, slot->key_size))) {
+            return true;
+        }
+        last = slot->before;
     }
     return false;
 }

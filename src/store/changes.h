@@ -78,8 +78,8 @@ uint64_t changes_end(const struct changes *changes);
 /* Returns the offset of the oldest change in the ring. A reader at a lower offset has missed
  * changes. */
 uint64_t changes_oldest(const struct changes *changes);
-/* Returns the number of calls of changes_begin. When it changes, offsets found earlier may be
- * invalid. */
+/* Counts the calls of changes_begin, and the changes that were lost for lack of memory. When it
+ * changes, offsets found earlier may be invalid. */
 uint64_t changes_begun(const struct changes *changes);
 /* Sets *at to the offset of the group's first change at or after (index, ordinal), or to
  * changes_end if there is none yet. Returns false if changes after that position have been dropped
@@ -90,6 +90,10 @@ bool changes_seek(const struct changes *changes, uint32_t group, uint64_t index,
  * Also returns true if some of those changes are not in the ring. */
 bool changes_may_match(const struct changes *changes, uint32_t group, uint64_t index,
                        bool (*matches)(void *ctx, struct span key), void *ctx);
+/* The same for the group's changes from offset `at` on. changes_begun must not have changed since
+ * changes_end returned `at`. */
+bool changes_may_match_from(const struct changes *changes, uint32_t group, uint64_t at,
+                            bool (*matches)(void *ctx, struct span key), void *ctx);
 /* Calls `visit` for each of the group's changes in the ring that has attributes and an index above
  * `index`, the newest first. */
 void changes_visit_attributes(const struct changes *changes, uint32_t group, uint64_t index,

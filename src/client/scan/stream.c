@@ -403,7 +403,8 @@ static int round_add(struct source *source, const Cairn__V1__ScanResponse *respo
 {
     if (source->round_state != ROUND_ASKING || !response->terms) {
         source->round_state = ROUND_NONE;
-        return response->n_to_confirm == 0 ? 0 : ERR_PROTOCOL;
+        bool is_tentative = (int)source->scan->consistency == CORE_TENTATIVE; /* one_round.h */
+        return response->n_to_confirm == 0 || is_tentative ? 0 : ERR_PROTOCOL;
     }
     for (size_t i = 0; i < response->n_to_confirm; i++) {
         if (!group_set_add(&source->to_confirm, response->to_confirm[i])) {
@@ -656,6 +657,9 @@ static void source_send(struct core *core, struct question *question, uint64_t r
     if (source->round_state == ROUND_ASKING) {
         request.client_confirms = true;
         request.known_terms = quorum_known_version(core, question->link->node_id);
+    }
+    if ((int)scan->consistency == CORE_TENTATIVE) {
+        tentative_ask_page(core, scan->max_staleness_ms, question->link->node_id, &request);
     }
     request.groups = source->groups;
     request.n_groups = source_asked_groups(source);

@@ -1,4 +1,6 @@
 /* The blocking functions of cairn.h for tentative snapshots (tentative.h). */
+#include "client/snapshot/client_tentative.h"
+
 #include "client/client_private.h"
 #include "client/core_private.h"
 
@@ -19,6 +21,12 @@ int cairn_snapshot_tentative(struct cairn *cairn, struct cairn_snapshot **out)
     snapshot->cairn = cairn;
     *out = snapshot;
     return 0;
+}
+
+bool tentative_snapshot_is_exact(const struct cairn_snapshot *snapshot)
+{
+    CHECK(snapshot->is_tentative);
+    return core_tentative_is_exact(snapshot->cairn->core, snapshot->id);
 }
 
 static void on_verdict(void *arg, int status)

@@ -10,6 +10,7 @@
 
 #include "base/level.h"
 #include "client/files/ticket_cache.h"
+#include "client/snapshot/one_round.h"
 
 enum {
     /* A validation takes two or three round trips. After this long a read snapshot is the better
@@ -41,6 +42,7 @@ struct tentative {
     size_t key_count;
     struct tentative_range ranges[LIMIT_VALIDATE_RANGES];
     size_t range_count;
+    struct one_round one_round;
     /* The pending validation. It has a call for each node that is asked. */
     void (*done)(void *arg, int status);
     void *arg;
@@ -100,6 +102,7 @@ int core_tentative_open(struct core *core, struct cairn_snapshot *out)
     tentative->arena.gate = core->gate;
     tentative->positions =
         try_alloc(tentative, core->topology->partition_count * sizeof *tentative->positions);
+    one_round_begin(core, &tentative->one_round);
     list_append(&core->tentatives, &tentative->node);
     *out = (struct cairn_snapshot){ .id = tentative->id, .is_tentative = true };
     return 0;
@@ -145,6 +148,8 @@ void tentative_fini(struct core *core)
     {
         tentative_free(container_of(at, struct tentative, node));
     }
+    mem_free(core->ring_marks);
+    core->ring_marks = NULL;
 }
 
 /* --- Recording */
@@ -165,6 +170,15 @@ static void note_position(struct tentative *tentative, size_t partition, uint64_
     }
 }
 
+void tentative_ask_page(const struct core *core, uint64_t snapshot, uint64_t node_id,
+                        Cairn__V1__ScanRequest *request)
+{
+    const struct tentative *tentative = find_sound(core, snapshot);
+    if (tentative) {
+        one_round_ask(core, &tentative->one_round, node_id, request);
+    }
+}
+
 void tentative_note_get(struct core *core, const struct operation *operation, uint64_t position)
 {
     struct tentative *tentative = find_sound(core, operation->max_staleness_ms);
@@ -176,6 +190,7 @@ void tentative_note_get(struct core *core, const struct operation *operation, ui
                                     .partition = operation_partition(core, operation),
                                     .key = copy(tentative, operation->key) };
     tentative->keys = read;
+    tentative->one_round.needs_validation = true;
     note_position(tentative, read->partition, position);
     if (++tentative->key_count > LIMIT_VALIDATE_KEYS) {
         tentative->is_void = true;
@@ -219,6 +234,7 @@ void tentative_note_page(struct core *core, uint64_t snapshot,
     if (!tentative) {
         return;
     }
+    one_round_note_page(core, &tentative->one_round, &tentative->arena, response);
     if (response->n_read_at != 2 * group_count) {
         tentative->is_void = true;
         return;
@@ -231,6 +247,12 @@ void tentative_note_page(struct core *core, uint64_t snapshot,
 }
 
 /* --- Validating */
+
+bool core_tentative_is_exact(struct core *core, uint64_t snapshot)
+{
+    struct tentative *tentative = find_sound(core, snapshot);
+    return tentative && one_round_is_exact(core, &tentative->one_round);
+}
 
 int tentative_read_answer(struct core *core, const struct frame *frame)
 {

@@ -1,14 +1,14 @@
 /* Tentative snapshots: reads that pause no commits, and are validated afterwards.
  *
- * A get or scan from a tentative snapshot is a lease read whose response names the log index at
- * which each partition was read. This module records the keys, the ranges and the lowest index of
+ * A get or scan from a tentative snapshot may be stale. Its response names the log index at which
+ * each partition was read. This module records the keys, the ranges and the lowest index of
  * each partition. The inode of a hard link is read from the same snapshot, so it is recorded too.
  * The chunks of a large value never change, so its reference is enough.
  *
  * To validate, the client asks the primaries of those partitions whether any of it has changed
  * (request/snapshot/verb_validate.c). If none has, everything that was read was current at the
  * instant when the validation began. A read that cannot be recorded makes the snapshot *void*, and
- * its validation then fails without a request.
+ * its validation then fails without a request. Scans often need no validation (one_round.h).
  *
  * core.h has the functions for the snapshot's owner. Those below are for the rest of the core. They
  * ignore a snapshot that has been closed. */
@@ -17,6 +17,9 @@
 
 #include "client/core_private.h"
 
+/* Completes the request for a page that goes to this node. */
+void tentative_ask_page(const struct core *core, uint64_t snapshot, uint64_t node_id,
+                        Cairn__V1__ScanRequest *request);
 /* Records an answered get. `position` is the log index plus 1, or 0 if the node has reported none. */
 void tentative_note_get(struct core *core, const struct operation *operation, uint64_t position);
 /* Records a page of a scan of `group_count` partitions, which have now been read in [from, to). */

@@ -1,6 +1,17 @@
 /* Where the partitions of a scan were read; see scan_origins.h. */
 #include "request/scan/scan_origins.h"
 
+#include "store/changes.h"
+
+/* Comparing more changes would take longer than the validation that it might save. */
+enum { CHANGES_COMPARED_MAX = 1024 };
+
+struct comparison {
+    struct request *request;
+    bool (*covers)(void *ctx, struct span key);
+    size_t count;
+};
+
 bool scan_origins_begin(struct request *request, size_t group_count,
                         Cairn__V1__ScanResponse *response)
 {
@@ -33,4 +44,31 @@ void scan_origins_add_fetched(const Cairn__V1__ScanResponse *fetched, size_t gro
     for (size_t i = 0; fetched->n_read_at == 2 * group_count && i < fetched->n_read_at; i++) {
         response->read_at[response->n_read_at++] = fetched->read_at[i];
     }
+}
+
+static bool may_affect_page(void *ctx, struct span key)
+{
+    struct comparison *comparison = ctx;
+    return ++comparison->count > CHANGES_COMPARED_MAX ||
+           comparison->covers(comparison->request, key);
+}
+
+void scan_origins_add_mark(struct request *request, const Cairn__V1__ScanRequest *asked,
+                           bool (*covers)(void *ctx, struct span key),
+                           Cairn__V1__ScanResponse *response)
+{
+    CHECK(response->n_read_at > 0);
+    struct replica *any = groups_find(request->host->groups, (uint32_t)response->read_at[0]);
+    const struct changes *changes = store_replica_changes(replica_store(any));
+    /* Offsets can be compared only within one process, and while no replica has been replaced. */
+    response->ring_id = (request->host->boot_id >> 1) + 1 + changes_begun(changes);
+    response->ring_offset = changes_end(changes);
+    struct comparison comparison = { .request = request, .covers = covers };
+    bool is_unchanged = asked->ring_id == response->ring_id &&
+                        asked->ring_offset <= response->ring_offset;
+    for (size_t i = 0; is_unchanged && i < response->n_read_at; i += 2) {
+        is_unchanged = !changes_may_match_from(changes, (uint32_t)response->read_at[i],
+                                               asked->ring_offset, may_affect_page, &comparison);
+    }
+    response->is_unchanged = is_unchanged;
 }

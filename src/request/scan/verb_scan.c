@@ -102,7 +102,8 @@ static bool is_of_past(const struct scan *scan)
 static bool is_confirmed_by_client(const struct scan *scan)
 {
     return scan->asked->client_confirms &&
-           scan->asked->consistency == CAIRN__V1__CONSISTENCY__LINEARIZABLE;
+           (scan->asked->consistency == CAIRN__V1__CONSISTENCY__LINEARIZABLE ||
+            scan->asked->consistency == CAIRN__V1__CONSISTENCY__TENTATIVE);
 }
 
 /* --- Beginning */
@@ -1238,6 +1239,14 @@ static bool report_terms(struct request *request, Cairn__V1__ScanResponse *respo
     return true;
 }
 
+/* Whether a change of the key could change the page. `ctx` is the request. */
+static bool page_covers(void *ctx, struct span key)
+{
+    const Cairn__V1__ScanRequest *asked = ((const struct request *)ctx)->scan->asked;
+    return span_compare(key, span_of(asked->from.data, asked->from.len)) >= 0 &&
+           (asked->to.len == 0 || span_compare(key, span_of(asked->to.data, asked->to.len)) < 0);
+}
+
 /* Reports where the parts were read. */
 static void add_origins(struct request *request, Cairn__V1__ScanResponse *response)
 {
@@ -1256,6 +1265,9 @@ static void add_origins(struct request *request, Cairn__V1__ScanResponse *respon
     }
     for (size_t i = 0; is_tentative && i < scan->page_count; i++) {
         scan_origins_add_fetched(scan->pages[i]->response, scan->pages[i]->group_count, response);
+    }
+    if (is_tentative && is_confirmed_by_client(scan) && scan->page_count == 0) {
+        scan_origins_add_mark(request, scan->asked, page_covers, response);
     }
 }
 
