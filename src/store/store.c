@@ -92,6 +92,7 @@ int store_reader_begin(struct store *store, struct err *err)
         return store_lmdb_error(err, rc, "starting a read transaction");
     }
     store->is_reading = true;
+    store->views++;
     return 0;
 }
 

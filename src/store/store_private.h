@@ -297,6 +297,7 @@ struct store {
     MDB_txn *measurer;
     MDB_txn *reader;
     bool is_reading; /* reader is live */
+    uint64_t views;  /* counts its beginnings; what it sees changes only with this number */
     bool has_lent;   /* somebody may hold borrowed spans */
     uint64_t turn;   /* calls of store_turn_end */
     size_t read_bytes_max; /* of a stored item, see store_limit_reads; 0: no limit */

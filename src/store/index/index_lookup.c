@@ -41,6 +41,7 @@ struct search {
     struct query_top top;
     /* Of the replica. */
     struct store_replica *replica;
+    struct index_memo *memo;
     const struct overlay *saved[STORE_SNAPSHOTS_MAX];
     unsigned saved_count;
 };
@@ -267,12 +268,39 @@ static int leave_run(struct index_cursor *cursor, const struct index_range *rang
     return is_left ? index_cursor_seek(cursor, at, is_reverse) : 0;
 }
 
+/* Returns the set of the first field's classes of which a range consists, or else 0. */
+static uint64_t classes_of(const struct index_range *range)
+{
+    if (range->is_ordered || range->low.size != 1 || range->high.size != 1) {
+        return 0;
+    }
+    CHECK(range->high.data[0] <= INDEX_CLASS_END);
+    return (1ULL << range->high.data[0]) - (1ULL << range->low.data[0]);
+}
+
+/* Moves to where the walk of a range begins. Returns as the cursor does. Most ranges are classes
+ * of values that the program cannot convert, and most indexes have no such entries (X9). */
+static int enter_range(struct search *search, struct index_cursor *cursor,
+                       const struct index_range *range, bool is_reverse)
+{
+    uint64_t classes = cursor->layer == INDEX_LAYER_LMDB ? classes_of(range) : 0;
+    if (classes != 0 && (classes & ~search->memo->empty_classes) == 0) {
+        return 0;
+    }
+    int status = index_cursor_seek(cursor, is_reverse ? range->high : range->low, is_reverse);
+    search->lookup->seeks += cursor->layer == INDEX_LAYER_LMDB;
+    if (classes != 0 &&
+        (status == 0 || (status == 1 && span_compare(cursor->entry, range->high) >= 0))) {
+        search->memo->empty_classes |= classes;
+    }
+    return moved(search, status);
+}
+
 static int walk_range(struct search *search, struct index_cursor *cursor,
                       const struct index_range *range)
 {
     bool is_reverse = search->is_reverse && range->is_ordered;
-    int status =
-        moved(search, index_cursor_seek(cursor, is_reverse ? range->high : range->low, is_reverse));
+    int status = enter_range(search, cursor, range, is_reverse);
     while (status == 1 && (is_reverse ? span_compare(cursor->entry, range->low) >= 0
                                       : span_compare(cursor->entry, range->high) < 0)) {
         struct skip skip = { SKIP_NOTHING };
@@ -302,14 +330,21 @@ static int walk_layer(struct search *search, struct index_cursor *cursor)
  * it. A damaged state starts a rebuild. */
 static bool check_state(struct store_replica *replica, size_t position)
 {
-    struct index_state state;
-    int rc = index_state_read(replica->store->reader, replica->store->meta,
-                              replica->indexes[position].number, &state);
-    if (rc == MDB_INVALID) {
-        store_index_rebuild(replica, position, "a lookup could not read its state");
+    const struct store *store = replica->store;
+    struct replica_index *build = &replica->indexes[position];
+    if (build->memo.view != store->views) { /* X9 */
+        struct index_state state;
+        int rc = index_state_read(store->reader, store->meta, build->number, &state);
+        if (rc == MDB_INVALID) {
+            store_index_rebuild(replica, position, "a lookup could not read its state");
+        }
+        if (rc != 0 || !state.is_complete) {
+            return false;
+        }
+        build->memo = (struct index_memo){ .view = store->views, .applied = state.applied };
     }
-    return rc == 0 && state.is_complete &&
-           (state.applied == replica->flushed || state.applied == replica->frozen_applied);
+    return build->memo.applied == replica->flushed ||
+           build->memo.applied == replica->frozen_applied;
 }
 
 static int walk_replica(struct search *search, struct store_replica *replica, size_t position,
@@ -321,6 +356,7 @@ static int walk_replica(struct search *search, struct store_replica *replica, si
         .replica = replica, .build = build, .layer = INDEX_LAYER_LMDB, .lmdb = mirrored
     };
     search->replica = replica;
+    search->memo = &replica->indexes[position].memo;
     if (status == 0 && search->lookup->snapshot) {
         status = store_snapshot_layers(search->lookup->snapshot, replica, search->saved,
                                        &search->saved_count, search->err);

@@ -43,7 +43,9 @@
  *       maintain some state invalidates it, or else rewrites all others and starts a new chain.
  *   X8  An item can vanish from between intact ones, if the disk returns an older page. A unique
  *       index would then accept a duplicate. So its items are also stored in the *mirror*, which
- *       shares no page with `index`. A lookup makes each move in both, and they must agree. */
+ *       shares no page with `index`. A lookup makes each move in both, and they must agree.
+ *   X9  A build's *memo* spares lookups the reads whose results are known. It belongs to one read
+ *       transaction, whose pages never change. So no writer of LMDB has to maintain it. */
 #ifndef STORE_INDEX_PRIVATE_H
 #define STORE_INDEX_PRIVATE_H
 
@@ -79,6 +81,15 @@ struct index_item {
     struct span entry, key;
 };
 
+/* X9. What lookups have read of one build in the loop's read transaction. */
+struct index_memo {
+    uint64_t view;          /* store->views then; 0: nothing was read */
+    uint64_t applied;       /* of the state, which is complete */
+    uint64_t empty_classes; /* a bit for each class with which no stored entry begins */
+};
+
+_Static_assert(INDEX_CLASS_END < 64, "a set of classes is one word");
+
 /* One build. A replica has one for each definition, in the same order. */
 struct replica_index {
     uint32_t number;
@@ -87,6 +98,7 @@ struct replica_index {
     uint64_t covered_after;                /* X2 */
     struct overlay *active, *frozen;
     struct index_size size;
+    struct index_memo memo;
 };
 
 /* A stored index's description, unpacked. */

@@ -68,6 +68,7 @@ struct index_lookup {
     size_t bytes;   /* if the match reduces: about what a page would send of the candidates */
     size_t dropped; /* records that were read, and are no candidates */
     size_t steps;   /* the work done, in moves of a cursor */
+    size_t seeks;   /* for the beginnings of ranges in LMDB */
     size_t stale;   /* entries of records that have changed since */
 };
 

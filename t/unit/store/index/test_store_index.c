@@ -385,6 +385,40 @@ static void a_claim_costs_the_same_in_a_long_queue(void **state)
     assert_int_equal(expect_first_open(story, "t/2000").steps, first.steps);
 }
 
+/* Returns the seeks of a lookup, which must find so many candidates. */
+static size_t count_seeks(struct story *story, size_t candidates)
+{
+    struct index_lookup lookup;
+    assert_int_equal(find_rows(story, 1, 0, &lookup), 0);
+    assert_int_equal(lookup.count, candidates);
+    index_lookup_fini(&lookup);
+    store_turn_end(story->fixture.store);
+    return lookup.seeks;
+}
+
+static void a_lookup_skips_the_classes_that_are_empty(void **state)
+{
+    struct story *story = *state;
+    make_queue(story, 10);
+    size_t first = count_seeks(story, 10);
+    assert_in_range(first, 3, 8);
+    assert_int_equal(count_seeks(story, 10), 1);
+
+    /* An undecided record is found in the overlay, and after a flush and a restart in LMDB. */
+    fixture_put(&story->fixture, MODEL_PREFIX "11", "{\"a\":\"1\"}");
+    assert_int_equal(count_seeks(story, 11), 1);
+    fixture_flush(&story->fixture);
+    assert_int_equal(count_seeks(story, 11), first);
+    assert_int_equal(count_seeks(story, 11), 2);
+    reopen(story);
+    assert_int_equal(count_seeks(story, 11), first);
+
+    put_row(story, 11, 2);
+    fixture_flush(&story->fixture);
+    assert_int_equal(count_seeks(story, 10), first);
+    assert_int_equal(count_seeks(story, 10), 1);
+}
+
 static void a_build_waits_for_a_flush_and_continues_after_a_restart(void **state)
 {
     struct story *story = *state;
@@ -720,6 +754,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         STORY(lookups_give_what_scans_do),
         STORY(a_claim_costs_the_same_in_a_long_queue),
+        STORY(a_lookup_skips_the_classes_that_are_empty),
         STORY(a_build_waits_for_a_flush_and_continues_after_a_restart),
         STORY(an_index_that_missed_a_flush_is_rebuilt),
         STORY(a_flush_leaves_out_the_indexes_of_other_prefixes),
