@@ -39,7 +39,7 @@ enum {
     /* Also labels in the author of a write (base/author.h), CONDITION_APPEND, VERB_VALIDATE with
      * CONSISTENCY_TENTATIVE, and the timing fields of Raft frames (peer/distance.h). */
     LEVEL_0_3 = 14, /* row locks: VERB_ROW_LOCK, BATCH_IF_LOCKED, TXN_LOCKS_HELD */
-    LEVEL_0_4 = 15, /* release 0.4.0: the numbers below */
+    LEVEL_0_4 = 15, /* release 0.4.0: the numbers below, and fewer than 16 partitions */
     LEVEL_KNOWN = LEVEL_0_4 + FORMAT_STEP,
 };
 

@@ -143,9 +143,9 @@ enum {
  * `partitions` (a power of two). Fewer than LIMIT_PARTITIONS_BASE divide the total of that many, so
  * whatever fits a cluster of 16 partitions also fits a smaller one.
  *
- * Use it for each limit on something that is spread over the partitions, such as keys or sessions.
- * Do not use it for something that every partition has in full, such as a transaction's ranges, or
- * for the size of one step of a longer job, which bounds a pause of the event loop. */
+ * Use it for each limit on something that is spread over the partitions, such as keys or sessions,
+ * and on the background work that must keep up with it. Do not use it for something that every
+ * partition has in full, such as a transaction's ranges, or for a limit of a node or a link. */
 static inline uint64_t limit_scaled(uint64_t limit, uint64_t partitions)
 {
     return partitions < LIMIT_PARTITIONS_BASE ? limit * (LIMIT_PARTITIONS_BASE / partitions)

@@ -4,7 +4,8 @@
  *
  * One step reads SCRUB_STEP_BYTES in a job; the next begins SCRUB_PAUSE_US later, so that a scrub
  * takes a small part of the disk whatever the size of the store. It pins LMDB's pages like an
- * image, and is likewise given up only if writes need the space (scrub_give_way). */
+ * image, and is likewise given up only if writes need the space (scrub_give_way). With few
+ * partitions the steps are larger, so that it pins pages no longer than with 16. */
 #include "node/repair/scrub.h"
 
 #include "base/check.h"
@@ -159,6 +160,7 @@ void scrub_tick(struct scrub *scrub)
     }
     if (scrub->open && !scrub->is_stepping && now_us >= scrub->step_us) {
         scrub->is_stepping = true;
-        store_scrub_step(scrub->open, SCRUB_STEP_BYTES, on_step, scrub);
+        size_t partitions = scrub->node->groups.topology->partition_count - 1;
+        store_scrub_step(scrub->open, limit_scaled(SCRUB_STEP_BYTES, partitions), on_step, scrub);
     }
 }

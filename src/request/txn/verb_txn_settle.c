@@ -21,7 +21,7 @@
 enum {
     DECISION_MS = 1000,    /* a live coordinator confirms its decision far sooner */
     TRY_MS = 3000,         /* timeout of one attempt to settle, and time to the next */
-    FORGOTTEN_MAX = 256,   /* decisions forgotten per log entry */
+    FORGOTTEN_MAX = 256,   /* decisions forgotten per log entry, and per check (limit_scaled) */
     STAGED_MS = 60 * 1000, /* staged pieces that are unused for this long are removed */
 };
 
@@ -190,14 +190,20 @@ static void check_replica(struct requests *requests, struct replica *replica, ui
             ask_home(requests, replica, prepared);
         }
     }
+    size_t left = limit_scaled(FORGOTTEN_MAX, groups->topology->partition_count - 1);
     LIST_FOR(link, &txns->decisions)
     {
         struct txn_decision *decision = container_of(link, struct txn_decision, link);
-        if (decision->is_confirmed && is_primary && count < FORGOTTEN_MAX) {
+        if (decision->is_confirmed && is_primary && left > 0) {
+            left--;
             ids[count++] = decision->id;
         } else if (!decision->is_confirmed &&
                    is_due(&decision->seen_ms, now_ms, is_primary, DECISION_MS)) {
             notify_groups(requests, group, decision);
+        }
+        if (count == FORGOTTEN_MAX) {
+            settle(requests, group, ids, count, TXN_FORGOTTEN);
+            count = 0;
         }
     }
     settle(requests, group, ids, count, TXN_FORGOTTEN);

@@ -460,7 +460,7 @@ static bool take_due(void *ctx, const struct expiry *expiry)
     if (!store_is_locked(taking->replica, expiry_key(expiry), true, UINT64_MAX)) {
         expiry_pack(taking->out, expiry);
     }
-    return taking->out->size < TAKE_BYTES;
+    return taking->out->size < limit_scaled(TAKE_BYTES, store_partition_count(taking->replica));
 }
 
 bool store_take_due(struct store_replica *replica, uint64_t now_us, struct buf *out)

@@ -41,9 +41,18 @@ struct note_change {
     struct blob *before, *after; /* owned; NULL: the bucket is empty */
 };
 
-static uint16_t bucket_of(uint64_t token, bool is_directory)
+_Static_assert((LIMIT_PARTITIONS_BASE + 1) * NOTE_BUCKETS <= UINT16_MAX, "a bucket's number fits");
+
+/* A file leaves its note in one partition, but a directory in all. */
+static uint64_t file_buckets(const struct store_replica *replica)
 {
-    return (uint16_t)(token % NOTE_BUCKETS + (is_directory ? NOTE_BUCKETS : 0));
+    return limit_scaled(NOTE_BUCKETS, store_partition_count(replica));
+}
+
+static uint16_t bucket_of(const struct store_replica *replica, uint64_t token, bool is_directory)
+{
+    uint64_t files = file_buckets(replica);
+    return (uint16_t)(is_directory ? files + token % NOTE_BUCKETS : token % files);
 }
 
 static struct span bucket_key(uint16_t bucket, uint8_t room[BUCKET_KEY_BYTES])
@@ -110,7 +119,7 @@ static int find(struct store_replica *replica, struct span from, uint64_t id,
     uint64_t token = file_id_token(from, id);
     struct span notes;
     struct note note;
-    int rc = bucket_read(replica, bucket_of(token, key_is_directory(from)), &notes, err);
+    int rc = bucket_read(replica, bucket_of(replica, token, key_is_directory(from)), &notes, err);
     while (rc == 0 && note_next(&notes, &note)) {
         if (note.token == token && span_equal(note.from, from)) {
             *out = (struct store_note){ id, from.size, note.to, note.ancestors };
@@ -236,7 +245,7 @@ static int plan_edit(struct store_replica *replica, struct note_plan *plan, cons
                      struct err *err)
 {
     struct mem_gate *gate = env_gate(replica->store->config.env, MEM_STORE);
-    uint16_t bucket = bucket_of(edit->note.token, edit->is_directory);
+    uint16_t bucket = bucket_of(replica, edit->note.token, edit->is_directory);
     struct note_change *change =
         plan->places[bucket] != 0 ? &plan->changes[plan->places[bucket] - 1] : NULL;
     struct span notes = change && change->after ? blob_span(change->after) : span_of(NULL, 0);
@@ -290,7 +299,7 @@ int store_notes_plan(struct store_replica *replica, struct span items, uint64_t 
 {
     CHECK(!plan->places);
     plan->places = mem_try_zalloc(env_gate(replica->store->config.env, MEM_STORE),
-                                  sizeof *plan->places * 2 * NOTE_BUCKETS);
+                                  sizeof *plan->places * (file_buckets(replica) + NOTE_BUCKETS));
     if (!plan->places) {
         return refuse_starved(err);
     }

@@ -10,7 +10,7 @@
 #include "store/store.h"
 
 enum {
-    NOTE_BUCKETS = 2048, /* for files, and as many for directories */
+    NOTE_BUCKETS = 2048, /* for directories, and for files (limit_scaled) */
     NOTES_PER_BUCKET = 8,
 };
 #define NOTE_LIFETIME_US (10ull * 60 * 1000 * 1000)

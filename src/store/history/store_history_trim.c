@@ -4,7 +4,7 @@
  *
  * Each log entry is one *step*. A step first collects a bounded number of journal entries and
  * allocates all memory, and then changes them. It goes from old to new, which keeps H2 and H5. The
- * bounds are constants, because all replicas must stop at the same entry.
+ * bounds depend on nothing local, because all replicas must stop at the same entry.
  *
  * A rule's filter *thins* the history: trimming and sweeping purge the values that it leaves out.
  * The entries stay, because without one a read would find the key's next entry, and return newer
@@ -17,7 +17,7 @@
 #include "base/check.h"
 
 enum {
-    STEP_ENTRIES = 512,  /* examined in one step */
+    STEP_ENTRIES = 512,  /* examined in one step (limit_scaled) */
     WALK_ENTRIES = 1024, /* of one key, to count its versions; beyond that its values stay */
     WALK_SHARE = 4,      /* this many of those count as one examined entry */
     STEP_CHUNKS = 4096,  /* a step ends with the entry that brings it above this many refcounts */
@@ -60,7 +60,8 @@ static void step_end(struct step *step)
 
 static bool step_is_full(const struct step *step)
 {
-    return step->examined + step->walked / WALK_SHARE >= STEP_ENTRIES ||
+    size_t examined = step->examined / limit_scaled(1, store_partition_count(step->replica));
+    return examined + step->walked / WALK_SHARE >= STEP_ENTRIES ||
            step->refcounts.count >= STEP_CHUNKS || step->rewritten_bytes >= STEP_REWRITTEN_BYTES;
 }
 

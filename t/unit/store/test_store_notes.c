@@ -262,13 +262,16 @@ static void renames_of_one_directory_exclude_each_other(void **state)
     assert_int_equal(create_below(fixture, "d/b/f", 9), ERR_LOCKED);
 }
 
+/* The fixture is the only partition of its cluster. */
+enum { FILE_BUCKETS = NOTE_BUCKETS * LIMIT_PARTITIONS_BASE };
+
 /* Returns the next id after `id` whose note at "f" shares the bucket of the id 1. */
 static uint64_t next_neighbour(uint64_t id)
 {
     struct span key = span_of_string("f");
     do {
         id++;
-    } while (file_id_token(key, id) % NOTE_BUCKETS != file_id_token(key, 1) % NOTE_BUCKETS);
+    } while (file_id_token(key, id) % FILE_BUCKETS != file_id_token(key, 1) % FILE_BUCKETS);
     return id;
 }
 
@@ -303,23 +306,33 @@ static void a_bucket_drops_its_oldest_and_expired_notes(void **state)
     assert_int_equal(fixture_scrub(fixture, 1 << 20), 0); /* the state's count and digest */
 }
 
-static void renames_of_files_evict_no_directory(void **state)
+static void one_partition_keeps_the_notes_of_sixteen(void **state)
 {
     struct fixture *fixture = *state;
-    enum { CAPACITY = NOTE_BUCKETS * NOTES_PER_BUCKET, RENAMES = 3 * CAPACITY, RECENT = 2000 };
+    enum { RENAMES = 2 * NOTE_BUCKETS * NOTES_PER_BUCKET };
     struct buf items = { 0 };
-    leave_note(fixture, 7, "a/", "b/");
     for (uint64_t id = 1; id <= RENAMES; id++) {
         add_note(&items, id, "f", "g");
     }
     assert_int_equal(transact(fixture, TXN_ALONE, &items), 0);
-    size_t kept = 0;
     for (uint64_t id = 1; id <= RENAMES; id++) {
-        bool is_kept = has_note(fixture, id, "f", "g");
-        assert_true(is_kept || id <= RENAMES - RECENT);
-        kept += is_kept;
+        assert_true(has_note(fixture, id, "f", "g"));
     }
-    assert_true(kept <= CAPACITY);
+}
+
+static void renames_of_files_evict_no_directory(void **state)
+{
+    struct fixture *fixture = *state;
+    struct buf items = { 0 };
+    leave_note(fixture, 7, "a/", "b/");
+    /* Overfills every bucket of files that the directory's token could select. */
+    uint64_t bucket = file_id_token(span_of_string("a/"), 7) % NOTE_BUCKETS;
+    for (uint64_t id = 1; id <= 4 * NOTES_PER_BUCKET * (uint64_t)FILE_BUCKETS; id++) {
+        if (file_id_token(span_of_string("f"), id) % NOTE_BUCKETS == bucket) {
+            add_note(&items, id, "f", "g");
+        }
+    }
+    assert_int_equal(transact(fixture, TXN_ALONE, &items), 0);
     assert_true(has_note(fixture, 7, "a/", "b/"));
 }
 
@@ -350,6 +363,7 @@ int main(void)
                                         teardown),
         cmocka_unit_test_setup_teardown(renames_of_one_directory_exclude_each_other, setup,
                                         teardown),
+        cmocka_unit_test_setup_teardown(one_partition_keeps_the_notes_of_sixteen, setup, teardown),
         cmocka_unit_test_setup_teardown(renames_of_files_evict_no_directory, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
