@@ -17,6 +17,9 @@
  * written only once a cluster of that level has a rule or a snapshot, and older builds stop at the
  * level in the node's topology (docs/internals/history-store.md).
  *
+ * Chunk files (LEVEL_0_4) raise only the number in the store's identity. That covers the log's
+ * records too, because a node opens its store before its log.
+ *
  * Because of rule 3, a checksum must be found without knowing the format:
  *   log segment, vote                      it covers the whole sector or half sector
  *   log record header                      it covers the header's 40 bytes
@@ -50,6 +53,9 @@ enum {
     FORMAT_STORE_FIRST = 2, /* identity and meta records */
     FORMAT_STORE = 3,       /* adds the partition to meta records, and the database `state` */
     FORMAT_STORE_READ = FORMAT_STORE + FORMAT_STEP,
+    /* The identity alone, from LEVEL_0_4 on: the store may have chunk files. */
+    FORMAT_IDENTITY = 4,
+    FORMAT_IDENTITY_READ = FORMAT_IDENTITY + FORMAT_STEP,
     FORMAT_SESSION = 1,
     FORMAT_SESSION_READ = FORMAT_SESSION + FORMAT_STEP,
     FORMAT_RECORD = 1,
@@ -65,7 +71,8 @@ enum {
 enum {
     /* A flag added to the kind, from LEVEL_MEMBERS on: the payload lists the group's members. */
     FORMAT_LOG_HAS_MEMBERS = 64,
-    FORMAT_LOG_BYTES = 10,  /* reserved: an entry whose payload is in a separate file */
+    /* Another flag, from LEVEL_0_4 on: the entry's payload is in a file of its own. */
+    FORMAT_LOG_HAS_FILE = 32,
 };
 
 /* Kinds of record in the store. */

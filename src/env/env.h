@@ -41,7 +41,14 @@ struct env_timer {
 
 /* --- Jobs: `work` on a helper thread, then `done` on the loop. A job sees only what was handed to it and nobody changes.
  * Jobs of one class run one after another, in order, on that class's own thread; classes run beside each other. */
-enum env_job_class { ENV_JOB_LOG, ENV_JOB_FLUSH, ENV_JOB_READ, ENV_JOB_CLASSES };
+enum { ENV_FILE_THREADS = 4 };
+enum env_job_class {
+    ENV_JOB_LOG,
+    ENV_JOB_FLUSH,
+    ENV_JOB_READ,
+    ENV_JOB_FILE, /* the first of ENV_FILE_THREADS classes that write the log's chunk files */
+    ENV_JOB_CLASSES = ENV_JOB_FILE + ENV_FILE_THREADS,
+};
 struct env_job {
     struct list link; /* the env's until done */
     void (*work)(struct env_job *job);
@@ -120,6 +127,7 @@ struct env_ops {
     int (*file_resize)(struct env_file *file, uint64_t size, struct err *err);
     void (*file_close)(struct env_file *file);
     int (*file_rename)(struct env *env, const char *from, const char *to, struct err *err);
+    int (*file_link)(struct env *env, const char *from, const char *to, struct err *err); /* NULL: no hard links */
     int (*file_remove)(struct env *env, const char *path, struct err *err);
     int (*file_identify)(struct env *env, const char *path, struct env_file_id *out, struct err *err);
     int (*dir_make)(struct env *env, const char *path, struct err *err);
@@ -128,6 +136,7 @@ struct env_ops {
                     struct err *err);
     int (*dir_lock)(struct env *env, const char *path, struct err *err);
     int (*dir_room)(struct env *env, const char *path, uint64_t *out, struct err *err); /* NULL: without limits */
+    int (*dir_inodes)(struct env *env, const char *path, uint64_t *out, struct err *err); /* the same */
 
     int (*listen)(struct env *env, const char *address, void (*on_accept)(void *ctx, struct env_conn *conn), void *ctx,
                   struct env_listener **out, struct err *err);
@@ -249,6 +258,13 @@ static inline int env_file_rename(struct env *env, const char *from, const char 
 {
     return env->ops->file_rename(env, from, to, err);
 }
+/* Makes `to` a hard link to `from`. It is durable after env_dir_sync of its directory. ERR_IO also
+ * means that the two are on different file systems, or on one without hard links. */
+static inline int env_file_link(struct env *env, const char *from, const char *to, struct err *err)
+{
+    return env->ops->file_link ? env->ops->file_link(env, from, to, err)
+                               : err_set(err, ERR_IO, "cannot link %s: no hard links", from);
+}
 static inline int env_file_remove(struct env *env, const char *path, struct err *err)
 {
     return env->ops->file_remove(env, path, err);
@@ -285,6 +301,12 @@ static inline int env_dir_room(struct env *env, const char *path, uint64_t *out,
 {
     *out = UINT64_MAX;
     return env->ops->dir_room ? env->ops->dir_room(env, path, out, err) : 0;
+}
+/* How many more files may be created there; UINT64_MAX if the file system sets no limit. */
+static inline int env_dir_inodes(struct env *env, const char *path, uint64_t *out, struct err *err)
+{
+    *out = UINT64_MAX;
+    return env->ops->dir_inodes ? env->ops->dir_inodes(env, path, out, err) : 0;
 }
 
 /* Addresses are "HOST:PORT", "[V6]:PORT"; port 0 listens on a free one. A name is listened on at all its addresses, of both families.

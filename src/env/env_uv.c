@@ -405,6 +405,7 @@ static const struct env_ops env_uv_ops = {
     .file_resize = env_uv_file_resize,
     .file_close = env_uv_file_close,
     .file_rename = env_uv_file_rename,
+    .file_link = env_uv_file_link,
     .file_remove = env_uv_file_remove,
     .file_identify = env_uv_file_identify,
     .dir_make = env_uv_dir_make,
@@ -412,6 +413,7 @@ static const struct env_ops env_uv_ops = {
     .dir_list = env_uv_dir_list,
     .dir_lock = env_uv_dir_lock,
     .dir_room = env_uv_dir_room,
+    .dir_inodes = env_uv_dir_inodes,
     .listen = env_uv_listen,
     .listener_close = env_uv_listener_close,
     .connect = env_uv_connect,
@@ -427,14 +429,14 @@ static const struct env_ops env_uv_ops = {
 
 static void env_uv_init_workers(struct env_uv *env)
 {
-    static const char *const names[ENV_JOB_CLASSES] = { "cairn-log", "cairn-flush", "cairn-read" };
+    static const char *const names[ENV_JOB_FILE] = { "cairn-log", "cairn-flush", "cairn-read" };
 
     env->trim = (struct env_job){ .work = trim_work, .done = trim_done };
     env->trim_class = ENV_JOB_CLASSES;
     for (size_t i = 0; i < ENV_JOB_CLASSES; i++) {
         struct worker *worker = &env->workers[i];
         worker->env = env;
-        worker->name = names[i];
+        worker->name = i < ENV_JOB_FILE ? names[i] : "cairn-file";
         list_init(&worker->jobs);
         CHECK(uv_mutex_init(&worker->mutex) == 0);
         CHECK(uv_sem_init(&worker->posted, 0) == 0);

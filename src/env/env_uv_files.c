@@ -196,6 +196,11 @@ int env_uv_file_rename(struct env *env, const char *from, const char *to, struct
     return rename(from, to) < 0 ? file_failed(err, errno, "rename", from) : 0;
 }
 
+int env_uv_file_link(struct env *env, const char *from, const char *to, struct err *err)
+{
+    return link(from, to) < 0 ? file_failed(err, errno, "link", from) : 0;
+}
+
 int env_uv_file_remove(struct env *env, const char *path, struct err *err)
 {
     return unlink(path) < 0 ? file_failed(err, errno, "remove", path) : 0;
@@ -290,6 +295,17 @@ int env_uv_dir_room(struct env *env, const char *path, uint64_t *out, struct err
         return file_failed(err, errno, "statvfs", path);
     }
     *out = (uint64_t)room.f_bavail * room.f_frsize;
+    return 0;
+}
+
+int env_uv_dir_inodes(struct env *env, const char *path, uint64_t *out, struct err *err)
+{
+    struct statvfs room;
+
+    if (statvfs(path, &room) < 0) {
+        return file_failed(err, errno, "statvfs", path);
+    }
+    *out = room.f_files == 0 ? UINT64_MAX : room.f_favail; /* btrfs reports no total */
     return 0;
 }
 

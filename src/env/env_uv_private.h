@@ -168,6 +168,7 @@ int env_uv_file_size(struct env_file *file, uint64_t *out, struct err *err);
 int env_uv_file_resize(struct env_file *file, uint64_t size, struct err *err);
 void env_uv_file_close(struct env_file *file);
 int env_uv_file_rename(struct env *env, const char *from, const char *to, struct err *err);
+int env_uv_file_link(struct env *env, const char *from, const char *to, struct err *err);
 int env_uv_file_remove(struct env *env, const char *path, struct err *err);
 int env_uv_file_identify(struct env *env, const char *path, struct env_file_id *out,
                          struct err *err);
@@ -175,6 +176,7 @@ bool env_uv_can_map(uint64_t bytes);
 int env_uv_dir_make(struct env *env, const char *path, struct err *err);
 int env_uv_dir_sync(struct env *env, const char *path, struct err *err);
 int env_uv_dir_room(struct env *env, const char *path, uint64_t *out, struct err *err);
+int env_uv_dir_inodes(struct env *env, const char *path, uint64_t *out, struct err *err);
 int env_uv_dir_list(struct env *env, const char *path, void (*each)(void *ctx, const char *name),
                     void *ctx, struct err *err);
 int env_uv_dir_lock(struct env *env, const char *path, struct err *err);

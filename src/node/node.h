@@ -55,6 +55,7 @@ struct node_config {
     uint64_t value_bytes;      /* largest value that clients may store */
     uint64_t keep_replaced_ms; /* how long the bytes of large values stay when they were replaced or deleted */
     uint64_t upload_ms;        /* how long a client may leave an upload alone; 0: an hour; shorter for tests and the simulator */
+    uint32_t chunk_file_bytes; /* chunks of this size and more get files; 0: 256 KiB; smaller for the simulator */
     uint32_t image_chunk_bytes;      /* a piece of an image; 0: 512 KiB; smaller for tests and the simulator */
     uint64_t scrub_interval_ms;      /* in which the stores of all replicas here are read and checked once */
     uint64_t compact_after_ms; /* see compaction.h; 0: only on request */

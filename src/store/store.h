@@ -41,6 +41,11 @@ struct store_config {
     uint64_t flush_transaction_bytes; /* of pages that a flush changes in one transaction, about; 0: 32 MiB; smaller for tests and the simulator */
     uint32_t databases_max;    /* 0: LIMIT_PARTITIONS_MAX and some */
     uint64_t changes_bytes;    /* memory for the last changes (changes.h); 0: 32 MiB */
+    uint32_t chunk_file_bytes; /* from LEVEL_0_4 on, chunks of at least this size are stored in files; 0: none are */
+    uint64_t chunk_file_margin_bytes; /* no chunk file is written that would leave less free on the disk */
+    /* Returns the path of a durable file that holds exactly this payload of a log entry, or NULL. The
+     * caller frees the path. A flush links that file instead of writing the chunk. May be NULL. */
+    char *(*find_entry_file)(void *ctx, uint32_t group, uint64_t index, const struct blob *payload);
     bool no_sync;              /* the simulator only: LMDB on tmpfs, a flush is one atomic event */
     /* A flush failed: the node must stop (disk full is not a failure: the flush is tried again later). After ERR_CORRUPT the next
      * store_open fails with that. */
@@ -104,7 +109,7 @@ uint64_t store_replica_time(const struct store_replica *replica);    /* newest t
 /* Live keys. Exact while nothing is frozen and few operations wait for a flush, else an estimate: a plain put does not look whether its
  * key exists, the flush finds out. */
 uint64_t store_replica_keys(const struct store_replica *replica);
-/* What its records take on the disk, as of the last flush. */
+/* What its records and chunk files take on the disk, as of the last flush. */
 uint64_t store_replica_bytes(const struct store_replica *replica);
 /* Digest of all records at store_replica_flushed: a sum over key, version and checksum of each. Replicas of a group that hold the
  * same at the same index have the same digest; one that has another has lost or changed something. */
@@ -334,6 +339,11 @@ uint64_t store_unflushed_bytes(const struct store *store);
 uint64_t store_used_bytes(const struct store *store);
 /* The size of LMDB's file, with the free pages in it. */
 uint64_t store_file_bytes(const struct store *store);
+/* The bytes in chunk files, which neither of the two functions above counts. */
+uint64_t store_chunk_file_bytes(const struct store *store);
+/* Searches all chunk files in the background, and removes those that nothing refers to. Call it
+ * once the replicas are open, and then rarely: the files of dropped chunks are removed without it. */
+void store_sweep_chunk_files(struct store *store);
 /* An upper estimate of the chunks that wait to be freed (store_large.c). */
 uint64_t store_replaced_bytes(const struct store *store);
 /* How much of the map is kept by images and a scrub: pages that flushes replaced since they were opened. */
@@ -427,6 +437,7 @@ struct store_stats {
     uint64_t compactions; /* how often the file was replaced */
     uint64_t gets, scans, applied, flushes, flush_us_total, flushed_operations, flushed_bytes, used_bytes, quota_bytes, keys,
         pinned_bytes, overlay_bytes, checksum_failures, sessions, damages, moments_lost;
+    uint64_t chunk_copies, chunk_files_refused; /* see tbl/metrics.def */
     uint64_t state_reads; /* searches of history */
     struct latency flush_times;
 };
