@@ -120,28 +120,6 @@ sub measure_times {
     });
 }
 
-# Measures pgbench's TPC-B at scale 1 with eight clients and no retries. Cairn's tables are in the
-# database `postgres`, and the native ones in `remote`. Returns the Markdown of the result.
-sub measure_tpcb {
-    my ($run) = @_;
-    my $name  = 'TPC-B, scale 1, 8 clients';
-    my @kinds = ({ name => 'Cairn', database => 'postgres' },
-        { name => 'Native table', database => 'remote' });
-    psql($run, '\i pgext/tpcb.sql');
-    output_of($run, qw(pgbench -i -q remote));
-    my $rounds = in_turn($run, [{ name => $name }], \@kinds, sub {
-        my (undef, $kind) = @_;
-        my $output = output_of($run, qw(pgbench -n -M prepared -c 8),
-            $run->{smoke} ? ('-t', 10) : ('-T', 3), $kind->{database});
-        $output =~ /failed transactions: 0 / or die "TPC-B had failures:\n$output";
-        return rate_of($output);
-    })->{$name};
-    psql($run, 'TABLE balanced') =~ /^t$/ or die "the balances of TPC-B differ\n";
-    my @medians = map { median(@{ $rounds->{ $_->{name} } }) } @kinds;
-    return table(1, ['Transactions/s', (map { $_->{name} } @kinds), "Cairn's speed ÷ native"],
-        [$name, map { number($_) } @medians, $medians[0] / $medians[1]]);
-}
-
 # $is_rate says whether a greater number is faster.
 sub results_table {
     my ($unit, $is_rate, $results, @workloads) = @_;
@@ -191,15 +169,13 @@ sub measure {
     my $query_times = measure_times($run, @queries);    # first, while the tables are equal
     my $rates       = measure_rates($run, @single);
     my $load_times  = measure_times($run, @loads);
-    my $tpcb        = measure_tpcb($run);
     $destroy->();
 
     return paragraph('Tables of', number($rows), 'rows with two integers and 32 characters each.',
         'Cairn keeps three copies of each row, and the other two keep one.',
         "Medians of $run->{rounds} rounds.")
         . results_table('Statements/s', 1, $rates, @single)
-        . results_table('Time, ms', 0, { %$query_times, %$load_times }, @queries, @loads)
-        . $tpcb;
+        . results_table('Time, ms', 0, { %$query_times, %$load_times }, @queries, @loads);
 }
 
 1;
