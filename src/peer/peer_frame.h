@@ -41,6 +41,7 @@
 enum {
     PEER_HEAD_BYTES = 64,
     PEER_BEAT_BYTES = 24,
+    PEER_BEAT_NO_LEASE = 0x100,
     PEER_ASK_BYTES = 24,
     PEER_TELL_BYTES = 16,
     PEER_MESSAGE_BYTES = 120,
@@ -53,6 +54,7 @@ struct peer_beat {
     uint32_t group;
     enum peer_beat_kind { PEER_BEAT = 1, PEER_BEAT_FOLLOWED, PEER_BEAT_REFUSED } kind;
     uint64_t term, echo;
+    bool no_lease; /* sent as PEER_BEAT_NO_LEASE in the kind; from LEVEL_0_4 on */
 };
 
 /* The way to one other node. Embedded by its owner; a zeroed struct has no connection. */

@@ -67,6 +67,7 @@ struct peer_link {
     bool is_introduced; /* its hello has arrived on this connection */
     bool is_refused;    /* the connection is closing because one side refused the other */
     bool is_closing;    /* this side is closing the connection, for the reason in `failure` */
+    bool is_replaced;   /* during lost(): the peer is alive, and has made a new connection */
     struct env_timer retry;
     uint64_t greet_us;       /* how long the next attempt waits for a greeting; 0: the minimum */
     unsigned attempts;       /* connection attempts since the last greeting */

@@ -73,6 +73,7 @@ struct raft_message {
     bool transfer; /* VOTE, PRE_VOTE: by order of the leader, stickiness does not apply */
     bool needs_image; /* APPEND_REPLY, IMAGE_REPLY: the sender's log is good, its store is not; APPEND: the receiver's is not */
     bool is_full;     /* APPEND_REPLY: the sender takes no entries for now, but trifles */
+    bool no_lease;    /* APPEND: it asks for no promise; APPEND_REPLY: none was made for `echo` (raft/lease.h) */
     uint32_t group;
     uint64_t from, to;  /* replica ids */
     uint64_t term;      /* sender's term; PRE_VOTE: the term it would campaign in, echoed by a granted PRE_VOTE_REPLY */
@@ -102,6 +103,7 @@ struct raft_message {
 struct raft_beat {
     uint64_t term;
     uint64_t stamp, echo; /* as in raft_message; of an answer: the beat's stamp */
+    bool no_lease;        /* as in raft_message */
 };
 
 /* What the driver's log has room for, of other leaders' entries. */
@@ -296,6 +298,7 @@ struct raft {
     bool is_commit_held;              /* see raft_hold_commit */
     bool needs_image;                 /* own store is damaged: see raft_need_image */
     bool is_unfit;                    /* set from outside, before raft_tick: others should lead (I21) */
+    bool is_hurried;                  /* it campaigns, or won, because of raft_leader_lost */
     enum raft_room room;              /* see raft_take */
     struct raft_digest digests[RAFT_DIGESTS]; /* of the own store where flushes ended, newest first */
     struct raft_digest marks[RAFT_MARKS];     /* of the own store at marks, newest first */
@@ -401,7 +404,10 @@ bool raft_fetched(struct raft *raft, uint64_t to, uint64_t first, uint32_t count
 void raft_log_cut(struct raft *raft, uint64_t log_start);
 /* The connection to the replica broke or came back: what is in flight there may be lost; probe again. */
 void raft_peer_reset(struct raft *raft, uint64_t replica);
-/* After it: the replica is another process than before. Nothing that it acknowledged counts until it says so again. */
+/* The connection to this follower's leader has closed, so the leader has probably died (I28). Call
+ * raft_tick next: a campaign may be due at once. */
+void raft_leader_lost(struct raft *raft);
+/* After a reset: the replica is another process than before. Nothing that it acknowledged counts until it says so again. */
 void raft_peer_restarted(struct raft *raft, uint64_t replica);
 
 /* Disks that were put back to an earlier state (docs/concepts/consistency.md). What is known here of another member's promises: it is told that
@@ -489,6 +495,12 @@ void raft_read_granted(struct raft *raft, uint64_t term, uint64_t commit);
  * applied index has reached raft->commit. now_ms must be taken after what the reader saw: ask before the read to choose the way, and
  * again after it, just before the answer leaves. ERR_NOT_PRIMARY; ERR_UNAVAILABLE: leads, but holds no lease now: raft_read serves. */
 int raft_lease(const struct raft *raft, uint64_t now_ms);
+/* A lease read has arrived at this leader: it asks for a lease during the next few seconds. Returns
+ * true if it was not asking before; heartbeats are due then. */
+bool raft_want_lease(struct raft *raft, uint64_t now_ms);
+/* As raft_lease, but a majority need only have followed this leader recently, without a promise.
+ * Another replica may have been elected since, so this proves nothing. */
+bool raft_seems_current(const struct raft *raft, uint64_t now_ms);
 /* The store has applied to here: brings raft->lease.fresh_ms up to date, the own time before which everything that anybody
  * acknowledged is applied here. */
 void raft_applied(struct raft *raft, uint64_t applied);

@@ -122,6 +122,7 @@ struct replica_host {
 
 struct replica_stats {
     uint64_t proposals, applied, elections, reads, follows, damages, repairs;
+    uint64_t elections_fast, leases_asked;
 };
 
 /* Opens this node's replica of `group`, which the topology of `epoch` describes; start: what the log found, NULL for a new one. Where the log has one
@@ -182,6 +183,12 @@ void replica_follow(struct replica *replica, struct replica_read *read);
 
 /* The primary, and certainly still the only one: what stands in the store now is what a linearizable read may see. */
 bool replica_has_lease(const struct replica *replica);
+/* The same for a lease read that a client has asked for. A primary then asks its followers for a
+ * lease during the next few seconds, so the following reads find one. */
+bool replica_use_lease(struct replica *replica);
+/* The primary, and probably still the only one. This needs no lease, and is enough only for reads
+ * whose result is checked later. */
+bool replica_seems_current(const struct replica *replica);
 /* Everything that anybody acknowledged longer ago than this is in the store: ms, rounded up, at most a heartbeat's time or two
  * behind at rest. UINT64_MAX: not known. For any replica. */
 uint64_t replica_staleness_ms(const struct replica *replica);
@@ -225,6 +232,9 @@ void replica_hole(struct replica *replica);
 /* The record that ends the replica's suspicion is durable. */
 void replica_healed(struct replica *replica);
 void replica_peer_reset(struct replica *replica, uint64_t node_id);
+/* The connection to the node has closed or was refused. If the primary is there, an election may
+ * begin at once. */
+void replica_peer_lost(struct replica *replica, uint64_t node_id);
 void replica_peer_restarted(struct replica *replica, uint64_t node_id);
 /* Old disks (node/repair/rollback.h): another member told what it remembers of this replica; true: it had forgotten a promise. */
 bool replica_remind(struct replica *replica, uint64_t member, const struct raft_memory *told);
