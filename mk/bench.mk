@@ -25,9 +25,8 @@ $(BENCH_SCAN): $(BUILD)/obj/bench/scan.o $(call links,$(CLIENT_LAYERS))
 	@echo "  LINK    $@"
 	@$(CC) $(ALL_LDFLAGS) -o $@ $< -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
 
-BENCH_GAPS     := $(BUILD)/bench/gaps
 BENCH_TRANSFER := $(BUILD)/bench/transfer
-$(BENCH_GAPS) $(BENCH_TRANSFER): $(BUILD)/bench/%: $(BUILD)/obj/bench/%.o $(BUILD)/obj/src/tools/bench/histogram.o $(call links,$(CLIENT_LAYERS))
+$(BENCH_TRANSFER): $(BUILD)/obj/bench/transfer.o $(BUILD)/obj/src/tools/bench/histogram.o $(call links,$(CLIENT_LAYERS))
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
 	@$(CC) $(ALL_LDFLAGS) -o $@ $(filter %.o,$^) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
@@ -45,13 +44,23 @@ figures-programs: ## bench: install and build what `make figures` needs, without
 	@mk/build.sh 'building the load generators' $(MAKE) $(FIGURES_TOOLS)
 	@git describe --always --dirty --exclude '*' >$(RELEASE)/commit 2>/dev/null || echo unknown >$(RELEASE)/commit
 
+# The previous release, optimized as it was published. The tests' copy in build/released is not.
+FIGURES_PREVIOUS := $(BUILD)/previous/build/release/bin/cairnd
+$(FIGURES_PREVIOUS): MAKEOVERRIDES =
+$(FIGURES_PREVIOUS):
+	@if git cat-file -e $(lastword $(RELEASED_COMMITS))^{commit} 2>/dev/null; then \
+	  mkdir -p $(BUILD)/previous && git archive $(lastword $(RELEASED_COMMITS)) | tar -x -C $(BUILD)/previous && \
+	  $(MAKE) --no-print-directory -C $(BUILD)/previous BUILD=build release; \
+	else echo "  (no history: the previous release isn't built)"; fi
+figures-programs: $(FIGURES_PREVIOUS)
+
 .PHONY: figures
 figures: figures-programs ## bench: measure on an idle machine and write bench/RESULTS.md: 20 minutes (FIGURES_FLAGS="sql mount")
 	@BUILD=$(BUILD) bench/figures $(FIGURES_FLAGS)
 
 .PHONY: figures-smoke
 figures-smoke: programs $(FIGURES_TOOLS) ## bench: check that `make figures` works, with the development build; publishes nothing
-	@BUILD=$(BUILD) bench/figures --smoke --programs $(BUILD) $(FIGURES_FLAGS)
+	@BUILD=$(BUILD) bench/figures --smoke --programs $(BUILD) --previous $(BUILD) $(FIGURES_FLAGS)
 
 BENCH_PROGRAMS := $(BENCH_LOAD) $(BENCH_FLOOR) $(BUILD)/t/shim.so
 .PHONY: bench

@@ -1,7 +1,8 @@
 # Helpers for the parts of bench/figures: progress lines, commands, rounds and medians.
 #
-# A part receives a hash, $run, with these members: `programs` (the build that is measured), `build`
-# (where the load generators are), `scratch` (an empty directory), `rounds` and `smoke`.
+# A part receives a hash, $run, with these members: `programs` (the build that is measured),
+# `previous` (that of the previous release), `build` (where the load generators are), `scratch` (an
+# empty directory), `rounds` and `smoke`.
 package Figures::Common;
 use strict;
 use warnings;
@@ -11,7 +12,8 @@ use Bench::Process qw(run_text);
 use Bench::Systems qw(start_cairn);
 use Cairn::Cluster qw(wait_until);
 
-our @EXPORT_OK = qw(progress first_match output_of write_file median in_turn balanced_cairn);
+our @EXPORT_OK = qw(progress first_match output_of write_file median in_turn balanced_cairn
+    previous_cairn);
 
 my $began = time;
 
@@ -67,13 +69,20 @@ sub in_turn {
     return \%results;
 }
 
-# Starts three nodes and waits until the primaries are spread evenly over them.
+# Starts three nodes and waits until the primaries are spread evenly over them. The other arguments
+# are those of start_cairn.
 sub balanced_cairn {
-    my ($run) = @_;
-    my $cairn = start_cairn($run, 'Cairn');
+    my ($run, $name, %with) = @_;
+    my $cairn = start_cairn($run, $name // 'Cairn', %with);
     my $is_balanced = sub { Cairn::Cluster::is_settled($cairn->{endpoint}) };
     wait_until('the primaries to reach their preferred nodes', $is_balanced, 60);
     return $cairn;
+}
+
+# The same with the previous release, whose own client also generates the load.
+sub previous_cairn {
+    my ($run) = @_;
+    return balanced_cairn({ %$run, programs => $run->{previous} }, 'Previous');
 }
 
 1;

@@ -1,13 +1,13 @@
-# The parts of bench/figures that compare Cairn with etcd and Redis: puts and gets, transactions,
-# and large values.
+# The parts of bench/figures that compare Cairn with etcd, Redis and its previous release: puts and
+# gets, transactions, and large values.
 package Figures::KeyValue;
 use strict;
 use warnings;
 use utf8;
 use Time::HiRes qw(time);
-use Bench::Process qw(run_json settle);
+use Bench::Process qw(cpu_of run_json settle);
 use Bench::Systems qw(start_system);
-use Figures::Common qw(balanced_cairn in_turn median output_of progress);
+use Figures::Common qw(balanced_cairn in_turn median output_of previous_cairn progress);
 use Figures::Results qw(number paragraph range table);
 
 my $MIB = 1 << 20;
@@ -105,6 +105,64 @@ sub puts_and_gets {
         'Gets are linearizable in Cairn and etcd, but not in Redis.',
         "Medians of $run->{rounds} rounds.")
         . comparison_table($results, \@workloads, \@systems, 'Requests/s', 1);
+}
+
+sub lease_reads {
+    my ($run) = @_;
+    my ($keys, $size) = ($run->{smoke} ? 1000 : 10_000, 256);
+    my @workloads = map { +{ %$_, keys => $keys, size => $size, reads => 1, lease => 1 } } (
+        { name => 'get, 1 client',   clients => 1,  seconds => 2 },
+        { name => 'get, 50 clients', clients => 50, seconds => 2 },
+    );
+    my @systems = start($run, 'Redis');
+    preload($run, \@systems, $keys, $size);
+    my $results = compare($run, \@workloads, \@systems, \&key_load);
+    stop(@systems);
+    return paragraph('Gets with `--consistency lease`, which one node answers alone, as in Redis.',
+        number($keys), "keys, values of $size bytes. Medians of $run->{rounds} rounds.")
+        . comparison_table($results, \@workloads, \@systems, 'Requests/s', 1);
+}
+
+# Returns the requests per second, and the nodes' CPU time for each.
+sub rate_and_cost {
+    my ($system, $workload) = @_;
+    my $before = cpu_of(@{ $system->{pids} });
+    my $found  = $system->{load}->($workload, 0.6, 0, 0.1);
+    die "$system->{name}, $workload->{name}: requests failed, or none was answered\n"
+        if $found->{errors} || $found->{not_found} || !$found->{ops};
+    my $cost = (cpu_of(@{ $system->{pids} }) - $before) / $found->{answered};
+    return { rate => $found->{ops_per_s}, cost => $cost };
+}
+
+# A difference of a few percent shows only in many short pairs, so each pair gives one ratio.
+sub beside_previous {
+    my ($run) = @_;
+    my ($keys, $size, $pairs) = (10_000, 256, $run->{smoke} ? 1 : 8);
+    my @workloads = map { +{ %$_, keys => $keys, size => $size, pipeline => 1 } } (
+        { name => 'get, 1 client',   clients => 1,  reads => 1 },
+        { name => 'get, 50 clients', clients => 50, reads => 1 },
+        { name => 'put, 1 client',   clients => 1 },
+        { name => 'put, 50 clients', clients => 50 },
+    );
+    my @systems = (balanced_cairn($run), previous_cairn($run));
+    preload($run, \@systems, $keys, $size);
+    my @rows;
+    for my $workload (@workloads) {
+        my @pairs = map { [] } 1 .. $pairs;
+        for my $i (keys @pairs) {
+            $pairs[$i][$_] = rate_and_cost($systems[$_], $workload) for $i % 2 ? (1, 0) : (0, 1);
+        }
+        my @speeds = map { $_->[0]{rate} / $_->[1]{rate} } @pairs;
+        my @rates  = map { my $which = $_; median(map { $_->[$which]{rate} } @pairs) } 0, 1;
+        push @rows, [$workload->{name}, (map { number($_) } @rates, median(@speeds)),
+            range(@speeds), number(median(map { $_->[0]{cost} / $_->[1]{cost} } @pairs))];
+        progress("$workload->{name}: $rows[-1][3] times the previous rate");
+    }
+    stop(@systems);
+    return paragraph('Three nodes per release,', number($keys), "keys, values of $size bytes.",
+        "Medians of $pairs pairs, in alternating order.")
+        . table(1, ['Requests/s', 'This release', 'Previous', 'Rate ÷ previous', 'Range of pairs',
+            "Nodes' CPU per request ÷ previous"], @rows);
 }
 
 sub transactions {

@@ -1,19 +1,38 @@
-# The mount part of bench/figures: runs the short form of bench/files and formats its results.
+# The parts of bench/figures that run bench/files and format its results.
 package Figures::Mount;
 use strict;
 use warnings;
+use utf8;
 use JSON::PP qw(decode_json);
 use Figures::Results qw(number paragraph table);
 
-sub measure {
-    my ($run) = @_;
-    open my $output, '-|', qw(timeout --foreground 600 bench/files --short --json --partitions 128),
-        '--peers', '--also', 'writeback', '--programs', $run->{programs}, '--rounds', $run->{rounds},
+sub run_files {
+    my ($run, @options) = @_;
+    open my $output, '-|', qw(timeout --foreground 600 bench/files --json --partitions 128 --peers),
+        @options, '--programs', $run->{programs}, '--rounds', $run->{rounds},
         $run->{smoke} ? ('--files', 40) : ()
         or die "cannot run bench/files: $!\n";
     my $json = do { local $/; <$output> };
     close $output or die "bench/files failed\n";
-    my $found = decode_json($json);
+    return decode_json($json);
+}
+
+sub large_write {
+    my ($run) = @_;
+    my $found = run_files($run, '--large');
+    my ($row) = @{ $found->{rows} };
+    my ($ms, $written) = @$row{qw(ms written)};
+    return paragraph("`dd` through a mount: $row->{name}. Both systems keep three copies. Written",
+        "bytes are the disk's count until it is quiet again. Medians of $run->{rounds} rounds.")
+        . table(1, ['System', 'Time, ms', 'Bytes written per byte and copy', "Cairn's speed ÷ this"],
+            map { [$found->{systems}[$_], number($ms->[$_]),
+                $written->[$_] ? number($written->[$_]) : 'unknown',
+                $_ == $#$ms ? '' : number($ms->[$_] / $ms->[-1])] } reverse keys @$ms);
+}
+
+sub measure {
+    my ($run) = @_;
+    my $found = run_files($run, qw(--short --also writeback));
     return paragraph('All systems run with their default options, except in the last column.',
         'Cairn, MooseFS and GlusterFS keep three copies. Only Cairn with its defaults syncs every',
         'change before the call returns; a lone put took',
