@@ -66,6 +66,7 @@ void report_add(struct report *report, const struct world_report *run, double cp
     report->losses += run->losses;
     report->validated += run->validated;
     report->invalidated += run->invalidated;
+    report->exact += run->exact;
     report->queries += run->queries;
     report->indexed_queries += run->indexed_queries;
     report->compactions += run->compactions;
@@ -225,8 +226,9 @@ void report_print(const struct report *report)
            report->log_percent_max, report->flushes_hung, (double)report->recovery_us_max / 1e6,
            (double)report->writable_us_max / 1e6);
     if (!world_program.live) {
-        printf("distance: %lu slow networks noticed; %lu validated reads, %lu found invalid\n",
-               report->slow_networks, report->validated, report->invalidated);
+        printf("distance: %lu slow networks noticed; %lu validated reads, %lu found invalid, "
+               "%lu in one round\n",
+               report->slow_networks, report->validated, report->invalidated, report->exact);
         printf("shares: %lu requests waited for their turn\n", report->waits);
         printf("compactions: %lu finished, %lu cut short by the end of the process\n",
                report->compactions, report->compactions_cut);

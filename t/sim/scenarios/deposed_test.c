@@ -222,7 +222,7 @@ static void begin_writes(struct scenario *scenario)
     }
 }
 
-/* Each of the three reads returns 0 or an error, and sets is_seen. */
+/* Each of the four reads returns 0 or an error, and sets is_seen. */
 static int read_by_get(struct scenario *scenario)
 {
     submit(scenario, &scenario->reader, CAIRN_GET, scenario->asked->key);
@@ -253,10 +253,15 @@ static int read_by_lookup(struct scenario *scenario)
     return look_up(scenario, &scenario->reader);
 }
 
-static int read_by_scan(struct scenario *scenario)
+/* `snapshot` may be NULL. */
+static int scan_keys(struct scenario *scenario, const struct cairn_snapshot *snapshot)
 {
     struct caller *reader = &scenario->reader;
-    struct cairn_scan_options options = { .prefix = "d/", .prefix_size = 2 };
+    struct cairn_scan_options options = { .prefix = "d/",
+                                          .prefix_size = 2,
+                                          .consistency =
+                                              snapshot ? CAIRN_SNAPSHOT : CAIRN_LINEARIZABLE,
+                                          .snapshot = snapshot };
     struct core_scan *scan;
     struct cairn_entry entry;
     int status = core_scan_open(reader->core, &options, caller_now_us(reader), &scan);
@@ -277,6 +282,28 @@ static int read_by_scan(struct scenario *scenario)
     }
     core_scan_close(scan);
     return status;
+}
+
+static int read_by_scan(struct scenario *scenario)
+{
+    return scan_keys(scenario, NULL);
+}
+
+/* Returns whether a tentative scan is exact without a validation. */
+static bool scan_in_one_round(struct scenario *scenario)
+{
+    struct core *core = scenario->reader.core;
+    struct cairn_snapshot snapshot;
+    int status = core_tentative_open(core, &snapshot);
+    CHECK(status == 0);
+    bool is_exact = scan_keys(scenario, &snapshot) == 0 && core_tentative_is_exact(core, snapshot.id);
+    core_tentative_close(core, snapshot.id);
+    return is_exact;
+}
+
+static int read_tentatively(struct scenario *scenario)
+{
+    return scan_in_one_round(scenario) ? 0 : read_by_scan(scenario);
 }
 
 /* --- Situations: each makes the writes, and returns whether the situation arose */
@@ -463,6 +490,8 @@ static void begin(struct scenario *scenario, uint32_t nodes, bool exists)
     step(scenario, SECOND_US);
     status = read_by_lookup(scenario);
     CHECK(status == 0 && scenario->is_seen == exists);
+    bool is_exact = !scan_in_one_round(scenario) && scan_in_one_round(scenario);
+    CHECK(is_exact);
     CHECK(scenario->reader.core->quorum && quorum_is_usable(scenario->reader.core));
     for (uint32_t node = OLD + 1; node < scenario->cluster.node_count; node++) {
         scenario->cluster.network.distance_us[READER][node] = FAR_US;
@@ -549,7 +578,12 @@ void deposed_test(void (*ok)(void *ctx, bool passed, const char *name), void *ct
     static const struct {
         const char *name;
         int (*read_key)(struct scenario *scenario);
-    } reads[] = { { "get", read_by_get }, { "lookup", read_by_lookup }, { "scan", read_by_scan } };
+    } reads[] = {
+        { "get", read_by_get },
+        { "lookup", read_by_lookup },
+        { "scan", read_by_scan },
+        { "one-round read", read_tentatively },
+    };
     struct scenario *scenario = MEM_NEW(struct scenario);
     for (size_t i = 0; i < sizeof situations / sizeof *situations; i++) {
         for (size_t j = 0; j < sizeof reads / sizeof *reads; j++) {

@@ -14,6 +14,7 @@
 #include "sim/scenarios/endless_test.h"
 #include "sim/scenarios/guard_test.h"
 #include "sim/scenarios/handover_test.h"
+#include "sim/scenarios/one_round_test.h"
 #include "sim/scenarios/outage_test.h"
 #include "sim/scenarios/unique_test.h"
 #include "sim/scenarios/verdict_test.h"
@@ -113,6 +114,7 @@ static const struct {
     { "majority", .scenario = majority_test },
     { "lease", .scenario = lease_test },
     { "distance", .scenario = distance_test },
+    { "one-round", .scenario = one_round_test },
 };
 
 int self_test(const char *part)

@@ -585,6 +585,16 @@ bool session_open_tentative(struct session *session)
     return core_tentative_open(session->caller->core, &session->snapshot) == 0;
 }
 
+bool session_close_if_exact(struct session *session)
+{
+    bool is_exact = core_tentative_is_exact(session->caller->core, session->snapshot.id);
+    if (is_exact) {
+        session->part->workload->stats.exact++;
+        session_close_snapshot(session);
+    }
+    return is_exact;
+}
+
 static void on_validated(void *arg, int status)
 {
     struct session *session = arg;

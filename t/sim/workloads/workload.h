@@ -94,7 +94,7 @@ enum history_check {
 struct workload_stats {
     uint64_t history[CHECKED_KINDS];
     uint64_t calls, ok, refused, absent, unknown, nothing, scans, entries;
-    uint64_t validated, invalidated; /* tentative snapshots */
+    uint64_t validated, invalidated, exact; /* tentative snapshots; `exact` without a validation */
     uint64_t queries, indexed_queries; /* that WORKLOAD_INDEXES has compared */
     uint64_t longest_us;
 };

@@ -261,7 +261,8 @@ static void go_on(struct session *session, int status)
         session_query(session, &options, own->packed[own->at++],
                       (enum cairn_query_order)random_below(random, CAIRN_GATHERED + 1), on_found,
                       go_on);
-    } else if (status != 0 || own->reading == READ_SNAPSHOT) {
+    } else if (status != 0 || own->reading == READ_SNAPSHOT ||
+               (own->reading == READ_TENTATIVE && session_close_if_exact(session))) {
         judge_comparison(session, status);
     } else if (own->reading == READ_TENTATIVE) {
         session_validate(session, judge_comparison);

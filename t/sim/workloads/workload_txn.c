@@ -26,7 +26,7 @@ struct txn_session {
     uint32_t first, age;                /* the part's values when the keys were chosen */
     char names[HISTORY_KEYS][NAME_BYTES];
     uint64_t versions[HISTORY_KEYS];
-    uint64_t scan_asked, scan_number, scan_limit;
+    uint64_t scan_asked, scan_opened, scan_number, scan_limit;
     uint8_t scan_seen[KEYS_MAX];
     char doubtful[CAIRN_TXN_ID_BYTES]; /* id of a transaction whose outcome is unknown; "": none */
     uint64_t doubtful_number;
@@ -442,7 +442,8 @@ static void open_snapshot(struct session *session)
     session_open_snapshot(session, hear_opened);
 }
 
-/* --- Tentative snapshots. A valid one counts as one read during its validation. */
+/* --- Tentative snapshots. A valid one counts as one read during its validation. One that needs no
+ * validation counts as one read at the instant when it was opened. */
 
 static void hear_validated(struct session *session, int status)
 {
@@ -509,6 +510,8 @@ static uint32_t nth_by_name(const struct txn_part *part, uint32_t at)
     return at < 2 ? at : at < 2 + long_count ? at + 8 : at - long_count;
 }
 
+static void scan_tentatively(struct session *session);
+
 /* A scan that has reached its limit says nothing about the keys beyond its last one. */
 static void on_tentative_scanned(struct session *session, int status)
 {
@@ -527,20 +530,30 @@ static void on_tentative_scanned(struct session *session, int status)
         own->operation.key_count++;
         left -= own->scan_seen[key] > 0;
     }
-    validate(session);
+    uint64_t way = random_below(&session->part->random, 100);
+    if (way >= 20 && session_close_if_exact(session)) {
+        own->operation.asked = own->scan_asked;
+        own->operation.answered = own->scan_opened;
+        own->operation.state = HISTORY_DONE;
+        history_add(&part->history, &own->operation);
+    } else if (way < 60 || session->part->workload->is_ending) {
+        validate(session);
+    } else { /* these keys change so often that only a prompt scan finds them unchanged */
+        session_close_snapshot(session);
+        if (session_open_tentative(session)) {
+            scan_tentatively(session);
+        }
+    }
 }
 
-static void read_tentatively(struct session *session)
+/* Call it in the event in which the snapshot was opened. */
+static void scan_tentatively(struct session *session)
 {
     struct txn_session *own = session->own;
     struct random *random = &session->part->random;
-    choose_keys(session, (uint32_t)random_between(random, 2, TXN_KEYS_MAX));
-    if (random_percent(random, 50)) {
-        own->snapshot.reads = 0;
-        get_tentatively(session);
-        return;
-    }
     char prefix[NAME_BYTES];
+    own->scan_asked = session_place(session);
+    own->scan_opened = session_place(session);
     snprintf(prefix, sizeof prefix, "txn/%u/", own->age);
     own->scan_limit = random_between(random, 1, KEYS_MAX);
     struct cairn_scan_options options = { .prefix = prefix,
@@ -552,6 +565,19 @@ static void read_tentatively(struct session *session)
                                           .snapshot = &session->snapshot };
     memset(own->scan_seen, 0, sizeof own->scan_seen);
     session_scan(session, &options, on_entry, on_tentative_scanned);
+}
+
+static void read_tentatively(struct session *session)
+{
+    struct txn_session *own = session->own;
+    struct random *random = &session->part->random;
+    choose_keys(session, (uint32_t)random_between(random, 2, TXN_KEYS_MAX));
+    if (random_percent(random, 50)) {
+        own->snapshot.reads = 0;
+        get_tentatively(session);
+    } else {
+        scan_tentatively(session);
+    }
 }
 
 /* --- Unknown outcomes */

@@ -964,6 +964,7 @@ void world_run(const struct world_options *options, struct world_report *report)
     report->waits = count_waits(world);
     report->validated = world->workload.stats.validated;
     report->invalidated = world->workload.stats.invalidated;
+    report->exact = world->workload.stats.exact;
     report->queries = world->workload.stats.queries;
     report->indexed_queries = world->workload.stats.indexed_queries;
     report->ok = world->workload.stats.ok;

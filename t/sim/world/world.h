@@ -127,7 +127,7 @@ struct world_report {
     uint64_t log_percent_max; /* of its budget that any log took */
     uint64_t flushes_hung; /* until the log was full, so that primaries were to be handed over */
     uint64_t compactions, compactions_cut; /* that replaced a file; whose process ended first */
-    uint64_t validated, invalidated; /* tentative snapshots */
+    uint64_t validated, invalidated, exact; /* tentative snapshots */
     uint64_t queries, indexed_queries; /* compared with scans */
     uint64_t waits;                  /* requests that waited for their turn */
     uint64_t slow_networks;          /* nodes that counted as slow when the links changed again */

@@ -33,6 +33,7 @@ enum {
     CHUNKS_FACTOR = 4,     /* so many fewer operations there: each is several */
     SNAPSHOTS_PERCENT = 8, /* of those without a bias: BIAS_SNAPSHOTS */
     DISTANCE_PERCENT = 10, /* ... BIAS_DISTANCE, from RANGES_SEED on */
+    TENTATIVE_PERCENT = 30, /* of all runs from RANGES_SEED on: transactions have validated reads */
     SHARES_PERCENT = 15,   /* of all runs from RANGES_SEED on: the clients are paced */
     DISTANCE_RATE = 1000,  /* about the most; more writes would leave few reads valid */
     RATE_LEAST = 450,      /* see draw_rate */
@@ -661,6 +662,10 @@ static void init_workload(struct world *world)
         .break_per_mille = random_percent(draw, 70) ? 0 : (uint32_t)random_below(draw, 50),
         .company_percent = random_percent(draw, 50) ? 0 : (uint32_t)random_between(draw, 10, 100),
     };
+    if (world->bias != BIAS_DISTANCE && like >= RANGES_SEED && !world_program.live) {
+        struct random tentative = shape_stream(world, 228); /* likewise */
+        config.validate_percent = random_percent(&tentative, TENTATIVE_PERCENT) ? 30 : 0;
+    }
     if (config.has_long_lives) { /* many calls wait for the congested node */
         config.sessions = WORKLOAD_SESSIONS_MAX;
         config.timeout_ms *= 2;

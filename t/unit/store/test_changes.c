@@ -160,12 +160,43 @@ static void what_a_group_noted_before_it_began_anew_is_not_told(void **state)
     changes_free(model.changes);
 }
 
+static bool count_key(void *ctx, struct span key)
+{
+    ++*(int *)ctx;
+    return false;
+}
+
+static void changes_from_an_offset_are_compared_or_count_as_matching(void **state)
+{
+    static struct noted noted[NOTED_MAX];
+    struct model model = { .changes = changes_new(RING_BYTES), .noted = noted };
+    int compared = 0;
+    changes_begin(model.changes, 1, 0);
+    changes_begin(model.changes, 2, 0);
+    note(&model, 1, 1, 0);
+    uint64_t at = changes_end(model.changes);
+    note(&model, 1, 2, 0);
+    note(&model, 2, 1, 0);
+    note(&model, 1, 3, 0);
+    assert_false(changes_may_match_from(model.changes, 1, at, count_key, &compared));
+    assert_int_equal(compared, 2);
+
+    uint64_t end = changes_end(model.changes);
+    for (uint64_t index = 2; changes_oldest(model.changes) < end; index++) {
+        note(&model, 2, index, 0);
+    }
+    assert_true(changes_may_match_from(model.changes, 1, at, count_key, &compared));
+    assert_false(changes_may_match_from(model.changes, 1, end, count_key, &compared));
+    changes_free(model.changes);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(what_is_remembered_is_whole),
         cmocka_unit_test(what_a_group_noted_before_it_began_anew_is_not_told),
         cmocka_unit_test(a_group_that_never_began_is_unknown),
+        cmocka_unit_test(changes_from_an_offset_are_compared_or_count_as_matching),
     };
     return cmocka_run_group_tests_name("changes", tests, NULL, NULL);
 }
