@@ -3,12 +3,14 @@
  *   sim [--seed N [--trace]] [--seeds N] [--seconds N] [--first N] [--jobs N]
  *       [--cpu SECONDS] [--patience SECONDS] [--bias none|reigns|leaders|images|scans|disks|cutoff|logs|txns|snapshots|watches|expiry|chunks|history]
  *       [--like SEED] [--twice] [--trouble SECONDS] [--least SECONDS] [--damage] [--break-sync] [--expect-violation]
+ *       [--partitions 1|2|4|8]
  *   sim --calendar DAYS [--seed N] [--seeds N] …
  *   sim --self-test[=PART]
  *
  * --calendar: each run is so many days of snapshot schedules (scenarios/calendar.c).
  * --skip RULE,…: leaves these rules unchecked (mount/README.md; here only `clocks`).
  * --like: all runs get the nodes, settings, workloads and kinds of faults of that seed.
+ * --partitions: all runs have so few, except with the bias `health`.
  * --trouble: how long faults strike, virtual, in place of what is drawn; --least: no run is shorter, in
  * all. --seconds is elapsed time, --cpu processor time of all runs, --patience what one run may take of it.
  * --jobs: runs at a time, one a core by default. --twice runs every seed twice and compares the
@@ -111,11 +113,15 @@ static const char *replay_flags(const struct arguments *arguments, char *out, si
     if (world->like) {
         snprintf(like, sizeof like, " --like %lu", world->like);
     }
+    char few[40] = "";
+    if (world->few_partitions) {
+        snprintf(few, sizeof few, " --partitions %u", world->few_partitions);
+    }
     bool has_any = world->break_sync || world->damage || trouble[0] || least[0] || bias[0] ||
-                   like[0] || world->skip;
-    snprintf(out, size, "%s%s%s%s%s%s%s%s%s%s", has_any ? " SIM_FLAGS='" : "",
+                   like[0] || few[0] || world->skip;
+    snprintf(out, size, "%s%s%s%s%s%s%s%s%s%s%s", has_any ? " SIM_FLAGS='" : "",
              world->break_sync ? " --break-sync" : "", world->damage ? " --damage" : "", trouble,
-             least, bias, like, world->skip ? " --skip " : "", world->skip ? world->skip : "",
+             least, bias, like, few, world->skip ? " --skip " : "", world->skip ? world->skip : "",
              has_any ? "'" : "");
     return out;
 }
@@ -337,7 +343,7 @@ static int usage(void)
         "usage: sim [--seed N [--trace]] [--seeds N] [--seconds N] [--first N] [--jobs N]\n"
         "           [--cpu SECONDS] [--patience SECONDS] [--bias NAME]\n"
         "           [--like SEED] [--twice] [--trouble SECONDS] [--least SECONDS] [--damage]\n"
-        "           [--break-sync] [--expect-violation] [--skip RULE,...]\n"
+        "           [--break-sync] [--expect-violation] [--skip RULE,...] [--partitions 1|2|4|8]\n"
         "       sim --calendar DAYS [--seed N] [--seeds N]\n"
         "       sim --self-test[=PART]\n"
         "biases:");
@@ -380,6 +386,7 @@ static int parse(int argc, char **argv, struct arguments *arguments)
                                              { "trouble", required_argument, NULL, 'd' },
                                              { "least", required_argument, NULL, 'l' },
                                              { "like", required_argument, NULL, 'k' },
+                                             { "partitions", required_argument, NULL, 'a' },
                                              { "calendar", required_argument, NULL, 'y' },
                                              { "jobs", required_argument, NULL, 'j' },
                                              { "trace", no_argument, NULL, 'v' },
@@ -431,6 +438,12 @@ static int parse(int argc, char **argv, struct arguments *arguments)
             break;
         case 'k':
             arguments->world.like = number;
+            break;
+        case 'a':
+            if (number != 1 && number != 2 && number != 4 && number != 8) {
+                return -1;
+            }
+            arguments->world.few_partitions = (uint32_t)number;
             break;
         case 'y':
             arguments->calendar_days = (uint32_t)number;

@@ -919,7 +919,7 @@ static void live(struct world *world)
     if (world->report->violations == 0) {
         world->report->undecided = workload_judge(&world->workload);
     }
-    bool has_numbers = world->partitions == LIMIT_PARTITIONS_BASE; /* of groups, for the checker */
+    bool has_numbers = world->partitions <= LIMIT_PARTITIONS_BASE; /* of groups, for the checker */
     if (world->guest.node && world->report->violations == 0 && has_numbers &&
         world->bias != BIAS_INDEXES && random_percent(&world->nemesis, REPLACE_PERCENT)) {
         live_with_new_groups(world);

@@ -108,6 +108,7 @@ struct world_options {
     bool break_sync;    /* the disks lie: nothing is durable after a sync; must be found */
     uint32_t fault_seconds; /* virtual; 0: drawn */
     uint32_t least_seconds; /* virtual: the run is no shorter; the calm load lasts until then */
+    uint32_t few_partitions; /* 0: drawn */
     const char *skip;       /* rules that go unchecked, as "a,b"; or NULL */
     const char *scratch; /* a folder of its own, on tmpfs */
 };

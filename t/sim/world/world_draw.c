@@ -687,6 +687,19 @@ static void draw_compactions(struct world *world)
     world->compaction.next.run = world_run_compaction;
 }
 
+/* One seed in 17 has few partitions. The remainder is one that no recorded seed had. The rest of the
+ * run, such as the size of its logs, is drawn as for 16 or 32. */
+static void draw_few_partitions(struct world *world)
+{
+    static const uint32_t counts[] = { 1, 1, 2, 4, 8 };
+    uint64_t like = world->options->like ? world->options->like : world->options->seed;
+    uint32_t drawn = like >= RANGES_SEED && like % 17 == 14 ? counts[like / 17 % 5] : 0;
+    uint32_t few = world->options->few_partitions ? world->options->few_partitions : drawn;
+    if (few != 0 && world->bias != BIAS_HEALTH) { /* its probes are made for 16 */
+        world->partitions = few;
+    }
+}
+
 void world_init(struct world *world)
 {
     uint64_t seed = world->options->seed;
@@ -702,6 +715,7 @@ void world_init(struct world *world)
     if (world_program.bend) {
         world_program.bend(world);
     }
+    draw_few_partitions(world);
     if (world->bias == BIAS_SNAPSHOTS || world->bias == BIAS_HANDOVERS ||
         world->bias == BIAS_PINS ||
         (world->bias == BIAS_HISTORY && random_percent(&world->draw, 30))) {
@@ -717,7 +731,7 @@ void world_init(struct world *world)
                                i ? "," : "", world->nodes[i].address);
     }
     bool is_plain = world_program.live != NULL || world->bias == BIAS_HEALTH;
-    if (!is_plain) {
+    if (!is_plain && world->partitions >= LIMIT_PARTITIONS_BASE) {
         draw_builds(world);
     }
     struct random guests = shape_stream(world, 3); /* runs without one are what they were */
