@@ -156,8 +156,8 @@ static void on_partition_beat(void *ctx, uint64_t node_id, uint32_t group,
 {
     struct peer_link *link = peer_links_find(&((struct node *)ctx)->links, node_id);
     if (link) {
-        peer_beat(&link->peer, &(struct peer_beat){ group, PEER_BEAT, beat->term, beat->echo },
-                  beat->stamp);
+        struct peer_beat sent = { group, PEER_BEAT, beat->term, beat->echo, beat->no_lease };
+        peer_beat(&link->peer, &sent, beat->stamp);
         node_wake(ctx);
     }
 }
@@ -183,6 +183,7 @@ static void on_role_changed(void *ctx, struct replica *replica)
     requests_follow_role(&node->requests, replica);
     if (leader != 0) {
         node->groups.leaders[replica_group(replica)] = leader;
+        node->requests.freed++; /* parked requests resume in this turn */
     }
     if (replica_group(replica) == 0 && replica_is_primary(replica)) {
         node_publish_topology(node);

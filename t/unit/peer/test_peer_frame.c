@@ -186,9 +186,9 @@ static int receive(struct peer *peer, struct span payload)
 
 static void beats_share_a_frame_and_its_least_stamp(void **state)
 {
-    static const struct peer_beat beats[] = { { 7, PEER_BEAT, 3, 111 },
-                                              { 8, PEER_BEAT_FOLLOWED, 4, 222 },
-                                              { 4096, PEER_BEAT_REFUSED, 5, 333 } };
+    static const struct peer_beat beats[] = { { 7, PEER_BEAT, 3, 111, false },
+                                              { 8, PEER_BEAT_FOLLOWED, 4, 222, false },
+                                              { 4096, PEER_BEAT_REFUSED, 5, 333, false } };
     static const uint64_t stamps[] = { 1005, 1000, 1010 };
     struct peer peer;
     open_peer(&peer);

@@ -387,7 +387,8 @@ static inline void world_emit_beat(struct world_node *node, int type, uint64_t t
                                              .to = to,
                                              .term = beat->term,
                                              .stamp = beat->stamp,
-                                             .echo = beat->echo });
+                                             .echo = beat->echo,
+                                             .no_lease = beat->no_lease });
 }
 
 static inline void world_beats(struct world_node *node)
@@ -401,10 +402,10 @@ static inline void world_beats(struct world_node *node)
 
 static inline void world_step_beat(struct world_node *node, const struct raft_message *m)
 {
-    struct raft_beat beat = { m->term, m->stamp, m->echo };
+    struct raft_beat beat = { m->term, m->stamp, m->echo, m->no_lease };
     if (m->type == WORLD_BEAT) {
         bool follows = raft_beat_hear(&node->raft, m->from, &beat);
-        struct raft_beat answer = { m->term, node->now_ms, m->stamp };
+        struct raft_beat answer = { m->term, node->now_ms, m->stamp, m->no_lease };
         node->beats_followed += follows;
         node->beats_refused += !follows;
         world_emit_beat(node, WORLD_BEAT_ANSWER, m->from, &answer, follows);
