@@ -104,7 +104,7 @@ double file_estimate_bytes(const struct table *table, Oid user_id, const struct 
     if (found > 0 && set->range_count == 0) {
         return bytes / found * set->key_count;
     }
-    return found > 0 && estimate_keys(table->server_id, user_id, &range, &keys)
+    return found > 0 && estimate_keys(table->server_id, user_id, &range, 0, &keys)
                ? bytes * Max(keys / listed, 1)
                : -1;
 }

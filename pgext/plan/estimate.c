@@ -3,6 +3,8 @@
  * Keys are spread over the partitions by a hash, so one partition's share of a key range is a fair
  * sample of the range. A few partitions are counted first. If they hold few keys, all partitions
  * are counted, which is then exact and cheap. If they hold many, one partition is counted further.
+ * That count has a limit too, which a table reaches early in a cluster of few partitions. The
+ * result is then only a lower bound, and a larger number from ANALYZE is used instead.
  * The counts are stale reads, so any replica can answer without a majority. After the session's own
  * writes they are linearizable, because a follower may not have applied those yet.
  *
@@ -46,7 +48,7 @@ struct estimate {
         uint64 range;
     } id; /* hash key, must be first */
     double keys;
-    bool is_known;
+    bool is_known, is_cut; /* is_cut: the count stopped at SAMPLE_KEYS */
     TimestampTz time;
     uint64 writes; /* connection->writes at `time` */
 };
@@ -111,7 +113,7 @@ static bool tally(struct connection *connection, const struct key_range *range, 
 }
 
 static bool count_keys(struct connection *connection, const struct key_range *range,
-                       bool has_written, double *keys)
+                       bool has_written, double *keys, bool *is_cut)
 {
     struct tally found;
 
@@ -127,6 +129,7 @@ static bool count_keys(struct connection *connection, const struct key_range *ra
         return false;
     }
     *keys = (double)found.keys * found.partitions_all / found.partitions;
+    *is_cut = !found.is_whole;
     return true;
 }
 
@@ -160,30 +163,32 @@ static bool is_fresh(const struct estimate *estimate, const struct connection *c
            (connection->writes - estimate->writes) <= estimate->keys / 8;
 }
 
-bool estimate_keys(Oid server_id, Oid user_id, const struct key_range *range, double *out)
+bool estimate_keys(Oid server_id, Oid user_id, const struct key_range *range, double analyzed,
+                   double *out)
 {
     struct connection *connection = connection_get(server_id, user_id);
     struct estimate *cached;
     double keys = 0;
-    bool is_found, is_known;
+    bool is_found, is_known, is_cut = false;
 
     cached = find_cached(connection, range, &is_found);
     if (!is_found || !is_fresh(cached, connection)) {
         bool has_written = connection->writes != (is_found ? cached->writes : 0);
 
-        cached->is_known = false;
+        cached->is_known = cached->is_cut = false;
         cached->keys = 0;
         cached->writes = connection->writes;
         cached->time = GetCurrentTimestamp();
-        is_known = count_keys(connection, range, has_written, &keys);
+        is_known = count_keys(connection, range, has_written, &keys, &is_cut);
         cached =
             find_cached(connection, range, &is_found); /* the scan may have changed the cache */
         cached->is_known = is_known;
+        cached->is_cut = is_cut;
         cached->keys = keys;
         cached->writes = connection->writes;
         cached->time = GetCurrentTimestamp();
     }
-    *out = cached->keys;
+    *out = cached->is_cut ? Max(cached->keys, analyzed) : cached->keys;
     return cached->is_known;
 }
 
@@ -280,9 +285,10 @@ static int acquire_rows(Relation relation, int elevel, HeapTuple *rows, int want
     struct key_set set;
     struct tally all;
     double keys, part;
+    bool is_cut;
 
     key_set_make(sample.table, NULL, 0, &set);
-    if (!count_keys(connection, &set.ranges[0], connection->writes != 0, &keys) ||
+    if (!count_keys(connection, &set.ranges[0], connection->writes != 0, &keys, &is_cut) ||
         !tally(connection, &set.ranges[0], 1, 1, false, false, &all)) {
         ereport(ERROR, (errcode(ERRCODE_FDW_UNABLE_TO_CREATE_EXECUTION),
                         errmsg("could not analyze foreign table \"%s\"", sample.table->name),

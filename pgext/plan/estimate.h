@@ -10,8 +10,10 @@
 #include "pgext/cairn_fdw.h"
 #include "pgext/table/key_set.h"
 
-/* Estimates the number of keys in the range. Returns false if the cluster gives no estimate. */
-extern bool estimate_keys(Oid server_id, Oid user_id, const struct key_range *range, double *out);
+/* Estimates the number of keys in the range. Returns false if the cluster gives no estimate.
+ * `analyzed` is the number that ANALYZE found, or 0. It is used if there are too many to count. */
+extern bool estimate_keys(Oid server_id, Oid user_id, const struct key_range *range,
+                          double analyzed, double *out);
 extern void estimate_init(FdwRoutine *routine);
 
 #endif

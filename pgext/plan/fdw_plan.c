@@ -97,7 +97,7 @@ static double table_rows(PlannerInfo *root, RelOptInfo *rel, const struct table 
         return table->rows;
     }
     key_set_make(table, NULL, 0, &set);
-    if (estimate_keys(table->server_id, user_of(rel), &set.ranges[0], &rows)) {
+    if (estimate_keys(table->server_id, user_of(rel), &set.ranges[0], rel->tuples, &rows)) {
         return rows;
     }
     return rel->tuples > 0 ? rel->tuples : TUPLES_DEFAULT;
@@ -136,7 +136,7 @@ static double count_entries(PlannerInfo *root, RelOptInfo *rel, const struct tab
     for (i = 0; i < set.range_count; i++) {
         if (i == RANGES_COUNTED ||
             (!set.ranges[i].is_sparse &&
-             !estimate_keys(table->server_id, user_of(rel), &set.ranges[i], &count))) {
+             !estimate_keys(table->server_id, user_of(rel), &set.ranges[i], 0, &count))) {
             return -1;
         }
         entries += set.ranges[i].is_sparse ? 0 : count;
