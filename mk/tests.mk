@@ -59,6 +59,14 @@ check-origins: prepare-tests ## test: run the main tests on a recovered cluster,
 	@failed=0; for origin in recovered restored promoted; do echo "on a $$origin cluster:"; \
 	    CAIRN_TEST_ORIGIN=$$origin $(PROVE) -j$(TEST_JOBS) $(ORIGIN_TESTS) || failed=1; done; exit $$failed
 
+# The tests of `make check` that start a cluster, and the main tests of the subjects that it lacks.
+FEW_TESTS = $(filter-out t/sim/% t/source/% t/upgrade/%,$(call marked,check)) $(wildcard t/txn/*.t t/watch/*.t) \
+            $(call numbered,170 171 180 290 291 310 331 360 373 481 507 545 624 625 626 631 662 675)
+
+.PHONY: check-few
+check-few: prepare-tests ## test: run the main tests on clusters of one partition (PARTITIONS=n for another number)
+	@CAIRN_TEST_PARTITIONS=$(or $(PARTITIONS),1) $(PROVE) -j$(TEST_JOBS) $(call long_first,$(FEW_TESTS))
+
 .PHONY: check-timing
 check-timing: prepare-tests ## test: run the tests that bound elapsed time, one at a time; needs an idle machine
 	@CAIRN_TIMING=1 $(PROVE) $(TIMING_TESTS)

@@ -78,7 +78,7 @@ for my $case (
     [ qr/--tls-cert needs --tls-key, too/,  @standalone, '--tls-ca', '/x', '--tls-cert', '/x' ],
     [ qr{tls-ca: .*/nowhere/ca},            @standalone, map { ("--tls-$_", "/nowhere/$_") } qw(ca cert key) ],
     [ qr/--name is needed with --join/, '--data', "$temp/a", '--join', '127.0.0.1:7400' ],
-    [ qr/16 to 4096/,                 @standalone, '--partitions', '7' ],
+    [ qr/1 to 4096/,                  @standalone, '--partitions', '0' ],
     [ qr/nosuch\.conf/,               '--config', "$temp/nosuch.conf" ],
   )
 {

@@ -379,7 +379,8 @@ is($_->unmount, 0, 'umount') for $mount, $other;
 SKIP: {
     my $released = abs_path($ENV{BUILD} // 'build') . '/released/98c23db/build/bin/cairnd';
     skip 'the released build is not there', 2 unless -x $released;
-    my $old = Cairn::Cluster->new(nodes => 3, start => 0, args => ['--partitions', '16']);
+    my $old = Cairn::Cluster->new(nodes => 3, start => 0, args => ['--partitions', '16'],
+        keeps_partitions => 'released nodes need 16');
     $old->program($_, $released), $old->start($_) for $old->nodes;
     $old->wait_ready;
     my ($exit, undef, $err) = run_command([bin('cairn-fuse'), $old->endpoints, $root]);

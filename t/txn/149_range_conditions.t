@@ -9,6 +9,7 @@ use lib 't/lib';
 use Test::More;
 use Cwd qw(abs_path);
 use IPC::Open2 qw(open2);
+use List::Util qw(min);
 use Cairn::Cluster qw(wait_until);
 
 delete @ENV{ grep { /^CAIRN_(TOKEN|USER)/ } keys %ENV };
@@ -75,8 +76,9 @@ for my $how (qw(commit load)) {
     is($run->(('read empty/') x 256, "$how x"), 'ok', "$how: 256 ranges are allowed");
     like($run->(('read empty/') x 257, "$how x"), qr/^a limit.*at most 256 key ranges/, "$how: 257 are not");
 }
-is($run->('fill wide/ 1 6000000', ('read wide/') x 11, 'commit'), 'ok', '66 MB in a partition are allowed');
-like($run->(('read wide/') x 12, 'commit'), qr/^a limit.*64 MiB of values per partition/, '72 MB are not');
+my $fitting = int((1 << 30) / min(16, $ENV{CAIRN_TEST_PARTITIONS} || 16) / 6e6);    # 11 with 16 partitions
+is($run->('fill wide/ 1 6000000', ('read wide/') x $fitting, 'commit'), 'ok', "$fitting times 6 MB in a partition are allowed");
+like($run->(('read wide/') x ($fitting + 1), 'commit'), qr/^a limit.*64 MiB of values per partition/, 'one more is not');
 
 subtest 'grants' => sub {
     my $root = cairn(qw(user add root --admin));
@@ -92,7 +94,8 @@ SKIP: {
     my $released = "$build/released/c341629/build/bin/cairnd";
     skip 'c341629 is not built, because the git history is missing', 1 if !-x $released;
     subtest 'a node of 0.1.0' => sub {
-        my $mixed = Cairn::Cluster->new(nodes => 3, start => 0, args => [qw(--partitions 16)]);
+        my $mixed = Cairn::Cluster->new(nodes => 3, start => 0, args => [qw(--partitions 16)],
+            keeps_partitions => 'released nodes need 16');
         $mixed->program($_, $released) for 1, 2;
         $mixed->start($_) for $mixed->nodes;
         $mixed->wait_ready;

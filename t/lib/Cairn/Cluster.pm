@@ -13,6 +13,9 @@ package Cairn::Cluster;
 # see the methods clock_offset, disk_delay and store_hangs), delay (the round trip of every link in ms, which may be 0; see the method delay),
 # relay (the program that delays them, if it is not in BUILD), timeout (the default --timeout of the
 # method cairn; a stall together with elections can use up the command's own 5 seconds).
+#
+# CAIRN_TEST_PARTITIONS overrides the number of partitions in all clusters, except those with the
+# option keeps_partitions. Its value says why the test needs its own number, and is printed.
 use strict;
 use warnings;
 use Carp;
@@ -135,6 +138,11 @@ sub new {
         pids   => [],
         kept   => defined $options{folder},
     }, $class;
+    if ($ENV{CAIRN_TEST_PARTITIONS} && $options{keeps_partitions}) {
+        print STDERR "# $0: a cluster keeps its partitions: $options{keeps_partitions}\n";
+    } elsif ($ENV{CAIRN_TEST_PARTITIONS}) {
+        $self->{overrides} = [ '--partitions', $ENV{CAIRN_TEST_PARTITIONS} ];
+    }
     $self->{standalone} = $options{standalone};
     $self->{network} = $options{network};
     $self->{shims} = $options{shims};
@@ -235,6 +243,7 @@ sub start {
     croak "node $n runs already" if $self->{pids}[$n];
     my @how = $self->{how} ? @{ $self->{how} } : $self->{standalone} ? ('--standalone') : ('--bootstrap', $self->bootstrap);
     my @command = ($self->{programs}[$n] // bin('cairnd'), '--name', "n$n", '--data', $self->folder($n), $self->listen_options($n), @how, @{ $self->{args} }, @more);
+    push @command, @{ $self->{overrides} // [] };
     unshift @command, $self->{network}->enter($n) if $self->{network};
     $self->shim($n) if $self->{shims};
     my $pid = fork // die "fork: $!";

@@ -68,6 +68,8 @@ static void check_balance(size_t nodes, uint32_t partitions, uint32_t replicas)
 static void test_balance(void **state)
 {
     for (size_t nodes = 1; nodes <= 13; nodes++) {
+        check_balance(nodes, 1, 3);
+        check_balance(nodes, 4, 3);
         check_balance(nodes, 16, 3);
         check_balance(nodes, 128, 3);
         check_balance(nodes, 1024, 5);

@@ -126,6 +126,19 @@ static void one_node_grows_to_five(void **state)
     done(&topology);
 }
 
+/* A move would copy all data, and leave the nodes as uneven as they were. */
+static void one_partition_stays_where_it_is(void **state)
+{
+    struct topology topology;
+    uint64_t bytes[] = { 0, 1ull << 36 };
+    make(&topology, 5, 1, 3);
+    assert_int_equal(plan(&topology, bytes), 0);
+    add_node(&topology);
+    assert_int_equal(plan(&topology, bytes), 0);
+    assert_even(&topology, 3);
+    done(&topology);
+}
+
 static void a_drained_node_holds_nothing(void **state)
 {
     struct topology topology;
@@ -266,7 +279,7 @@ static void any_cluster_gets_a_sound_plan(void **state)
     for (int run = 0; run < 300; run++) {
         struct topology topology;
         size_t zones = 1 + draw(6), usable = 0;
-        uint32_t partitions = 16u << draw(run % 10 == 0 ? 9 : 5);
+        uint32_t partitions = (run % 5 == 1 ? 1u : 16u) << draw(run % 10 == 0 ? 9 : 5);
         size_t nodes = 1 + draw(LIMIT_NODES / 2);
         make(&topology, nodes, partitions, 1 + (uint32_t)draw(LIMIT_REPLICAS));
         uint64_t *bytes = mem_zalloc((partitions + 1) * sizeof *bytes);
@@ -526,6 +539,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(one_node_grows_to_five),
+        cmocka_unit_test(one_partition_stays_where_it_is),
         cmocka_unit_test(a_drained_node_holds_nothing),
         cmocka_unit_test(a_node_that_is_away_gets_only_what_nobody_else_can_take),
         cmocka_unit_test(an_outage_moves_nothing),

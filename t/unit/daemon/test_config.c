@@ -210,8 +210,9 @@ static void values_are_judged(void **state)
         const char *line, *text;
     } bad[] = {
         { "--partitions 100", "power of two" },
-        { "--partitions 8", "16 to 4096" },
-        { "--partitions 8192", "16 to 4096" },
+        { "--partitions 0", "1 to 4096" },
+        { "--partitions 8 --feature-level-max 14", "need feature level 15" },
+        { "--partitions 8192", "1 to 4096" },
         { "--partitions many", "not a number" },
         { "--partitions 12x", "not a number" },
         { "--partitions -16", "not a number" },
@@ -250,7 +251,7 @@ static void values_are_judged(void **state)
                                         "--listen 127.9.9.9:65535", "--flush-bytes 64KiB",
                                         "--flush-bytes 1M",         "--heartbeat-ms 200ms",
                                         "--partitions 4096",        "--insecure=no",
-                                        "--log-level=debug" };
+                                        "--log-level=debug",        "--partitions 1" };
     for (size_t i = 0; i < sizeof good / sizeof good[0]; i++) {
         struct config config;
         snprintf(line, sizeof line, "--standalone --data /d %s", good[i]);

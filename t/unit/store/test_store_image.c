@@ -806,6 +806,40 @@ static void fix_checksum(struct blob *chunk)
 }
 
 /* A sender that says what is not so: the replica stays what it was. */
+static int put_as_new_session(struct fixture *fixture, uint64_t id)
+{
+    struct command put = { .type = COMMAND_PUT,
+                           .key = span_of_string("k"),
+                           .session = { id, 1 },
+                           .number = 1,
+                           .lowest = 1 };
+    return fixture_apply(fixture, put).status;
+}
+
+/* The fixture's replica is the only partition of its cluster. */
+static void one_partition_has_the_sessions_of_sixteen(void **state)
+{
+    struct pair *pair = *state;
+    uint64_t id = 0;
+    while (id <= LIMIT_SESSIONS) {
+        assert_int_equal(put_as_new_session(&pair->from, ++id), 0);
+    }
+    fixture_flush(&pair->from);
+    begin(pair);
+    transfer(pair, 1 << 20);
+    assert_int_equal(install(pair), 0);
+    end(pair);
+    pair->to.time = pair->from.time;
+    assert_int_equal(put_as_new_session(&pair->to, ++id), 0);
+    fixture_reopen(&pair->to);
+    assert_int_equal(put_as_new_session(&pair->to, ++id), 0);
+
+    /* Clusters of every release have a control group, which also covers all hashes. */
+    struct store_replica *control;
+    assert_int_equal(store_replica_open(pair->to.store, 0, 0xdef, 0, 0, 0, &control, NULL), 0);
+    assert_int_equal(limit_scaled(1, store_partition_count(control)), 1);
+}
+
 static void totals_must_match(void **state)
 {
     struct pair *pair = *state;
@@ -1093,6 +1127,7 @@ int main(void)
         STORY(open_images_and_stages_are_bounded),
         STORY(positions_from_outside_are_checked),
         STORY(an_image_outlives_its_store),
+        STORY(one_partition_has_the_sessions_of_sixteen),
         STORY(totals_must_match),
         STORY(chunks_are_checked),
         STORY(keys_of_another_partition_are_refused),
