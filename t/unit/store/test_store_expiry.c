@@ -105,6 +105,18 @@ static void a_key_goes_when_an_entry_says_so(void **state)
     assert_int_equal(fixture_scrub(fixture, 1 << 20), 0);
 }
 
+static void one_partition_removes_as_much_as_sixteen(void **state)
+{
+    struct fixture *fixture = *state;
+    char key[501];
+    for (int i = 0; i < 3000; i++) {
+        snprintf(key, sizeof key, "%0500d", i);
+        write_key(fixture, COMMAND_PUT, key, 2000, 0);
+    }
+    fixture->env.now_us += 2ull * SECOND;
+    assert_in_range(expire(fixture), 1 << 20, (1 << 20) + 2 * sizeof key);
+}
+
 static void a_later_write_decides(void **state)
 {
     struct fixture *fixture = *state;
@@ -376,7 +388,7 @@ int main(void)
         TEST(no_wall_clock_changes_a_life),     TEST(after_a_restart_the_date_counts),
         TEST(the_same_date_keeps_a_life),       TEST(a_fence_outlives_its_key),
         TEST(a_moment_lacks_what_had_ended),    TEST(who_finds_no_memory_has_changed_nothing),
-        cmocka_unit_test(the_next_is_first),
+        cmocka_unit_test(the_next_is_first),    TEST(one_partition_removes_as_much_as_sixteen),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

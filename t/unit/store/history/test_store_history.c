@@ -308,7 +308,7 @@ static void each_of_many_snapshots_keeps_its_version(void **state)
 
 static void trimming_and_purging_take_bounded_steps(void **state)
 {
-    enum { VERSIONS = 1200 };
+    enum { VERSIONS = 1200 * LIMIT_PARTITIONS_BASE }; /* the fixture is the only partition */
     struct fixture *fixture = *state;
     struct span key = span_of_string("k");
     keep(fixture, "k");
