@@ -57,6 +57,8 @@ void report_add(struct report *report, const struct world_report *run, double cp
                                   : report->log_percent_max;
     report->flushes_hung += run->flushes_hung;
     report->waits += run->waits;
+    report->closes += run->closes;
+    report->hurried += run->hurried;
     report->congestions += run->congestions;
     report->queued_max_us =
         run->queued_max_us > report->queued_max_us ? run->queued_max_us : report->queued_max_us;
@@ -232,6 +234,10 @@ void report_print(const struct report *report)
         printf("shares: %lu requests waited for their turn\n", report->waits);
         printf("compactions: %lu finished, %lu cut short by the end of the process\n",
                report->compactions, report->compactions_cut);
+    }
+    if (report->closes > 0) {
+        printf("closes: %lu links to live nodes; %lu elections without a timeout\n", report->closes,
+               report->hurried);
     }
     if (report->congestions > 0) {
         printf("congestion: %lu bottlenecks; the longest queue took %.1f s\n", report->congestions,

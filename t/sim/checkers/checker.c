@@ -282,6 +282,7 @@ static void check_leader(struct checker *checker, uint32_t node, uint32_t number
                      (unsigned long)(uintptr_t)was, node + 1);
     }
     checker->elections += !was;
+    checker->hurried += !was && raft->is_hurried;
     note_votes(group, raft);
     check_votes(checker, number, raft);
     /* What was committed in later terms, be it an older entry, is no business of a leader of an

@@ -124,7 +124,7 @@ struct checker {
     /* Called with the first violation; later ones are counted only. */
     void (*violated)(void *ctx, const char *text);
     void *ctx;
-    uint64_t violations, elections, committed, applied, images, steps;
+    uint64_t violations, elections, hurried, committed, applied, images, steps;
 };
 
 void checker_init(struct checker *checker, void (*violated)(void *ctx, const char *text), void *ctx);

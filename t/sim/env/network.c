@@ -17,6 +17,7 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/check.h"
 #include "base/mem.h"
@@ -308,7 +309,10 @@ static void run_syn(struct schedule_event *event)
     }
     bool is_heard =
         !is_blocked(client, server) && !is_blocked(server, client) && !server->env->is_down;
-    if (!is_heard && connection->syn_tries == SYN_TRIES - 1) {
+    if (network->refused[client->env->machine][server->env->machine]) {
+        network->stats.refused++;
+        end_close(client, ERR_CONNECT, REFUSED_US);
+    } else if (!is_heard && connection->syn_tries == SYN_TRIES - 1) {
         end_close(client, ERR_CONNECT, 0);
     } else if (!is_heard) {
         schedule_add(network->schedule, event,
@@ -825,6 +829,7 @@ void network_block(struct network *network, uint32_t from, uint32_t to, bool blo
 
 void network_unblock_all(struct network *network)
 {
+    memset(network->refused, 0, sizeof network->refused);
     for (uint32_t i = 0; i < NETWORK_MACHINES_MAX; i++) {
         for (uint32_t j = 0; j < NETWORK_MACHINES_MAX; j++) {
             if (network->blocked[i][j]) {
@@ -862,6 +867,36 @@ void network_decongest(struct network *network)
     memset(network->bottlenecks, 0, sizeof network->bottlenecks);
 }
 
+static void break_end(struct network *network, struct env_conn *end)
+{
+    end->out.size = end->out_at + (size_t)random_below(&network->random, waiting_bytes(end) + 1);
+    end->mark_count = 0;
+    end->is_finished = true;
+    schedule_remove(network->schedule, &end->deliver);
+    end_close(end, ERR_CLOSED, random_delay(&network->random, 2000));
+}
+
+void network_refuse(struct network *network, uint32_t from, uint32_t to, bool is_told)
+{
+    network->refused[from][to] = network->refused[to][from] = true;
+    if (!is_told) {
+        network->blocked[from][to] = network->blocked[to][from] = true;
+    }
+    LIST_FOR(link, &network->connections)
+    {
+        struct env_conn *ends = container_of(link, struct connection, link)->ends;
+        struct env_conn *own = &ends[ends[0].env->machine != from];
+        if (own->env->machine != from || other(own)->env->machine != to || !network_is_alive(own)) {
+            continue;
+        }
+        network->stats.breaks++;
+        break_end(network, own);
+        if (is_told) {
+            break_end(network, other(own));
+        }
+    }
+}
+
 bool network_break_one(struct network *network)
 {
     size_t count = 0;
@@ -879,13 +914,7 @@ bool network_break_one(struct network *network)
     }
     network->stats.breaks++;
     for (int i = 0; i < 2; i++) {
-        struct env_conn *end = &chosen->ends[i];
-        end->out.size =
-            end->out_at + (size_t)random_below(&network->random, waiting_bytes(end) + 1);
-        end->mark_count = 0;
-        end->is_finished = true;
-        schedule_remove(network->schedule, &end->deliver);
-        end_close(end, ERR_CLOSED, random_delay(&network->random, 2000));
+        break_end(network, &chosen->ends[i]);
     }
     return true;
 }

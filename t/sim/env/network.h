@@ -39,6 +39,7 @@ struct network {
     struct random random;
     struct env_sim *machines[NETWORK_MACHINES_MAX];
     bool blocked[NETWORK_MACHINES_MAX][NETWORK_MACHINES_MAX]; /* [from][to]; set by network_block */
+    bool refused[NETWORK_MACHINES_MAX][NETWORK_MACHINES_MAX]; /* set by network_refuse */
     uint32_t latency_us[NETWORK_MACHINES_MAX][NETWORK_MACHINES_MAX]; /* typical */
     uint32_t distance_us[NETWORK_MACHINES_MAX][NETWORK_MACHINES_MAX]; /* a constant added to that */
     /* [from][to]; NULL: none. Set them directly, and remove them with network_decongest. */
@@ -59,6 +60,10 @@ void network_init(struct network *network, struct schedule *schedule, uint64_t s
 /* Frees what is left; all processes must have ended. */
 void network_fini(struct network *network);
 void network_block(struct network *network, uint32_t from, uint32_t to, bool blocked);
+/* Acts as a firewall or proxy between two machines: closes their streams, and refuses new ones. `to`
+ * notices the close only if `is_told`; otherwise its streams clog. */
+void network_refuse(struct network *network, uint32_t from, uint32_t to, bool is_told);
+/* Ends all blocks and refusals. */
 void network_unblock_all(struct network *network);
 /* Removes all bottlenecks. The bytes in their queues arrive at once. */
 void network_decongest(struct network *network);

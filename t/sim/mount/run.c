@@ -59,6 +59,17 @@ static void lose_partitions(struct run *run)
     world->trouble_us += world->options->fault_seconds ? 0 : 6 * SECOND_US;
 }
 
+/* Links between live nodes are closed most of the time, beside the faults that were drawn. */
+static void close_links(struct run *run)
+{
+    struct world *world = run->world;
+    run->is_scripted = run->checks_files = run->is_inplace = run->is_calm = false;
+    world->bias = BIAS_CLOSES;
+    world->node_count = world->replicas = 3;
+    world->may_strike[FAULT_BREAK] = true;
+    world->fault_interval_us /= 4;
+}
+
 /* Leases need a short round trip, and runs are short to keep them cheap. */
 static void run_bend(struct world *world)
 {
@@ -93,6 +104,9 @@ static void run_bend(struct world *world)
     world->node_count = world->replicas = random_one_in(shape, 8) ? 1 : 3;
     if (options->bias == BIAS_LOST) {
         lose_partitions(run);
+    }
+    if (options->bias == BIAS_CLOSES) {
+        close_links(run);
     }
     if (options->bias == BIAS_WAL) {
         run->is_scripted = run->checks_files = false;

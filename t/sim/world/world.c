@@ -123,7 +123,7 @@ const char *world_bias_name(enum world_bias bias)
         "txns",     "snapshots", "watches",   "expiry",  "chunks", "kept",    "lost",   "looks",
         "restarts", "members",   "handovers", "leaps",   "pins",   "rejoins", "ranges", "history",
         "distance", "compact",   "rowlocks",  "indexes", "shares", "congestion", "health", "locks",
-        "patches",  "wal"
+        "patches",  "wal",       "closes"
     };
     return names[bias];
 }
@@ -973,6 +973,7 @@ void world_run(const struct world_options *options, struct world_report *report)
     report->nothing = world->workload.stats.nothing;
     memcpy(report->history, world->workload.stats.history, sizeof report->history);
     report->elections = world->checker.elections;
+    report->hurried = world->checker.hurried;
     report->committed = world->checker.committed;
     report->images = world->checker.images;
     world_fini(world);

@@ -81,6 +81,7 @@ enum world_bias {
     BIAS_LOCKS,  /* the mount's simulator only: programs that lock files (mount/locks/site.h) */
     BIAS_PATCHES, /* by option only: patches, with the faults of any run */
     BIAS_WAL,     /* the mount's simulator only: SQLite's calls in WAL mode (mount/wal.c) */
+    BIAS_CLOSES,  /* by option only: connections to live nodes are closed and refused */
     BIAS_COUNT,
     BIAS_DRAWN = BIAS_COUNT /* as option: each run draws its own */
 };

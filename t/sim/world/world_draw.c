@@ -135,6 +135,28 @@ static void bend_congestion(struct world *world, struct random *draw)
     }
 }
 
+/* Lease readers that are constant, or so rare that primaries begin and cease to ask for leases. */
+static void bend_closes(struct world *world, struct random *draw)
+{
+    static const uint32_t others[] = { 1U << WORKLOAD_CONSISTENCY, 1U << WORKLOAD_KEPT,
+                                       1U << WORKLOAD_TXN, 1U << WORKLOAD_ROW_LOCKS };
+    static const uint32_t lease_percents[] = { 0, 1, 3, 50 };
+    allow_only(world, random_u64(draw) & (1ULL << FAULT_CRASH | 1ULL << FAULT_PAUSE |
+                                          1ULL << FAULT_CLOCK_DRIFT | 1ULL << FAULT_FRAME_DELAYED));
+    world->may_strike[FAULT_BREAK] = true;
+    world->may_strike[FAULT_RESTART] = random_percent(draw, 60); /* it upgrades nodes */
+    if (world->node_count == 1) {
+        world->node_count = world->replicas = 5;
+    }
+    world->mix = 1U << WORKLOAD_REGISTER | others[random_below(draw, 4)];
+    world->lease_percent = lease_percents[random_below(draw, 4)];
+    world->hurry_percent = (uint32_t)random_between(draw, 0, 60);
+    world->fault_interval_us = (uint32_t)random_between(draw, 300000, SECOND_US);
+    if (!world->options->fault_seconds) {
+        world->trouble_us = random_between(draw, 10, 20) * SECOND_US;
+    }
+}
+
 /* Two of five nodes share a partition. Two of eight often share only one, or none, and then cache
  * leases stay valid as a whole. The first seeds are recorded, so they keep five. */
 static uint32_t lost_node_count(const struct world *world)
@@ -384,6 +406,9 @@ static void bend_run(struct world *world, struct random *draw)
     case BIAS_HEALTH:
         world_bend_health(world, draw);
         return;
+    case BIAS_CLOSES:
+        bend_closes(world, draw);
+        return;
     case BIAS_CONGESTION:
         bend_congestion(world, draw);
         return;
@@ -501,10 +526,12 @@ static void draw_slow_ways(struct world *world)
 static void draw_builds(struct world *world)
 {
     struct random draw = shape_stream(world, 4); /* the others are what they were */
+    uint32_t level = world->bias == BIAS_CLOSES ? LEVEL_0_3 : LEVEL_FIRST;
     if (random_percent(&draw, OLDER_PERCENT) &&
-        (world->bias < BIAS_TXNS || world->bias == BIAS_MEMBERS || world->bias == BIAS_RANGES)) {
+        (world->bias < BIAS_TXNS || world->bias == BIAS_MEMBERS || world->bias == BIAS_RANGES ||
+         world->bias == BIAS_CLOSES)) {
         for (uint32_t i = 0; i < world->node_count; i++) {
-            world->nodes[i].known_level = random_percent(&draw, 70) ? LEVEL_FIRST : 0;
+            world->nodes[i].known_level = random_percent(&draw, 70) ? level : 0;
         }
     }
 }
@@ -528,7 +555,8 @@ static uint32_t draw_rate(struct world *world)
     if (world->bias == BIAS_INDEXES) {
         return INDEXES_RATE;
     }
-    if (world->bias == BIAS_ROW_LOCKS || world->bias == BIAS_CONGESTION) {
+    if (world->bias == BIAS_ROW_LOCKS || world->bias == BIAS_CONGESTION ||
+        world->bias == BIAS_CLOSES) {
         return ROW_LOCKS_RATE;
     }
     return (uint32_t)(world->scans_large ? rate / SCANS_LARGE_FACTOR : rate);
@@ -650,7 +678,9 @@ static void init_workload(struct world *world)
         .lease_percent = world->lease_percent,
         .snapshot_percent = world->snapshot_percent,
         .takes_name_leases = world->bias == BIAS_LOST,
-        .validate_percent = world->bias == BIAS_DISTANCE ? (uint32_t)random_between(draw, 30, 85) : 0,
+        .validate_percent = world->bias == BIAS_DISTANCE || world->bias == BIAS_CLOSES
+                                ? (uint32_t)random_between(draw, 30, 85)
+                                : 0,
         .has_older_builds = !is_known,
         .judges_lives = judges_lives(world),
         .judges_early = judges_early(world),

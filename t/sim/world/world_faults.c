@@ -18,6 +18,7 @@ enum {
     SLOW_FACTOR_MAX = 100,
     ABSENCE_MAX_US = 40 * SECOND_US,
     OLD_POLL_US = 20 * 1000,
+    CLOSES_SEED = 100000,
     HANDOVER_CRASH_PERCENT = 2, /* of the leader's steps; a handover takes several */
 };
 
@@ -119,6 +120,40 @@ static bool strike_one_way(struct world *world)
     LOG_INFO(&world->logger, "world: nothing passes from %s to %s", from->name, to->name);
     heal_later(world);
     return true;
+}
+
+/* A firewall closes and refuses some or all links between one node and the others. Clients still
+ * reach that node, and it may not notice. Its followers cannot tell this from a crash. */
+static bool strike_closes(struct world *world)
+{
+    struct random *random = &world->nemesis;
+    struct world_node *node = world_draw_node(world);
+    uint64_t others = random_percent(random, 60) ? UINT64_MAX : random_u64(random);
+    bool is_told = random_percent(random, 50);
+    if (node->env->is_dead || schedule_is_waiting(&world->heal_links)) {
+        return false;
+    }
+    for (uint32_t i = 0; i < world->machine_count; i++) {
+        if (i != node->number && (others >> i & 1)) {
+            LOG_INFO(&world->logger, "world: the link between %s and %s is closed and refused%s",
+                     world->nodes[i].name, node->name, is_told ? "" : ", unnoticed by the second");
+            network_refuse(&world->network, i, node->number, is_told);
+            world->report->closes++;
+        }
+    }
+    uint64_t most_us = random_percent(random, 30) ? 1000 : 2ULL * SECOND_US;
+    schedule_add(&world->schedule, &world->heal_links,
+                 world->schedule.now_us + random_between(random, 1, most_us));
+    return true;
+}
+
+/* Lower seeds are recorded for mutants, and keep their faults. */
+static bool draws_closes(struct world *world)
+{
+    const struct world_options *options = world->options;
+    uint64_t like = options->like ? options->like : options->seed;
+    return world->bias == BIAS_CLOSES ||
+           (options->bias == BIAS_DRAWN && like >= CLOSES_SEED && random_one_in(&world->nemesis, 2));
 }
 
 static bool strike_disk(struct world *world, enum world_fault fault)
@@ -503,7 +538,7 @@ static bool strike(struct world *world, enum world_fault fault)
     case FAULT_MISDIRECTED:
         return world_strike_rot(world, fault);
     case FAULT_BREAK:
-        return network_break_one(&world->network);
+        return draws_closes(world) ? strike_closes(world) : network_break_one(&world->network);
     case FAULT_CLOCK_JUMP:
     case FAULT_CLOCK_STOP:
     case FAULT_CLOCK_DRIFT:
