@@ -43,12 +43,12 @@ CLIENT_HEADERS_fuse     := cairn.h capacity.h file_access.h files/record_move.h 
 # allows that header only; those are the includes that go against the general direction.
 SIBLINGS_base/share       :=
 
-SIBLINGS_store/compact    :=
+SIBLINGS_store/compact    := large/chunk_files.h
 SIBLINGS_store/expiry     :=
 SIBLINGS_store/files      := txn/store_range.h
 SIBLINGS_store/history    :=
 SIBLINGS_store/index      :=
-SIBLINGS_store/large      := history/history_entry.h
+SIBLINGS_store/large      := history/history_entry.h compact/store_compact.h
 SIBLINGS_store/scan       :=
 SIBLINGS_store/snapshot   := txn
 SIBLINGS_store/txn        := files

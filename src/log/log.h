@@ -38,6 +38,8 @@ struct log_config {
     const struct log_expected *expected;
     size_t expected_count;
     bool is_alone;                  /* nobody can give back what is lost: damage is an error of log_open */
+    /* Whether a payload gets a file of its own (log_files.c). Asked from LEVEL_0_4 on; NULL: none does. */
+    bool (*wants_file)(void *ctx, const struct blob *payload);
     /* A group's batch is durable: entries to `index` (of `term`), and/or the state (state_term, state_vote) when has_state. */
     void (*on_durable)(void *ctx, uint32_t group, uint64_t index, uint64_t term);
     void (*on_state_durable)(void *ctx, uint32_t group, uint64_t term, uint64_t vote);
@@ -118,6 +120,9 @@ size_t log_in_flight(const struct log *log);
 
 /* The entry's payload if it is in memory (borrowed until the end of the turn; blob_ref to keep), else NULL. */
 struct blob *log_peek(struct log *log, uint32_t group, uint64_t index);
+/* Returns the path of the durable file that holds this payload of the entry, or NULL if there is none.
+ * The caller frees the path. The file exists until the entry is cut, and its content never changes. */
+char *log_find_file(const struct log *log, uint32_t group, uint64_t index, const struct blob *payload);
 /* A hint: fetches what log_peek will look at. */
 void log_prefetch(const struct log *log, uint32_t group, uint64_t index);
 /* The owner needs the payloads of these entries in memory no more: drops those that are durable. Who asks for one all the same gets it
@@ -163,7 +168,7 @@ void log_keep_bytes(struct log *log, uint64_t bytes);
 /* While the disk is nearly full, the log keeps only the one freed file that its next segment needs.
  * Only compaction shrinks the store's file, so the others may be all that the node can give back. */
 void log_release_freed(struct log *log, bool is_releasing);
-/* Bytes on disk in segments that hold something needed; the node flushes the store when this passes its limit. */
+/* Bytes on disk in chunk files and in segments that hold something needed; the node flushes the store when this passes its limit. */
 uint64_t log_live_bytes(const struct log *log);
 /* The same with what is on its way there: gathered, or in the batch in flight. */
 uint64_t log_load_bytes(const struct log *log);
@@ -198,6 +203,7 @@ void log_probe(struct log *log);
 
 struct log_stats {
     uint64_t batches, entries, bytes, syncs_us_total, sync_us_max, segments, recycled, read_bytes;
+    uint64_t files, files_refused;  /* payloads that got a file, and that could not get one */
     uint64_t holes, holes_filled;   /* found, written again */
     uint64_t suspects, healed;      /* replicas that became suspect at this start, that healed since */
     struct latency syncs;

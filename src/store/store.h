@@ -213,7 +213,7 @@ int store_state_get(struct store_replica *replica, struct span key, struct span 
 int store_state_set(struct store_replica *replica, struct span key, const struct span *value, struct err *err);
 /* The same for a value that lies in a blob, which is referenced and not changed any more.
  * `checksum` is the CRC32C of the key followed by the value. */
-int store_state_hold(struct store_replica *replica, struct span key, struct span value, uint32_t checksum, struct blob *holder, struct err *err);
+int store_state_hold(struct store_replica *replica, struct span key, struct span value, uint32_t checksum, struct blob *holder, uint64_t index, struct err *err);
 /* 0: it is there; ERR_NOT_FOUND, ERR_CORRUPT, ERR_IO. */
 int store_state_has(struct store_replica *replica, struct span key, struct err *err);
 /* Removes all of them, which are there and differ, or (as above) none. */
@@ -341,6 +341,8 @@ uint64_t store_used_bytes(const struct store *store);
 uint64_t store_file_bytes(const struct store *store);
 /* The bytes in chunk files, which neither of the two functions above counts. */
 uint64_t store_chunk_file_bytes(const struct store *store);
+/* All data on the disk: store_used_bytes and the chunk files. */
+uint64_t store_stored_bytes(const struct store *store);
 /* Searches all chunk files in the background, and removes those that nothing refers to. Call it
  * once the replicas are open, and then rarely: the files of dropped chunks are removed without it. */
 void store_sweep_chunk_files(struct store *store);

@@ -16,6 +16,7 @@
  *   store_state.c     what is neither a record nor a session
  *   store_snapshot.c    what replicas held at one time, for readers
  *   store_large.c     bytes of large values, and who frees them
+ *   chunk_files.c, chunk_sweep.c   chunks that are files of their own (large/chunk_files.h)
  *   store_txn.c       transactions: many keys in one entry, and what is prepared for later
  *   store_range.c     conditions of transactions on key ranges
  *   store_notes.c     forwarding notes of renamed files and directories
@@ -80,6 +81,8 @@
  *   meta         "identity"                         magic 8, format 4, CRC32C 4, cluster id 16,
  *                                                   node id 8
  *   meta         'r', group 4, replica 8            store_meta.c
+ *   meta         'f', group 4, replica 8,           large/chunk_files.c
+ *                generation 4
  *   sessions     group 4, replica 8, generation 4,  session.c
  *                session id 16
  *   state        group 4, replica 8, generation 4,  store_state.c; from format 3 on
@@ -146,7 +149,7 @@ struct store_meta {
     struct store_partition partition;
     struct store_states states;
     uint32_t level; /* it is written for (base/level.h) */
-    uint64_t bytes; /* that the records take in LMDB; measured, not stored */
+    uint64_t bytes; /* that the records and chunk files take; measured, not stored */
 };
 
 /* I10, in bytes. quota <= stages <= brim <= the map's size, unless the quota was set beyond the map. */
@@ -186,7 +189,8 @@ struct store_replica {
     struct store_partition partition, frozen_partition;
     MDB_dbi dbi;
     uint64_t applied, time;
-    uint64_t bytes;                       /* that the records take in LMDB, as of the last flush */
+    uint64_t bytes;                       /* that the records and chunk files take, as of the last flush */
+    uint64_t pinned_file_bytes;           /* of chunks dropped while an image or a scrub is open */
     int64_t keys;                         /* I5: without blind entries, so it may be below zero */
     uint64_t blind;                       /* blind entries in the active generation */
     bool is_damaged, is_stopped, is_told; /* store_damage.c */
@@ -219,6 +223,7 @@ struct store_replica {
 };
 
 struct flush;
+struct chunk_writer;
 
 /* Whose store it is, and of which format. */
 enum { STORE_IDENTITY_BYTES = 40 };
@@ -311,6 +316,7 @@ struct store {
     uint64_t moment_bytes; /* that they keep */
     struct env_timer moment_timer;
     struct changes *changes;
+    struct chunk_files *chunk_files;
     struct store_directories folders;
     struct store_indexes *indexes;
     uint64_t settled; /* see store_settled */
@@ -387,7 +393,7 @@ uint64_t store_pinned_from(const struct store *store);
 /* An old state is no longer read. */
 void store_unpinned(struct store *store);
 struct store_lines store_lines(const struct store *store);
-/* All that is there, or may be soon: pages in use, what is to be flushed, pieces that are being written. */
+/* All that is there, or may be soon: pages in use, chunk files, what is to be flushed, pieces that are being written. */
 uint64_t store_total_bytes(const struct store *store);
 
 /* --- store_image.c, store_scrub.c */
@@ -886,12 +892,13 @@ int store_state_verify_item(struct state_seeker *seeker, const struct state_item
 /* Marks the replica as damaged, and returns ERR_CORRUPT. */
 int store_state_damaged(struct state_seeker *seeker, const char *what, struct err *err);
 
-/* A walk over all that LMDB has of a replica's state; but for the first two zeroed at the beginning. */
+/* A walk over all that LMDB has of a replica's state; but for the first three zeroed at the beginning. */
 struct store_state_walk {
     MDB_dbi dbi;
     /* Else those of large values are only counted, by the sums that they stand with: a node's start must not hang on how many bytes it has.
      * With history, the walk then ends at STORE_STATE_BULK. */
     bool reads_chunks;
+    const struct chunk_files *files; /* NULL: chunk files are only counted */
     struct store_states found;
     size_t last_size; /* of the key that was seen last; 0: none */
     uint8_t last[SESSION_KEY_PREFIX_BYTES + STORE_STATE_KEY_BYTES];
@@ -899,7 +906,7 @@ struct store_state_walk {
 /* Goes on for about bytes_max bytes of values: 1: there is more; 0: that was all, and it is what is expected; ERR_CORRUPT, ERR_…. */
 int store_state_walk_step(struct store_state_walk *walk, MDB_txn *txn, const struct store_name *name, const struct store_states *expected, size_t bytes_max,
                           struct err *err);
-/* All of it at once. Also fills in the front sums, which are not always stored. */
+/* All of it at once, without reading chunk files. Also fills in the front sums, which are not always stored. */
 int store_state_verify(MDB_txn *txn, MDB_dbi dbi, const struct store_name *name,
                        struct store_states *expected, bool reads_chunks, struct err *err);
 

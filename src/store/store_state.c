@@ -152,7 +152,7 @@ static bool make_entry(struct store_replica *replica, const struct overlay_place
 }
 
 static int set(struct store_replica *replica, struct span key, const struct span *value,
-               uint32_t checksum, struct blob *holder, struct err *err)
+               uint32_t checksum, struct blob *holder, uint64_t index, struct err *err)
 {
     CHECK(key.size > 0 && key.size <= STORE_STATE_KEY_BYTES);
     CHECK(!value || value->size <= LIMIT_PART_BYTES);
@@ -175,6 +175,7 @@ static int set(struct store_replica *replica, struct span key, const struct span
     }
     if (value) {
         entry.checksum = checksum;
+        entry.index = index;
         tally(&replica->states, key, entry.checksum, 1);
     }
     struct overlay_node *node =
@@ -187,13 +188,13 @@ static int set(struct store_replica *replica, struct span key, const struct span
 int store_state_set(struct store_replica *replica, struct span key, const struct span *value,
                     struct err *err)
 {
-    return set(replica, key, value, value ? record_content_checksum(key, *value) : 0, NULL, err);
+    return set(replica, key, value, value ? record_content_checksum(key, *value) : 0, NULL, 0, err);
 }
 
 int store_state_hold(struct store_replica *replica, struct span key, struct span value,
-                     uint32_t checksum, struct blob *holder, struct err *err)
+                     uint32_t checksum, struct blob *holder, uint64_t index, struct err *err)
 {
-    return set(replica, key, &value, checksum, holder, err);
+    return set(replica, key, &value, checksum, holder, index, err);
 }
 
 int store_state_has(struct store_replica *replica, struct span key, struct err *err)

@@ -29,7 +29,7 @@
  *   'V'   note          log index 8, key's hash 8     ranges: upload 16, first number 4, count 4
  *   'X'   wide note     the same as 'V'
  *   'W'   ended upload  id 16                         none
- *   255   chunk         upload 16, number 4           its bytes
+ *   255   chunk         upload 16, number 4           its bytes, or a reference to a file (chunk_files.c)
  *
  * From LEVEL_0_3 on, the ranges of a note end with one whose count is 0, unless history has left the
  * note. Its first 8 bytes are the size of the chunks, and the user's key follows it. Only `cairn du`
@@ -542,7 +542,7 @@ static int apply_drop(struct store_replica *replica, const struct command *comma
     return rc;
 }
 
-static int apply_chunk(struct store_replica *replica, const struct command *command,
+static int apply_chunk(struct store_replica *replica, uint64_t index, const struct command *command,
                        struct blob *payload, struct store_result *result, struct err *err)
 {
     struct item_key ended;
@@ -555,7 +555,7 @@ static int apply_chunk(struct store_replica *replica, const struct command *comm
     struct span key = chunk_key(command->key, &room);
     uint32_t checksum = hash_crc32c_join(hash_crc32c(0, key.data, 1), command->checksum,
                                          command->key.size + command->value.size);
-    int rc = store_state_hold(replica, key, command->value, checksum, payload, err);
+    int rc = store_state_hold(replica, key, command->value, checksum, payload, index, err);
     replica->store->active->chunk_bytes += rc == 0 ? command->value.size : 0;
     return rc;
 }
@@ -584,7 +584,7 @@ int store_large_apply(struct store_replica *replica, uint64_t index, const struc
     }
     switch (command->type) {
     case COMMAND_CHUNK:
-        return apply_chunk(replica, command, payload, result, err);
+        return apply_chunk(replica, index, command, payload, result, err);
     case COMMAND_UPLOAD:
         return apply_upload(replica, index, command, result, err);
     case COMMAND_DROP:
