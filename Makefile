@@ -193,7 +193,7 @@ stop: ## main: stop the cluster that `make run` started; its data is kept
 # --- Fuzzing (clang's libFuzzer). The corpus of past findings runs in make check through the unit tests.
 FUZZ_SECONDS ?= 60
 FUZZ_TARGETS := $(patsubst t/fuzz/%.c,%,$(wildcard t/fuzz/fuzz_*.c))
-FUZZ_SOURCES  = $(wildcard src/base/*.c) src/wire/frame.c src/wire/gets_page.c $(wildcard src/log/log*.c)
+FUZZ_SOURCES  = $(wildcard src/base/*.c) src/wire/frame.c src/wire/gets_page.c src/env/whole_file.c $(wildcard src/log/log*.c)
 FUZZ_LIBS     = -lxxhash -lprotobuf-c
 QUERY_SOURCES = $(wildcard src/query/*.c) src/wire/key_shape.c
 
