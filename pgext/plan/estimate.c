@@ -317,9 +317,10 @@ static bool analyze(Relation relation, AcquireSampleRowsFunc *func, BlockNumber 
     struct key_set set;
     struct tally first;
     double keys, bytes = 0;
+    bool is_cut;
 
     key_set_make(table, NULL, 0, &set);
-    if (count_keys(connection, &set.ranges[0], connection->writes != 0, &keys) &&
+    if (count_keys(connection, &set.ranges[0], connection->writes != 0, &keys, &is_cut) &&
         tally(connection, &set.ranges[0], 0, FIRST_KEYS, true, false, &first) && first.keys > 0) {
         bytes = keys * first.bytes / first.keys;
     } /* otherwise acquire_rows reports the error */
