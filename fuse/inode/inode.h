@@ -64,6 +64,7 @@ struct inode {
     uint64_t modified_us;
     struct dir_time *dir_time; /* names/dir_time.c */
     uint64_t new_until_us;     /* a directory that this mount has made (file/writeback.c); or 0 */
+    uint64_t awaited_us;       /* when a recall last waited for an open file's name in it; or 0 */
     char *target;              /* of a symbolic link, as read by the last lookup; or NULL */
     uint64_t target_version, target_time_us;
     /* While the file is open (file/data.h). These are no references. */

@@ -12,7 +12,8 @@
  *     This mount's own renames and removals cannot wait, so they start only on untimed names.
  * N4  A refusal makes the retry safe. For a while, lookups of that name return untimed knodes that
  *     have the file's value attached and are never refused (ops/refusal.c).
- * N5  Names get no timeout in a directory that others have changed lately (names/grant.c).
+ * N5  Names get no timeout in a directory that others have changed lately. Unchanged closed files
+ *     do, until one of them is opened and makes a recall wait (names/grant.c).
  * N6  Dropping a cache entry always expires the names that got a timeout from it.
  * N7  A closed knode whose refused caller is back without a lookup goes to the file that has taken
  *     its name. A bind mount of a single file would otherwise be refused for ever (ops/refusal.c).

@@ -190,6 +190,16 @@ static bool holds_up_waiters(const struct revocation *revocation, uint64_t now_u
            knode_is_awaited(dentry->knode); /* R5 */
 }
 
+/* N5 */
+static void note_wait(const struct revocation *revocation, uint64_t now_us)
+{
+    const struct knode *file = knode_find(revocation->mount, revocation->number);
+    const struct knode *directory = knode_find(revocation->mount, revocation->parent);
+    if (file != NULL && directory != NULL && !file->inode->is_directory && file->inode->type == 0) {
+        directory->inode->awaited_us = now_us;
+    }
+}
+
 bool revoke_await(struct mount *mount, void (*done)(void *arg, uint64_t ticket), void *arg,
                   uint64_t ticket)
 {
@@ -228,18 +238,20 @@ static bool advance(struct revocation *revocation, uint64_t now_us)
 
 void revoke_tick(struct mount *mount, uint64_t now_us)
 {
-    bool is_held_up = false; /* R3 */
+    const struct revocation *obstacle = NULL; /* R3 */
     LIST_FOR_SAFE(link, &mount->revocations)
     {
         struct revocation *revocation = REVOCATION(link);
-        if (revocation->kind == REVOKE_WAITER ? !is_held_up : advance(revocation, now_us)) {
+        if (revocation->kind == REVOKE_WAITER && obstacle != NULL) {
+            note_wait(obstacle, now_us);
+        } else if (revocation->kind == REVOKE_WAITER || advance(revocation, now_us)) {
             list_remove(link);
             if (revocation->kind == REVOKE_WAITER) {
                 revocation->done(revocation->arg, revocation->ticket);
             }
             free(revocation);
-        } else if (!is_held_up && holds_up_waiters(revocation, now_us)) {
-            is_held_up = true;
+        } else if (obstacle == NULL && holds_up_waiters(revocation, now_us)) {
+            obstacle = revocation;
             mount_tick_at(mount, now_us + RECHECK_US); /* R5 */
         }
     }

@@ -18,6 +18,16 @@ struct grant {
     uint64_t number;   /* the inode, or for an absent name its directory's knode */
 };
 
+/* The time for which others have kept changing a directory. Both are monotonic; 0: never. */
+struct busy_period {
+    uint64_t first_us, last_us;
+};
+
+/* A name's last recall, and the version that it had until then. */
+struct recalled_name {
+    uint64_t hash, version, at_us;
+};
+
 struct cache_entry {
     struct cairn_kept kept;
     struct list used;     /* in cache->used */
@@ -58,7 +68,8 @@ struct cache {
     /* grant.c */
     struct list negatives;
     size_t negative_count;
-    uint64_t changed_us[CACHE_CHANGED_SLOTS]; /* the last recall, by hash of the directory */
+    struct busy_period busy[CACHE_CHANGED_SLOTS];       /* by hash of the directory */
+    struct recalled_name recalled[CACHE_CHANGED_SLOTS]; /* by hash of the name; the latest wins */
     /* refill.c */
     struct list marker_writes;
     /* prefetch.c */
@@ -77,6 +88,8 @@ struct span cache_directory_of(struct span name);
 
 /* Returns the name's valid entry, or NULL. */
 struct cache_entry *cache_entry_find(struct cache *cache, struct span name);
+/* See file_access_note_hits. */
+void cache_note_hits(struct cache *cache, struct span name, uint32_t count);
 /* Returns a turn for a read in the directory that is about to be sent, or 0 without a lease. */
 uint64_t cache_turn(struct cache *cache, struct span directory);
 /* The same for the lookup of one name; see file_access_acquire_name. If that has to wait and `done`

@@ -5,7 +5,9 @@
  * G2  A recall always waits for the attributes, which take no lock. It waits for an absent name,
  *     and for the names that inode/knode.c lists under N3.
  * G3  Waiting for a name can block (revoke.c), so no name is granted in a directory in which others
- *     have changed more than attributes lately.
+ *     have changed more than attributes lately. The exception is a closed file that they have not
+ *     changed, whose recall waits for no name. If such a file is opened and then causes a wait, its
+ *     directory loses the exception until it is quiet again.
  * G4  The kernel moves absent names along with a renamed directory, but the nodes recall only keys
  *     that exist. So dropping a directory revokes the absent names below it.
  * G5  An open file is granted nothing, because its attributes depend on who asks.
@@ -31,18 +33,59 @@ enum {
     QUIET_US = 10 * 1000 * 1000, /* G3 */
     NEGATIVES_MAX = 4096,        /* bounds the search of G4 */
     TOP_S = 1,
+    /* For note_kernel_hits. */
+    TIMEOUT_MIN_US = 500 * 1000, /* under a lease that is being renewed */
+    JIFFY_MAX_US = 10 * 1000,    /* the kernel rounds timeouts up */
+    USE_MIN_US = 100,
 };
 
-static uint64_t *changed_us(struct cache *cache, const struct cache_entry *entry)
+static struct busy_period *busy_period_of(struct cache *cache, const struct cache_entry *entry)
 {
     struct span directory = cache_directory_of(span_of(entry->name, entry->size));
-    return &cache->changed_us[hash_bytes(directory.data, directory.size) % CACHE_CHANGED_SLOTS];
+    return &cache->busy[hash_bytes(directory.data, directory.size) % CACHE_CHANGED_SLOTS];
+}
+
+static bool is_recent(uint64_t us)
+{
+    return us != 0 && clock_now_us() <= us + QUIET_US;
 }
 
 static bool is_quiet(struct cache *cache, const struct cache_entry *entry)
 {
-    uint64_t last_us = *changed_us(cache, entry);
-    return last_us == 0 || clock_now_us() > last_us + QUIET_US;
+    return !is_recent(busy_period_of(cache, entry)->last_us);
+}
+
+static void note_recall(struct cache *cache, const struct cache_entry *entry)
+{
+    struct busy_period *busy = busy_period_of(cache, entry);
+    uint64_t now_us = clock_now_us(), hash = hash_bytes(entry->name, entry->size);
+    busy->first_us = is_recent(busy->last_us) ? busy->first_us : now_us;
+    busy->last_us = now_us;
+    cache->recalled[hash % CACHE_CHANGED_SLOTS] = (struct recalled_name){
+        .hash = hash,
+        .version = entry->state.has_value ? entry->state.value.version : 0,
+        .at_us = now_us,
+    };
+}
+
+/* The version tells a change from the return of a lease, which drops all its names. */
+static bool was_changed(const struct cache *cache, const struct cache_entry *entry)
+{
+    uint64_t hash = hash_bytes(entry->name, entry->size);
+    const struct recalled_name *last = &cache->recalled[hash % CACHE_CHANGED_SLOTS];
+    return last->hash == hash && last->version != entry->state.value.version &&
+           is_recent(last->at_us);
+}
+
+/* G3 */
+static bool may_grant_name(struct cache *cache, const struct cache_entry *entry,
+                           const struct knode *knode)
+{
+    if (is_quiet(cache, entry)) {
+        return true;
+    }
+    bool has_waited = knode->inode->parent->awaited_us >= busy_period_of(cache, entry)->first_us;
+    return !knode_is_awaited(knode) && !has_waited && !was_changed(cache, entry);
 }
 
 static void expire_absence(struct cache *cache, const struct cache_entry *entry, uint64_t until_us)
@@ -95,7 +138,7 @@ void grant_revoke(struct cache *cache, struct cache_entry *entry, enum drop_caus
 {
     const struct inode *inode = granted_inode(cache, entry);
     if (cause == DROP_RECALLED) {
-        *changed_us(cache, entry) = clock_now_us();
+        note_recall(cache, entry);
     }
     if (entry->state.has_below) {
         revoke_absences_below(cache, entry); /* G4 */
@@ -117,6 +160,18 @@ void grant_outdate(struct cache *cache, struct cache_entry *entry)
     }
 }
 
+/* The mount does not see the kernel's hits. But the sooner the kernel is back after a timeout has
+ * ended, the more often it has used the name. */
+static void note_kernel_hits(struct cache *cache, const struct cache_entry *entry, uint64_t now_us)
+{
+    if (entry->grant.until_us == 0 || now_us < entry->grant.until_us - MARGIN_US) {
+        return;
+    }
+    uint64_t gap_us = now_us - (entry->grant.until_us - MARGIN_US);
+    uint64_t use_us = USE_MIN_US + (gap_us > JIFFY_MAX_US ? gap_us - JIFFY_MAX_US : 0);
+    cache_note_hits(cache, span_of(entry->name, entry->size), (uint32_t)(TIMEOUT_MIN_US / use_us));
+}
+
 /* G1. Records the grant and returns its seconds. */
 static double give(struct cache *cache, struct cache_entry *entry, uint64_t number)
 {
@@ -126,6 +181,7 @@ static double give(struct cache *cache, struct cache_entry *entry, uint64_t numb
     if (is_taken || left_us < MARGIN_US + GRANT_MIN_US) {
         return 0;
     }
+    note_kernel_hits(cache, entry, now_us);
     entry->grant = (struct grant){ .until_us = now_us + left_us, .number = number };
     return (double)(left_us - MARGIN_US) / 1e6;
 }
@@ -169,7 +225,7 @@ double cache_grant(struct cache *cache, struct knode *knode, struct dentry *dent
     if (seconds > 0) {
         knode->attributes_until_us = entry->grant.until_us;
     }
-    if (seconds > 0 && dentry != NULL && is_quiet(cache, entry)) { /* G3 */
+    if (seconds > 0 && dentry != NULL && may_grant_name(cache, entry, knode)) {
         dentry->timed_us = clock_now_us();
         dentry->timed_until_us = entry->grant.until_us;
         if (entry->grant.until_us > knode->timed_until_us) {

@@ -185,6 +185,13 @@ struct cache_entry *cache_entry_find(struct cache *cache, struct span name)
     return cache_fill(cache, name, &(struct cache_name){ 0 }, cairn_keep_turn(cache->keep), 0);
 }
 
+void cache_note_hits(struct cache *cache, struct span name, uint32_t count)
+{
+    if (cache->keep != NULL) {
+        file_access_note_hits(cache->keep, name.data, name.size, count);
+    }
+}
+
 const struct cache_name *cache_find(struct cache *cache, const struct mapping_target *target)
 {
     const struct cache_entry *entry = cache_entry_find(cache, cache_name_of(target));

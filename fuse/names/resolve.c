@@ -451,6 +451,7 @@ static bool answer_from_cache(struct resolve *resolve)
     resolve->has_below = resolve->has_more = state->has_below && !is_root;
     resolve->value_meta = state->value;
     resolve->marker_meta = state->marker;
+    cache_note_hits(resolve->cache, cache_name_of(target), 1);
     find_kind(resolve);
     finish(resolve, 0);
     return true;
@@ -510,6 +511,9 @@ static void lease(void *arg, int error)
     if (resolve->turn == 0 && resolve->expects_directory) {
         lease_own_directory(resolve);
         return;
+    }
+    if (resolve->turn == 0) {
+        cache_note_hits(cache, name, 1); /* so that the next lease is kept from its start */
     }
     if (resolve->turn != 0 && cache->lost.count == 0 &&
         cache_find(cache, &resolve->target) == NULL) {

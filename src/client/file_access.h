@@ -54,6 +54,11 @@ int file_access_acquire_name(struct cairn_keep *keep, const void *name, size_t n
                              bool is_directory, void (*done)(void *arg), void *arg);
 /* Asks for the lease that such a lookup in this directory would take first, and does not wait. */
 void file_access_acquire_ahead(struct cairn_keep *keep, const void *directory, size_t size);
+/* Counts reads of the name that a lease has saved, or would have saved if it were held. The lease
+ * on its directory is not returned as contended while these outnumber its recalls, unless those
+ * make writers wait for more than 80 ms in a second. */
+void file_access_note_hits(struct cairn_keep *keep, const void *name, size_t name_size,
+                           uint32_t count);
 
 /* Removes the extended attributes and dead locks of a file that has no name and is no longer open
  * (files/side_records.h). Unlike the hints, it sends requests, from the next step on. */

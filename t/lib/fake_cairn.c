@@ -1746,6 +1746,11 @@ void file_access_keep_names(struct cairn_keep *keep,
 {
 }
 
+void file_access_note_hits(struct cairn_keep *keep, const void *name, size_t name_size,
+                           uint32_t count)
+{
+}
+
 void cairn_keep_end(struct cairn_keep *keep)
 {
 }

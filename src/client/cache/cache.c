@@ -27,7 +27,8 @@
 
 enum {
     IDLE_MAX = 8192,
-    RECALLS_MAX = 16, /* per second and lease */
+    RECALLS_MAX = 16, /* per second and lease, unless its hits outnumber them */
+    HITS_HALF_LIFE_US = 1000 * 1000,
     /* A recall that ends in a suppression weighs only 1, as it will not come again. */
     RECALL_WEIGHT = 16,
     IDLE_RECALLS_MIN = 2, /* that a directory lease tolerates, plus one for each entry in it */
@@ -58,6 +59,7 @@ struct cache_name {
     uint64_t complete;   /* the turn of its directory's listing; 0: not complete */
     uint64_t incomplete; /* when one of its freed children may last have appeared */
     uint64_t pruned;     /* the latest stamp of its freed descendants */
+    uint64_t hits, hits_us; /* of its children; halved every second since then */
     uint32_t entry_count; /* of its children */
     uint32_t tree_entry_count; /* of all its descendants */
     uint16_t size;
@@ -737,6 +739,24 @@ static void on_freeing(struct leases *leases, struct lease *lease)
 
 /* --- Changes */
 
+static uint64_t decay_hits(struct cache_name *directory, uint64_t now_us)
+{
+    uint64_t periods = (now_us - directory->hits_us) / HITS_HALF_LIFE_US;
+    directory->hits_us += periods * HITS_HALF_LIFE_US;
+    directory->hits = periods < 64 ? directory->hits >> periods : 0;
+    return directory->hits;
+}
+
+void core_cache_note_hits(struct core_cache *cache, struct span path, uint32_t count,
+                          uint64_t now_us)
+{
+    struct cache_name *directory = directory_of(cache, cache_lease_parent(path), false);
+    set_now(cache, now_us);
+    if (directory) {
+        directory->hits = decay_hits(directory, cache->leases.core->now_us) + count;
+    }
+}
+
 static void add_load(struct core_cache *cache, struct cache_name *name, int kind, uint32_t weight)
 {
     struct lease *lease = is_wanted(name, kind) ? name->leases[kind] : NULL;
@@ -747,7 +767,13 @@ static void add_load(struct core_cache *cache, struct cache_name *name, int kind
     uint64_t nodes = later(1, (uint64_t)__builtin_popcountll(lease->nodes));
     uint32_t replicas = cache->leases.core->topology->replicas;
     nodes = replicas > 0 && replicas < nodes ? replicas : nodes;
-    if ((lease->load += weight) > nodes * RECALL_WEIGHT * cache->recalls_max) {
+    lease->load += weight;
+    lease->waited_us += cache->leases.recall_us;
+    /* At a steady rate, the sum has the hits of one to two seconds. */
+    uint64_t hits = decay_hits(name, cache->leases.core->now_us) / 2;
+    bool pays = lease->load <= nodes * RECALL_WEIGHT * hits &&
+                lease->waited_us <= nodes * LEASE_RECALL_BUDGET_US;
+    if (lease->load > nodes * RECALL_WEIGHT * cache->recalls_max && !pays) {
         cache->leases.stats.contended++;
         lease_give_back(&cache->leases, lease, true);
     }
@@ -759,7 +785,8 @@ static void note_recall(struct core_cache *cache, struct cache_name *name, unsig
                         struct span below)
 {
     /* From a distance, fewer recalls use up the writers' patience. */
-    uint64_t cost = cache->leases.recall_us * RECALL_WEIGHT * RECALLS_MAX / LEASE_RECALL_BUDGET_US;
+    uint64_t recall_us = cache->leases.options.round_trip_max_us == 0 ? cache->leases.recall_us : 0;
+    uint64_t cost = recall_us * RECALL_WEIGHT * RECALLS_MAX / LEASE_RECALL_BUDGET_US;
     uint32_t weight = (uint32_t)later(RECALL_WEIGHT, cost);
     add_load(cache, name->parent, CACHE_LEASE_TREE, weight);
     if (stamps & 1 << STAMP_SELF) {

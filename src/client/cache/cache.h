@@ -53,6 +53,9 @@ int core_cache_begin_write(struct core_cache *cache, const struct operation *ope
 /* call.c calls this when such a write ends, while it still has its flights. */
 void core_cache_end_write(struct core_cache *cache, const struct operation *operation, int status);
 
+/* See file_access_note_hits. */
+void core_cache_note_hits(struct core_cache *cache, struct span name, uint32_t count,
+                          uint64_t now_us);
 /* See file_access_keep_names. */
 void core_cache_keep_names(struct core_cache *cache,
                            void (*outdated)(void *arg, struct cairn_kept *entry, bool is_own));

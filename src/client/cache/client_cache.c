@@ -74,6 +74,12 @@ void file_access_acquire_ahead(struct cairn_keep *keep, const void *directory, s
     core_cache_acquire_ahead(keep->cache, span_of(directory, size), touch(keep));
 }
 
+void file_access_note_hits(struct cairn_keep *keep, const void *name, size_t name_size,
+                           uint32_t count)
+{
+    core_cache_note_hits(keep->cache, span_of(name, name_size), count, sockets_now_us());
+}
+
 uint64_t cairn_keep_turn(struct cairn_keep *keep)
 {
     return core_cache_turn(keep->cache);

@@ -387,7 +387,7 @@ static bool take_recalls(struct grantor *grantor, const Cairn__V1__PromiseRespon
     struct leases *leases = grantor->leases;
     struct span rest = span_of(response->recalls.data, response->recalls.len);
     struct cache_lease_item item;
-    leases->recall_us = leases->options.round_trip_max_us == 0 ? grantor->round_trip_us : 0;
+    leases->recall_us = grantor->round_trip_us;
     while (cache_lease_next_item(&rest, &item)) {
         leases->stats.recalls++;
         bool is_key = !(item.kind & (CACHE_LEASE_BELOW | CACHE_LEASE_PREFIX));
@@ -719,7 +719,7 @@ void lease_give_back(struct leases *leases, struct lease *lease, bool backs_off)
         lease->barred_until_us = now_us + lease->barred_for_us;
     }
     lease->is_wanted = false;
-    lease->nodes = lease->load = lease->idle_recalls = 0;
+    lease->nodes = lease->waited_us = lease->load = lease->idle_recalls = 0;
     mark_due(leases, lease);
     if (!cache_lease_is_suppression(lease->kind)) {
         lease->drop_id = leases->issued + 1;
@@ -789,7 +789,7 @@ static void review(struct leases *leases)
         struct lease *lease = container_of(at, struct lease, link);
         bool is_suppression = cache_lease_is_suppression(lease->kind);
         bool is_unused = now_us > lease->used_us + UNUSED_US;
-        lease->load = 0;
+        lease->waited_us = lease->load = 0;
         if (lease->is_wanted && is_unused && !is_suppression) {
             lease_give_back(leases, lease, false);
             leases_end_drops(leases);

@@ -29,6 +29,7 @@ struct lease {
     uint64_t drop_id; /* the nodes hear nothing about it before this drop is confirmed */
     uint64_t used_us;
     uint64_t barred_until_us, barred_for_us; /* the current or last back-off */
+    uint64_t waited_us;                      /* the recalls' round trips since the last review */
     uint32_t load;                           /* weighted recalls since the last review */
     uint32_t idle_recalls;                   /* of subdirectories' times that were not cached */
     uint16_t size;
