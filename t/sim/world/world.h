@@ -136,6 +136,7 @@ struct world_report {
     uint64_t congestions, queued_max_us; /* bottlenecks, and the longest wait at one */
     uint64_t diagnoses[3];               /* that were checked, by enum health */
     uint64_t losses;                     /* that health called survivable, and that were tried */
+    uint64_t closes, hurried; /* links to live nodes; elections after a closed link */
     uint64_t uploads, chunks; /* of large values: that were begun; that are there in the end */
     uint64_t history[CHECKED_KINDS];
     uint32_t nodes;
