@@ -26,6 +26,7 @@
 #include "base/point.h"
 #include "base/version.h"
 #include "client/file_access.h"
+#include "fuse/file/unlinks.h"
 #include "fuse/file/writeback.h"
 #include "fuse/sys/host.h"
 #include "fuse/sys/notifier.h"
@@ -406,6 +407,7 @@ static int start(struct daemon *daemon)
     daemon->mount.counts_links = daemon->options.counts_links;
     daemon->mount.is_inplace = daemon->options.is_inplace;
     daemon->mount.pool.writeback.is_on = daemon->options.writes_back;
+    daemon->mount.pool.unlinks.is_on = daemon->options.defers_unlinks;
     set_defaults(&daemon->mount, &daemon->options);
     code = open_past(daemon);
     code = code == 0 && daemon->options.notifies ? open_notify(daemon) : code;
@@ -719,6 +721,7 @@ static int serve(struct daemon *daemon)
     unmount(daemon);
     cache_end(daemon->mount.cache);
     bool is_stored = writeback_end(&daemon->mount);
+    is_stored &= unlinks_end(&daemon->mount);
     return rescue_close() && is_stored ? 0 : EXIT_FAILED;
 }
 

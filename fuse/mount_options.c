@@ -46,6 +46,8 @@ const char mount_options_usage[] =
     "                   whole when it is closed); other processes can then see it half written\n"
     "  -o writeback     in a directory that this mount made in the last minute, close returns\n"
     "                   before a new file is stored; a crash can then lose closed files\n"
+    "  -o defer_unlink  unlink returns before a closed file is deleted; a failure is reported\n"
+    "                   later, by rmdir or by fsync of the directory\n"
     "  -o rescue=DIR    save changes that can never be stored in this local directory (default:\n"
     "                   CAIRN_RESCUE_DIR, or /var/lib/cairn-rescue for root and\n"
     "                   ~/.local/state/cairn-rescue for other users)\n"
@@ -397,6 +399,10 @@ static bool parse_option(const char *option, struct mount_options *out, char *er
     }
     if (strcmp(option, "writeback") == 0) {
         out->writes_back = true;
+        return true;
+    }
+    if (strcmp(option, "defer_unlink") == 0) {
+        out->defers_unlinks = true;
         return true;
     }
     if (strcmp(option, "notify") == 0 || strncmp(option, "notify=", 7) == 0) {

@@ -32,6 +32,7 @@ struct mount_options {
     bool counts_links; /* of folders */
     bool is_inplace;
     bool writes_back;
+    bool defers_unlinks;
     bool notifies;
     char notify_directory[MAPPING_PATH_MAX]; /* in the mount, without a slash at either end */
     enum mount_caching caching;

@@ -14,7 +14,7 @@
  * B6  A file that has lost bytes is *damaged* (damage.c). If the nodes have refused a closed file
  *     for good, the directories above it are incomplete too (writeback.c, W5).
  * B7  A wait for all turns also lasts until no earlier change that has timed out, such as the unlink
- *     of a lock file, can be applied any more.
+ *     of a lock file, can be applied any more, and until earlier deferred unlinks have ended.
  *
  * Turns and waits end only in backlog_tick, so no caller meets a callback or a freed data. */
 #include "backlog.h"
@@ -31,6 +31,7 @@
 #include "fuse/op/errors.h"
 #include "rescue.h"
 #include "task.h"
+#include "unlinks.h"
 #include "writeback.h"
 
 enum {
@@ -273,7 +274,8 @@ static void end_wait(struct wait *wait, int error)
 void data_await_closed(struct mount *mount, data_done done, void *arg)
 {
     uint64_t doubts = write_guard_doubts(mount->cairn);
-    if (mount->pool.backlog.turn_count == 0 && write_guard_is_settled(mount->cairn, doubts)) {
+    bool is_empty = mount->pool.backlog.turn_count == 0 && mount->pool.unlinks.count == 0;
+    if (is_empty && write_guard_is_settled(mount->cairn, doubts)) {
         done(arg, 0);
     } else {
         add_wait(mount, (struct wait){ .doubts = doubts, .done = done, .arg = arg });
@@ -317,6 +319,7 @@ static struct wait *find_ended_wait(struct mount *mount)
         first = first == UINT64_MAX ? TURN(link)->serial : first;
         first_untold = TURN(link)->is_untold ? TURN(link)->serial : first_untold;
     }
+    first = unlinks_oldest(mount) < first ? unlinks_oldest(mount) : first;
     LIST_FOR(link, &self->waits)
     {
         /* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): end_wait unlinks what it frees */

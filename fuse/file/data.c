@@ -61,6 +61,7 @@ void data_pool_init(struct data_pool *pool)
     list_init(&pool->backlog.turns);
     list_init(&pool->backlog.waits);
     list_init(&pool->writeback.losses);
+    list_init(&pool->unlinks.pending);
 }
 
 uint64_t data_bytes_max(const struct mount *mount)

@@ -4,6 +4,7 @@
 
 #include "base/list.h"
 #include "buffer.h"
+#include "fuse/op/op_queue.h"
 
 /* backlog.c */
 struct backlog {
@@ -28,6 +29,14 @@ struct writeback {
     unsigned loss_count;
 };
 
+/* unlinks.c */
+struct unlinks {
+    bool is_on;
+    struct list pending; /* oldest first */
+    unsigned count;
+    struct op_queue waiters;
+};
+
 struct data_pool {
     struct list all; /* struct data */
     struct buffer_budget budget;
@@ -39,6 +48,7 @@ struct data_pool {
     struct backlog backlog;
     struct damage damage;
     struct writeback writeback;
+    struct unlinks unlinks;
 };
 
 void data_pool_init(struct data_pool *pool);

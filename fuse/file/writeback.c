@@ -14,7 +14,7 @@
  * W4  After a loss, its user's renames, links, symlinks, removals and fsyncs fail with EIO, until an
  *     fsync of a directory above the file has reported it. One failure would not be enough: any
  *     other process could use it up, and `rm -r` goes on after an error. The error is EDQUOT instead
- *     if a quota caused the loss.
+ *     if a quota caused the loss. A deferred unlink that fails (unlinks.c) is such a loss too.
  * W5  A directory above a lost file cannot be renamed or synced, until this mount has stored other
  *     contents under the file's name, or until its directory is removed. A removal that came first
  *     has caused the loss, and does not end it: the rest of the new tree still lacks the file.
@@ -86,19 +86,24 @@ static bool belongs_in(const struct loss *loss, const struct inode *directory)
            (is_removed(loss->directory) && strcmp(loss->directory->path, directory->path) == 0);
 }
 
-static struct loss *add_loss(struct data *data)
+static struct loss *add_loss_of(struct mount *mount, const struct inode *inode)
 {
-    struct writeback *self = &data->mount->pool.writeback;
-    const struct inode *inode = data->inode;
+    struct writeback *self = &mount->pool.writeback;
     size_t size = strlen(inode->name) + 1;
     struct loss *loss = mem_zalloc(sizeof *loss + size);
     place_loss(loss, inode->parent);
-    loss->serial = ++data->mount->pool.last_serial;
-    loss->data_serial = data->serial;
-    loss->was_empty = data_size(data) == 0;
+    loss->serial = ++mount->pool.last_serial;
     memcpy(loss->name, inode->name, size);
     list_append(&self->losses, &loss->link);
     self->loss_count++;
+    return loss;
+}
+
+static struct loss *add_loss(struct data *data)
+{
+    struct loss *loss = add_loss_of(data->mount, data->inode);
+    loss->data_serial = data->serial;
+    loss->was_empty = data_size(data) == 0;
     return loss;
 }
 
@@ -122,6 +127,19 @@ void writeback_note_loss(struct data *data, int error)
         "and removals fail until `sync MOUNTPOINT` has reported it; then write the file again "
         "or remove its directory\"",
         data->inode->path, (unsigned)user, strerror(error));
+}
+
+void writeback_note_failed_unlink(struct mount *mount, const struct inode *inode, uid_t user,
+                                  const char *reason)
+{
+    struct loss *loss = add_loss_of(mount, inode);
+    loss->user = user;
+    loss->error = EIO;
+    loss->is_ended = true; /* no file is missing, so W5 does not apply */
+    host_log(LOG_ERR,
+             "a deferred unlink failed path=%s uid=%u error=\"%s\" advice=\"this user's renames "
+             "and removals fail until `sync MOUNTPOINT` has reported it\"",
+             inode->path, (unsigned)user, reason);
 }
 
 static bool is_missed(const struct loss *loss)
@@ -269,7 +287,7 @@ void writeback_note_mkdir(struct mount *mount, struct inode *directory)
 }
 
 /* After a loss, programs should see further errors themselves. */
-static bool may_risk(const struct mount *mount, uid_t user)
+bool writeback_may_risk(const struct mount *mount, uid_t user)
 {
     return mount->pool.writeback.loss_count < LOSSES_MAX && find_unreported(mount, user) == 0;
 }
@@ -278,7 +296,7 @@ bool writeback_covers(const struct mount *mount, const struct inode *directory,
                       const struct creator *creator)
 {
     return directory->new_until_us != 0 && clock_now_us() < directory->new_until_us &&
-           !(creator->flags & O_APPEND) && may_risk(mount, creator->uid);
+           !(creator->flags & O_APPEND) && writeback_may_risk(mount, creator->uid);
 }
 
 void writeback_cover(struct data *data)
@@ -303,7 +321,7 @@ bool writeback_start(struct data *data)
     /* The failure of an earlier commit could drop the changes, and this one would then succeed. */
     bool is_first_commit = data->is_created && data->waiters == NULL && data->failures == 0;
     if (!data->is_covered || !is_first_commit || !data_can_be_stored(data) ||
-        data->changes.appends.count > 0 || !may_risk(data->mount, data->creator.uid) ||
+        data->changes.appends.count > 0 || !writeback_may_risk(data->mount, data->creator.uid) ||
         backlog->untold_count >= STORES_MAX ||
         backlog->untold_bytes + data_size(data) > STORE_BYTES_MAX) {
         return false;

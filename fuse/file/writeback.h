@@ -33,6 +33,11 @@ void op_check_writeback(struct op *op, op_step step);
 void writeback_note_loss(struct data *data, int error);
 /* The nodes have refused this closed file for good, with or without the option. */
 void writeback_note_gap(struct data *data);
+/* The delete of this file has failed, although the user's unlink has returned 0. */
+void writeback_note_failed_unlink(struct mount *mount, const struct inode *inode, uid_t user,
+                                  const char *reason);
+/* Whether a call of this user may return before its change is stored. */
+bool writeback_may_risk(const struct mount *mount, uid_t user);
 /* This mount has removed the name. */
 void writeback_note_unlink(struct mount *mount, const struct inode *directory, const char *name);
 /* Whether a file below this directory is lost, which is logged. Accepts NULL, and files. */

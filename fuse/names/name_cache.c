@@ -162,6 +162,14 @@ static struct cache_entry *find_tracked(struct cache *cache, struct span name)
     return kept != NULL ? container_of(kept, struct cache_entry, kept) : NULL;
 }
 
+void cache_drop_written(struct cache *cache, const struct mapping_target *target)
+{
+    struct cache_entry *entry = find_tracked(cache, cache_name_of(target));
+    if (entry != NULL) {
+        discard(cache, entry, DROP_WRITTEN);
+    }
+}
+
 static void touch(struct cache *cache, struct cache_entry *entry)
 {
     list_remove(&entry->used);

@@ -54,6 +54,9 @@ const struct cairn_meta *cache_record(struct cache *cache, const void *key, size
 /* The contents of that version of a small file. */
 const void *cache_value(struct cache *cache, const void *key, size_t key_size, uint64_t version);
 
+/* Drops a name whose write has been submitted. The library does that only when it sends it. */
+void cache_drop_written(struct cache *cache, const struct mapping_target *target);
+
 /* Acquires a lease on a directory, given as "" or a prefix that ends in '/'. Returns NULL if there
  * is nothing to wait for. Otherwise `done` is called with error 0, whether the lease was granted or
  * not. Lease a new directory as a tree before creating it, so that its contents are known. */

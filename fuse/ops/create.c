@@ -12,6 +12,7 @@
 #include "client/file_access.h"
 #include "fuse/file/description.h"
 #include "fuse/file/pages.h"
+#include "fuse/file/unlinks.h"
 #include "fuse/file/writeback.h"
 #include "fuse/inode/known.h"
 #include "fuse/names/dir_name.h"
@@ -116,7 +117,8 @@ static void create_name(struct op *op, int error)
     struct create *self = OP_STATE(struct create, op);
     struct name *name = &self->name;
     struct inode_table *table = &op->mount->inodes;
-    if (error == 0 && op_await_rename(op, name->directory, create_name)) {
+    if (error == 0 && (op_await_rename(op, name->directory, create_name) ||
+                       op_await_unlink_of(op, name, create_name))) {
         return;
     }
     error = error != 0 ? error : name_check_new(name, op->mount, false);

@@ -9,6 +9,7 @@
 #include "fuse/file/damage.h"
 #include "fuse/file/name_lock.h"
 #include "fuse/file/pages.h"
+#include "fuse/file/unlinks.h"
 #include "fuse/file/writeback.h"
 #include "fuse/inode/known.h"
 #include "fuse/names/dir_time.h"
@@ -174,7 +175,8 @@ static void link_paused(struct op *op, int error)
 static void link_enter(struct op *op, int error)
 {
     struct link *self = OP_STATE(struct link, op);
-    if (!op_failed(op, error) && !op_await_rename(op, self->name.directory, link_enter)) {
+    if (!op_failed(op, error) && !op_await_rename(op, self->name.directory, link_enter) &&
+        !op_await_unlink_of(op, &self->name, link_enter)) {
         file_pause(op, &self->pause, self->file.inode, link_paused);
     }
 }

@@ -16,6 +16,7 @@
 
 #include "base/mem.h"
 #include "fuse/file/pages.h"
+#include "fuse/file/unlinks.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/revoke.h"
 #include "fuse/names/name_cache.h"
@@ -64,8 +65,9 @@ static void lookup_finish(struct op *op)
 
 static void lookup_again(struct op *op, int error)
 {
-    if (!op_failed(op, error)) {
-        op_find_name(op, &OP_STATE(struct lookup, op)->name, lookup_found);
+    struct name *name = &OP_STATE(struct lookup, op)->name;
+    if (!op_failed(op, error) && !op_await_unlink_of(op, name, lookup_again)) {
+        op_find_name(op, name, lookup_found);
     }
 }
 
@@ -372,6 +374,9 @@ static void lookup_fail(struct lookup *self, int error)
 static void lookup_found(struct op *op, int error)
 {
     struct lookup *self = OP_STATE(struct lookup, op);
+    if (error == 0 && op_await_unlink_of(op, &self->name, lookup_again)) {
+        return; /* it was deferred during this lookup */
+    }
     struct inode *inode = inode_child(&op->mount->inodes, self->name.directory, self->name.text);
     if (error != 0 || !file_is_unstored(inode)) {
         inode = error == 0 ? name_get(&self->name, op->mount) : NULL;

@@ -10,6 +10,7 @@
 #include <sys/sysmacros.h>
 
 #include "base/check.h"
+#include "fuse/file/unlinks.h"
 #include "fuse/file/writeback.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
@@ -118,7 +119,8 @@ static void make_send(struct op *op, int error)
     struct make *self = OP_STATE(struct make, op);
     struct name *name = &self->name;
     bool is_directory = S_ISDIR(self->mode);
-    if (error == 0 && op_await_rename(op, name->directory, make_send)) {
+    if (error == 0 && (op_await_rename(op, name->directory, make_send) ||
+                       op_await_unlink_of(op, name, make_send))) {
         return;
     }
     error = error != 0 ? error : name_check_new(name, op->mount, is_directory);

@@ -14,6 +14,7 @@
 
 #include "base/check.h"
 #include "fsformat/xattr_list.h"
+#include "fuse/file/unlinks.h"
 #include "fuse/file/writeback.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
@@ -106,14 +107,24 @@ static void fsyncdir_reply(struct op *op, int error)
     }
 }
 
-/* Changes to a directory are durable when they return, except new files under -o writeback. */
+static void fsyncdir_await_unlinks(struct op *op, int error)
+{
+    const struct inode *directory = OP_STATE(struct fsyncdir, op)->directory;
+    if (!op_failed(op, error) && !op_await_unlinks_within(op, directory->path, directory->path_size,
+                                                          fsyncdir_await_unlinks)) {
+        fsyncdir_reply(op, 0);
+    }
+}
+
+/* Changes to a directory are durable when they return, except new files under -o writeback and
+ * removals under -o defer_unlink. */
 void ops_fsyncdir(fuse_req_t request, fuse_ino_t number, int only_data, struct fuse_file_info *file)
 {
     const struct knode *knode = mount_knode(request, number);
     if (knode != NULL) {
         struct fsyncdir *self = OP_START(struct fsyncdir, request, NULL);
         self->directory = knode->inode;
-        op_await_writeback(&self->op, fsyncdir_reply);
+        op_await_writeback(&self->op, fsyncdir_await_unlinks);
     }
 }
 
@@ -274,8 +285,18 @@ static void readdir_sought(struct op *op, int error)
     }
 }
 
+static void readdir_unlinked(struct op *op, int error)
+{
+    if (!op_failed(op, error)) {
+        readdir_read(OP_STATE(struct readdir, op));
+    }
+}
+
 static void readdir_read(struct readdir *self)
 {
+    if (op_await_unlinks_in(&self->op, self->directory, readdir_unlinked)) {
+        return;
+    }
     follow_rename(self);
     self->marker_version = inode_marker_version(self->directory);
     op_seek(&self->op, self->dir, sought(self), readdir_sought);

@@ -2,12 +2,14 @@
  *
  * The condition names what was last seen under the name. If it fails, the name is looked up again.
  * A removal never follows a file that was renamed, or `mv` and `rm` on two hosts would both succeed.
+ * With `-o defer_unlink`, the reply may come before the delete's (file/unlinks.c).
  */
 #include <errno.h>
 
 #include "dentry_change.h"
 #include "fsformat/xattr_list.h"
 #include "fuse/file/holder.h"
+#include "fuse/file/unlinks.h"
 #include "fuse/file/writeback.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
@@ -46,12 +48,17 @@ static void removal_finish(struct op *op)
     release(self);
 }
 
-static void removal_reply(struct removal *self)
+static void reply_removed(struct removal *self)
 {
     dentry_change_removed(self->op.mount, &self->name);
-    writeback_note_unlink(self->op.mount, self->name.directory, self->name.text);
     parent_left(&self->op, &self->name);
     op_fail(&self->op, 0);
+}
+
+static void removal_reply(struct removal *self)
+{
+    writeback_note_unlink(self->op.mount, self->name.directory, self->name.text);
+    reply_removed(self);
 }
 
 static bool is_outdated(const struct cairn_result *result)
@@ -117,7 +124,11 @@ static void unlink_send(struct op *op, int error)
         deletion.id = meta->id;
     }
     parent_adjust(&self->parent, op->mount, &deletion);
-    op_request(op, &deletion, unlink_deleted);
+    if (unlinks_defer(op, &self->name, self->inode, &deletion)) {
+        reply_removed(self);
+    } else {
+        op_request(op, &deletion, unlink_deleted);
+    }
 }
 
 static void unlink_kept(struct op *op, int error)
@@ -195,7 +206,8 @@ static void unlink_enter(struct op *op, int error)
 {
     struct removal *self = OP_STATE(struct removal, op);
     struct name *name = &self->name;
-    if (error == 0 && op_await_rename(op, name->directory, unlink_enter)) {
+    if (error == 0 && (op_await_rename(op, name->directory, unlink_enter) ||
+                       op_await_unlink_of(op, name, unlink_enter))) {
         return;
     }
     struct inode *inode =
@@ -316,12 +328,21 @@ static void rmdir_enter(struct op *op, int error)
     }
 }
 
+static void rmdir_await_unlinks(struct op *op, int error)
+{
+    const struct mapping_path *path = &OP_STATE(struct removal, op)->name.found.path;
+    if (!op_failed(op, error) &&
+        !op_await_unlinks_within(op, path->text, path->size, rmdir_await_unlinks)) {
+        op_check_writeback(op, rmdir_enter);
+    }
+}
+
 void ops_rmdir(fuse_req_t request, fuse_ino_t parent, const char *name)
 {
     struct removal *self = OP_START(struct removal, request, removal_finish);
     int error = name_init_locked(&self->name, &self->op, parent, name);
     if (!op_failed(&self->op, error) &&
         !op_refuse_timed_names(&self->op, &self->name, NULL, false)) {
-        op_check_writeback(&self->op, rmdir_enter);
+        rmdir_await_unlinks(&self->op, 0);
     }
 }

@@ -24,6 +24,7 @@
 #include "fuse/file/damage.h"
 #include "fuse/file/holder.h"
 #include "fuse/file/name_lock.h"
+#include "fuse/file/unlinks.h"
 #include "fuse/file/writeback.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
@@ -681,11 +682,25 @@ static void source_paused(struct op *op, int error)
     }
 }
 
+static void unlinks_ended(struct op *op, int error)
+{
+    if (!op_failed(op, error)) {
+        op_check_writeback(op, written_back); /* one of them may have failed */
+    }
+}
+
+static bool awaits_unlinks(struct op *op, const struct side *side)
+{
+    const struct mapping_path *path = &side->name.found.path;
+    return op_await_unlinks_within(op, path->text, path->size, unlinks_ended);
+}
+
 static void enter(struct op *op, int error)
 {
     struct rename *self = OP_STATE(struct rename, op);
     if (!op_failed(op, error) && !op_await_rename(op, self->from.name.directory, enter) &&
-        !op_await_rename(op, self->to.name.directory, enter)) {
+        !op_await_rename(op, self->to.name.directory, enter) && !awaits_unlinks(op, &self->from) &&
+        !awaits_unlinks(op, &self->to)) {
         pause_side(op, &self->from, source_paused);
     }
 }

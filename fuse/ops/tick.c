@@ -94,6 +94,6 @@ int mount_timeout_ms(const struct mount *mount)
 bool mount_commit_all(struct mount *mount)
 {
     bool is_writing = dir_time_flush(mount, UINT64_MAX);
-    return backlog_finish(mount) || is_writing ||
+    return backlog_finish(mount) || is_writing || mount->pool.unlinks.count > 0 ||
            (mount->locks != NULL && locks_finish(mount->locks));
 }

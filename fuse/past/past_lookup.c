@@ -14,6 +14,7 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/point.h"
+#include "fuse/file/unlinks.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
 #include "fuse/names/dir_time.h"
@@ -574,12 +575,16 @@ static void snapshot_created(struct op *op, int status)
     }
 }
 
-/* The snapshot must have the directory times that this mount has shown. */
+/* The snapshot must have the directory times that this mount has shown, and no file that it has
+ * removed. */
 static void create_snapshot(struct op *op, int error)
 {
-    if (error != 0) {
-        op_fail(op, error);
-    } else if (dir_time_flush(op->mount, op->started_us)) {
+    const struct past_inode *directory = OP_STATE(struct past_op, op)->inode;
+    if (op_failed(op, error) ||
+        op_await_unlinks_within(op, directory->path, directory->path_size, create_snapshot)) {
+        return;
+    }
+    if (dir_time_flush(op->mount, op->started_us)) {
         op_queue_wait(op, &op->mount->dir_time_waiters, OP_UNTIL_KILLED, create_snapshot);
     } else {
         change_snapshot(op, CAIRN_HISTORY_SNAPSHOT_CREATE, snapshot_created);
