@@ -14,6 +14,7 @@ sim_passes('simfs', 'the scripted races',                             '--seed', 
 sim_passes('simfs', 'open files follow their model',                  '--seed', 5);
 sim_passes('simfs', 'also with -o inplace',                           '--seed', 25);
 sim_passes('simfs', 'published trees are complete with -o writeback', '--seed', 20);
+sim_passes('simfs', 'removed files are gone with -o defer_unlink',    '--seed', 8);
 
 my $out = sim_passes('simfs', 'fixed seeds have no violation', qw(--first 1000 --seeds 6));
 like $out, qr/^determinism: [1-9]/m, 'one of them runs twice, with the same trace';

@@ -15,6 +15,7 @@ sim_passes('simfs', 'a repeated open meets a rename on its own host', qw(--seed 
 sim_passes('simfs', 'open files follow their model',                  '--seed', $_) for 15, 35, 45;
 sim_passes('simfs', 'also with -o inplace',                           '--seed', 125);
 sim_passes('simfs', 'published trees are complete with -o writeback', '--seed', $_) for 40, 60;
+sim_passes('simfs', 'removed files are gone with -o defer_unlink',    qw(--like 28 --first 1 --seeds 4));
 sim_passes('simfs', 'lost partitions give no wrong answer', qw(--bias lost --first 1 --seeds 6));
 sim_passes('simfs', 'locks have one holder, and writes are kept', qw(--bias locks --first 1 --seeds 40));
 sim_passes('simfs', 'a database in WAL mode loses no commit',     qw(--bias wal --first 1 --seeds 10));

@@ -164,3 +164,8 @@ int actor_create(struct actor *actor, const char *path, const void *value, size_
 {
     return request_if(actor, CAIRN_PUT, CAIRN_IF_ABSENT, path, value, size, NULL);
 }
+
+int actor_overwrite(struct actor *actor, const char *path, const void *value, size_t size)
+{
+    return request_if(actor, CAIRN_PUT, CAIRN_IF_PRESENT, path, value, size, NULL);
+}

@@ -125,6 +125,7 @@ void machine_mount(struct machine *machine)
     mount->timeout_ms = timeout_ms;
     mount->is_inplace = daemon->options.is_inplace;
     mount->pool.writeback.is_on = daemon->options.writes_back;
+    mount->pool.unlinks.is_on = daemon->options.defers_unlinks;
     mount->maps_direct = !machine->is_linux_6_1;
     mount->notifier = notifier_new(NULL, "");
     if (daemon->options.caching != MOUNT_CACHES_NEVER) {

@@ -32,14 +32,16 @@ enum {
     FILES_EVERY = 10,     /* seeds: 5, 15 and so on */
     INPLACE_EVERY = 50,   /* seeds: 25, 75 and so on */
     WRITEBACK_EVERY = 20, /* seeds: 20, 40 and so on */
+    REMOVALS_EVERY = 20,  /* seeds: 8, 28 and so on */
     LOCKS_EVERY = 20,     /* seeds: 4, 24 and so on */
     FILES_MAX_S = 3600,   /* with all replays */
     LINUX_6_1_EVERY = 3,  /* seeds: 2, 5 and so on */
 };
 
-static const struct mount_workload *const workloads[RUN_WORKLOADS] = { &mount_names,   &mount_log,
-                                                                       &mount_counter, &mount_rmdir,
-                                                                       &mount_trees,   &mount_wal };
+static const struct mount_workload *const workloads[RUN_WORKLOADS] = {
+    &mount_names, &mount_log, &mount_counter,  &mount_rmdir,
+    &mount_trees, &mount_wal, &mount_removals,
+};
 
 /* A process runs one seed. Daemons cannot be freed, so the run stays reachable from here. */
 static struct run *the_run;
@@ -90,6 +92,7 @@ static void run_bend(struct world *world)
     run->checks_files = like % FILES_EVERY == FILES_EVERY / 2;
     run->is_inplace = like % INPLACE_EVERY == INPLACE_EVERY / 2;
     run->writes_back = like % WRITEBACK_EVERY == 0;
+    run->defers_unlinks = options->bias == BIAS_DRAWN && like % REMOVALS_EVERY == 8;
     run->is_calm = run->is_scripted || run->checks_files || random_percent(shape, CALM_PERCENT);
     bool strikes_nodes = !run->is_calm && random_percent(shape, 60);
     memset(world->may_strike, 0, sizeof world->may_strike);
@@ -149,6 +152,7 @@ static void draw_load(struct run *run)
         (uint32_t)(run->world->trouble_us * (BURST_STEPS_MAX + 1) / 2 / STEPS_PER_ACTOR);
     run->sole_workload = run->world->options->bias == BIAS_WAL ? RUN_WAL
                          : run->writes_back                    ? RUN_TREES
+                         : run->defers_unlinks                 ? RUN_REMOVALS
                                                                : 0;
     run->weights[run->sole_workload] = run->sole_workload != 0;
     if (run->is_scripted || run->checks_files || run->sole_workload != 0) {
@@ -217,9 +221,10 @@ static void add_machine(struct run *run)
     snprintf(machine->options, sizeof machine->options, "timeout=%ums,%s%s%s", run->timeout_ms,
              run->is_scripted || random_one_in(&run->shape, run->checks_locks ? 3 : 8) ? "noac"
                                                                                        : "ac",
-             run->is_inplace    ? ",inplace"
-             : run->writes_back ? ",writeback"
-                                : "",
+             run->is_inplace       ? ",inplace"
+             : run->writes_back    ? ",writeback"
+             : run->defers_unlinks ? ",defer_unlink"
+                                   : "",
              run->hard_hosts >> number & 1 ? ",hard" : "");
     machine->is_linux_6_1 = run->is_linux_6_1;
     machine->jiffy_us = jiffies_us[random_below(&run->shape, 3)];
@@ -459,6 +464,8 @@ static void run_scripts(struct run *run)
     run_alone(&run->actors[0], script_truncate_beside_reader);
     run_alone(&run->actors[0], script_create_during_removals);
     run_alone(&run->actors[0], script_unlink_after_unlock);
+    run_alone(&run->actors[0], script_stat_beside_writer);
+    run_alone(&run->actors[0], script_open_timed_files);
 }
 
 static void run_live(struct world *world)

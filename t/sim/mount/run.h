@@ -36,9 +36,10 @@ struct mount_workload {
 };
 
 extern const struct mount_workload mount_names, mount_log, mount_counter, mount_rmdir, mount_trees,
-    mount_wal;
-/* A run mixes the first four. The others run alone: with -o writeback, and with --bias wal. */
-enum { RUN_MIXED_WORKLOADS = 4, RUN_TREES = 4, RUN_WAL = 5, RUN_WORKLOADS = 6 };
+    mount_wal, mount_removals;
+/* A run mixes the first four. The others run alone: with -o writeback, with --bias wal, and with
+ * -o defer_unlink. */
+enum { RUN_MIXED_WORKLOADS = 4, RUN_TREES = 4, RUN_WAL = 5, RUN_REMOVALS = 6, RUN_WORKLOADS = 7 };
 
 struct run {
     struct world *world;
@@ -64,6 +65,7 @@ struct run {
     bool checks_locks;    /* locks/site.c does */
     bool is_inplace;      /* the hosts mount with -o inplace */
     bool writes_back;     /* with -o writeback */
+    bool defers_unlinks;  /* with -o defer_unlink */
     bool is_linux_6_1;    /* on all hosts */
     bool is_ending;
     struct schedule_event strike, heal;
@@ -101,6 +103,8 @@ int actor_request(struct actor *actor, enum cairn_verb verb, const char *path, c
                   size_t size, uint8_t *out);
 /* A plain client's put if the key is absent. Returns 0, -EEXIST or -EIO. */
 int actor_create(struct actor *actor, const char *path, const void *value, size_t size);
+/* Its put if the key exists. Returns 0, -ENOENT or -EIO. */
+int actor_overwrite(struct actor *actor, const char *path, const void *value, size_t size);
 
 /* --- scripts.c: the main functions of the first actor's fiber */
 
@@ -120,6 +124,13 @@ void script_unlink_after_unlock(struct fiber *fiber);
 /* --- spool.c: one more such script */
 
 void script_share_spool(struct fiber *fiber);
+/* Mounts again with a cache, and sets the latency of the host's links. Returns its last actor. */
+struct actor *run_remount(struct run *run, struct machine *machine, uint32_t latency_us);
+
+/* --- cached/neighbour.c: two more, which must run in this order */
+
+void script_stat_beside_writer(struct fiber *fiber);
+void script_open_timed_files(struct fiber *fiber);
 
 /* --- files_sim.c: the main function of the plain client's fiber */
 

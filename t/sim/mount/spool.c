@@ -47,13 +47,12 @@ static void take_jobs(struct fiber *fiber)
     }
 }
 
-/* Mounts again with a cache and fast links. Returns the host's last actor. */
-static struct actor *remount(struct run *run, struct machine *machine)
+struct actor *run_remount(struct run *run, struct machine *machine, uint32_t latency_us)
 {
     struct actor *last = NULL;
     for (uint32_t node = 0; node < run->world->node_count; node++) {
-        run->world->network.latency_us[node][machine->caller.env->machine] = LATENCY_US;
-        run->world->network.latency_us[machine->caller.env->machine][node] = LATENCY_US;
+        run->world->network.latency_us[node][machine->caller.env->machine] = latency_us;
+        run->world->network.latency_us[machine->caller.env->machine][node] = latency_us;
     }
     machine_kill(machine, ENV_SIM_CRASH);
     snprintf(machine->options, sizeof machine->options, "ac");
@@ -95,7 +94,7 @@ void script_share_spool(struct fiber *fiber)
         spool.taken[job] = 0;
     }
     for (uint32_t host = 0; host < HOSTS; host++) {
-        spool.takers[host] = remount(run, &run->machines[host]);
+        spool.takers[host] = run_remount(run, &run->machines[host], LATENCY_US);
         CHECK(spool.takers[host] != director);
     }
     fiber_sleep(fiber, 2 * (uint64_t)CACHE_LEASE_US); /* the former mounts' leases expire */

@@ -24,6 +24,7 @@ struct vfs {
     uint64_t attr_version, owners;
     pid_t last_pid;
     struct list unread, unanswered; /* requests */
+    uint64_t request_count;         /* that the daemon has read */
     bool is_renaming;               /* s_vfs_rename_mutex */
     struct list rename_waiters;
 };

@@ -252,6 +252,7 @@ bool vfs_dispatch(struct vfs *vfs)
     struct fuse_req *request = container_of(link, struct fuse_req, link);
     list_append(&vfs->unanswered, link);
     request->is_read = true;
+    vfs->request_count++;
     log_request(request, "received");
     char names[2][VFS_NAME_BYTES] = { "", "" };
     memcpy(names[0], request->name ? request->name : "", request->name ? strlen(request->name) : 0);
