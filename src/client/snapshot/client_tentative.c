@@ -29,6 +29,11 @@ bool tentative_snapshot_is_exact(const struct cairn_snapshot *snapshot)
     return core_tentative_is_exact(snapshot->cairn->core, snapshot->id);
 }
 
+void cairn_check_lease_reads(struct cairn *cairn)
+{
+    cairn->core->checks_lease_reads = true;
+}
+
 static void on_verdict(void *arg, int status)
 {
     *(struct client_waiting *)arg = (struct client_waiting){ .is_done = true, .status = status };

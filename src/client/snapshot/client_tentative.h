@@ -13,6 +13,6 @@ bool tentative_snapshot_is_exact(const struct cairn_snapshot *snapshot);
  * commit does with its conditions. From feature level 15 on, those gets are sent as tentative reads.
  * They then need no read lease, which would delay failovers, but may return outdated results just
  * after an election. */
-void tentative_check_lease_reads(struct cairn *cairn);
+void cairn_check_lease_reads(struct cairn *cairn);
 
 #endif

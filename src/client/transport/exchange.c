@@ -111,12 +111,25 @@ static bool is_special_read(const struct operation *operation)
     return operation->space != CAIRN__V1__SPACE__KEYS || internal_key_is_inside(operation->key);
 }
 
+/* Whether a lease read is sent as a tentative read; see cairn_check_lease_reads. */
+static bool is_checked_later(const struct core *core, const struct operation *operation)
+{
+    return core->checks_lease_reads && operation->consistency == CAIRN_LEASE &&
+           operation->space == CAIRN__V1__SPACE__KEYS &&
+           core->topology->feature_level >= LEVEL_0_4;
+}
+
+static uint8_t sent_consistency(const struct core *core, const struct operation *operation)
+{
+    return is_checked_later(core, operation) ? CORE_TENTATIVE : operation->consistency;
+}
+
 static void send_special_read(struct core *core, struct link *link, struct frame *frame,
                               const struct operation *operation)
 {
     Cairn__V1__GetRequest get = CAIRN__V1__GET_REQUEST__INIT;
     get.key = binary(operation->key);
-    get.consistency = (Cairn__V1__Consistency)operation->consistency;
+    get.consistency = (Cairn__V1__Consistency)sent_consistency(core, operation);
     get.space = (Cairn__V1__Space)operation->space;
     get.id = operation->id;
     get.ancestors = binary(operation->ancestors);
@@ -136,7 +149,7 @@ static void send_read(struct core *core, struct link *link, struct frame *frame,
         return;
     }
     struct get_question get = { .key = operation->key,
-                                .consistency = operation->consistency,
+                                .consistency = sent_consistency(core, operation),
                                 .meta_only = operation->verb == CAIRN_GET_META,
                                 .max_staleness_ms = operation->max_staleness_ms };
     uint8_t packed[GET_QUESTION_BYTES];
@@ -357,7 +370,7 @@ static void pack_operation(struct core *core, struct operation *operation,
     out->value_size = (uint32_t)operation->value.size;
     out->condition = (Cairn__V1__Condition)operation->condition;
     out->version = operation->version;
-    out->consistency = (Cairn__V1__Consistency)operation->consistency;
+    out->consistency = (Cairn__V1__Consistency)sent_consistency(core, operation);
     out->max_staleness_ms = operation->max_staleness_ms;
     if (operation->is_write) {
         out->ack = (Cairn__V1__Ack)operation->ack;
@@ -408,10 +421,10 @@ static void exchange_send_multi(struct core *core, struct link *link, struct ope
     link_send_frame(core, link, &frame, &request.base, payloads, payload_count);
 }
 
-static bool may_share(const struct operation *operation)
+static bool may_share(const struct core *core, const struct operation *operation)
 {
     return operation->verb <= CAIRN_GET_META && operation->call->count == 1 &&
-           operation->consistency < CAIRN_STALE && !is_special_read(operation);
+           sent_consistency(core, operation) < CAIRN_STALE && !is_special_read(operation);
 }
 
 /* Sends gets in one frame, which has no id of its own. */
@@ -463,7 +476,7 @@ void exchange_send_queue(struct core *core, struct link *link)
             operation_retry(core, operation, ERR_TIMEOUT, true);
             continue;
         }
-        if (may_share(operation)) {
+        if (may_share(core, operation)) {
             gets[get_count++] = operation;
             if (get_count == GETS_PAGE_QUESTIONS) {
                 exchange_send_gets(core, link, gets, get_count);
@@ -577,13 +590,12 @@ static bool operation_answer(struct core *core, struct operation *operation,
     struct cairn_result *result =
         &operation->call->results[operation - operation->call->operations];
     result->existed = outcome->existed;
-    result->staleness_ms = outcome->staleness_ms;
+    result->staleness_ms = operation->consistency == CAIRN_STALE ? outcome->staleness_ms : 0;
     result->meta.version = outcome->version;
     result->meta.time_us = hlc_to_us(outcome->time);
     result->meta.size = outcome->size;
     if (operation->consistency == CORE_TENTATIVE) {
         tentative_note_get(core, operation, outcome->staleness_ms);
-        result->staleness_ms = 0;
     }
     if (outcome->meta) {
         exchange_take_meta(outcome->meta, &result->meta);
@@ -999,7 +1011,10 @@ void exchange_lost(struct core *core, struct flight *flight)
         operation->refusal = 0; /* it is asked again, to learn what became of it */
         operation->avoid = flight->link->node_id;
         if (operation->state == OPERATION_SENT && !operation->flight_count) {
-            operation_retry(core, operation, ERR_CLOSED, false);
+            /* Another node holds it until there is a primary, so the first retry needs no pause. */
+            bool is_first = operation->retries == 0;
+            operation->retries += is_first;
+            operation_retry(core, operation, ERR_CLOSED, is_first);
         }
     }
 }
