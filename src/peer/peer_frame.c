@@ -200,7 +200,8 @@ static uint8_t *pack_message(uint8_t *at, const struct raft_message *message)
     put_u64(at + 100, message->digest);
     put_u64(at + 108, message->episode);
     at[116] = message->is_full;
-    memset(at + 117, 0, PEER_MESSAGE_BYTES - 117);
+    at[117] = message->no_lease;
+    memset(at + 118, 0, PEER_MESSAGE_BYTES - 118);
     return at + PEER_MESSAGE_BYTES;
 }
 
@@ -209,7 +210,7 @@ static uint8_t *pack_beats(uint8_t *at, const struct peer *peer)
     for (size_t i = 0; i < peer->beat_count; i++, at += PEER_BEAT_BYTES) {
         const struct peer_beat *beat = &peer->beats[i];
         put_u32(at, beat->group);
-        put_u32(at + 4, beat->kind);
+        put_u32(at + 4, beat->kind | (beat->no_lease ? PEER_BEAT_NO_LEASE : 0));
         put_u64(at + 8, beat->term);
         put_u64(at + 16, beat->echo);
     }
@@ -250,6 +251,7 @@ static void unpack_message(const uint8_t *at, struct raft_message *message)
         .digest = get_u64(at + 100),
         .episode = get_u64(at + 108),
         .is_full = at[116] != 0,
+        .no_lease = at[117] != 0,
     };
 }
 
@@ -465,7 +467,7 @@ static bool check_beats(struct span payload, uint32_t count)
     }
     bool is_sound = true;
     for (uint32_t i = 0; i < count; i++, at += PEER_BEAT_BYTES) {
-        uint32_t kind = get_u32(at + 4);
+        uint32_t kind = get_u32(at + 4) & ~PEER_BEAT_NO_LEASE;
         is_sound &= kind >= PEER_BEAT && kind <= PEER_BEAT_REFUSED;
     }
     return is_sound;
@@ -511,10 +513,12 @@ static void hear_beats(struct span payload, const struct parts *parts,
     const uint8_t *at = payload.data + PEER_HEAD_BYTES;
     uint64_t stamp = get_u64(payload.data + 48);
     for (uint32_t i = 0; i < parts->beats; i++, at += PEER_BEAT_BYTES) {
+        uint32_t kind = get_u32(at + 4);
         struct peer_beat beat = { .group = get_u32(at),
-                                  .kind = (enum peer_beat_kind)get_u32(at + 4),
+                                  .kind = (enum peer_beat_kind)(kind & ~PEER_BEAT_NO_LEASE),
                                   .term = get_u64(at + 8),
-                                  .echo = get_u64(at + 16) };
+                                  .echo = get_u64(at + 16),
+                                  .no_lease = (kind & PEER_BEAT_NO_LEASE) != 0 };
         if (i + 1 < parts->beats) {
             events->ahead_of_beat(ctx, get_u32(at + PEER_BEAT_BYTES));
         }

@@ -507,7 +507,9 @@ bool peer_links_accept(struct peer_links *links, struct conn *conn, const struct
         if (link->conn) { /* the peer restarted, or noticed the loss first */
             struct conn *old = link->conn;
             conn_close(old);
+            link->is_replaced = true;
             on_close(link, old, ERR_CLOSED, "replaced by a new connection");
+            link->is_replaced = false;
         }
         link->conn = conn;
         link->connected_us = env_now_us(links->env);

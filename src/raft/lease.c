@@ -13,7 +13,7 @@ void lease_init(struct lease *lease, uint64_t now_ms, uint64_t timeout_ms, bool 
 
 void lease_enter_term(struct lease *lease)
 {
-    lease->append_ms = 0;
+    lease->append_ms = lease->asked_ms = 0;
     lease->was_ordered = false;
     memset(lease->peers, 0, sizeof lease->peers);
 }
@@ -22,6 +22,14 @@ void lease_promise(struct lease *lease, uint64_t now_ms, uint64_t timeout_ms)
 {
     if (lease->promise_until_ms < now_ms + timeout_ms) {
         lease->promise_until_ms = now_ms + timeout_ms;
+    }
+}
+
+void lease_heard_ask(struct lease *lease, uint64_t stamp, uint64_t now_ms, uint64_t timeout_ms)
+{
+    lease_promise(lease, now_ms, timeout_ms);
+    if (stamp > lease->asked_ms) {
+        lease->asked_ms = stamp;
     }
 }
 
@@ -58,21 +66,36 @@ void lease_heard_reply(struct lease *lease, int peer, uint64_t stamp, uint64_t e
     }
 }
 
+void lease_heard_promise(struct lease *lease, int peer, uint64_t echo, uint64_t now_ms)
+{
+    if (echo > lease->peers[peer].promised_ms && echo <= now_ms) {
+        lease->peers[peer].promised_ms = echo;
+    }
+}
+
 void lease_peer_reset(struct lease *lease, int peer)
 {
     lease->peers[peer].waiting_count = 0;
     lease->peers[peer].vouched_ms = 0;
+    lease->peers[peer].followed_ms = 0; /* it may be campaigning already */
 }
 
-uint64_t lease_confirmed(const struct lease *lease, int count, int self, uint64_t now_ms)
+static inline uint64_t time_of(const struct lease *lease, int peer, bool needs_promise)
+{
+    return needs_promise ? lease->peers[peer].promised_ms : lease->peers[peer].followed_ms;
+}
+
+static inline uint64_t majority_time(const struct lease *lease, int count, int self,
+                                     bool needs_promise, uint64_t now_ms)
 {
     if (count == 3) { /* nearly all groups, at nearly every event */
         int one = self == 0, other = self == 2 ? 1 : 2;
-        return lease_median(now_ms, lease->peers[one].followed_ms, lease->peers[other].followed_ms);
+        return lease_median(now_ms, time_of(lease, one, needs_promise),
+                            time_of(lease, other, needs_promise));
     }
     uint64_t sorted[LIMIT_REPLICAS]; /* newest first */
     for (int i = 0; i < count; i++) {
-        uint64_t value = i == self ? now_ms : lease->peers[i].followed_ms;
+        uint64_t value = i == self ? now_ms : time_of(lease, i, needs_promise);
         int at = i;
         for (; at > 0 && sorted[at - 1] < value; at--) {
             sorted[at] = sorted[at - 1];
@@ -80,6 +103,16 @@ uint64_t lease_confirmed(const struct lease *lease, int count, int self, uint64_
         sorted[at] = value;
     }
     return sorted[count / 2];
+}
+
+uint64_t lease_confirmed(const struct lease *lease, int count, int self, uint64_t now_ms)
+{
+    return majority_time(lease, count, self, false, now_ms);
+}
+
+uint64_t lease_promised(const struct lease *lease, int count, int self, uint64_t now_ms)
+{
+    return majority_time(lease, count, self, true, now_ms);
 }
 
 void lease_vouch(struct lease *lease, int count, uint64_t confirmed_ms)

@@ -126,6 +126,12 @@
  *       sees it where that index is applied. A suspect replica may have forgotten a vote: it doesn't ask
  *       and isn't answered (I14).
  *
+ *   I28 A follower that hears a leader is *loyal* for an election timeout: it neither campaigns nor
+ *       votes. That only avoids needless elections, and ends when the connection to the leader
+ *       closes (raft_leader_lost). A promise (raft/lease.h, L5) does not end then. A follower
+ *       without one is *hurried*: it campaigns at once, or after those that rank before it. It
+ *       still needs pre-votes, so a leader is replaced only if a majority has lost its connection.
+ *
  *   I16 Entries from the first hole (raft_holes) on are not acknowledged or counted for this
  *       replica; votes are compared by the true last (index, term), holes or not, so that an entry
  *       lives while its header is on a majority and its payload anywhere. A hole is erased only by
@@ -432,7 +438,7 @@ void raft_clock(struct raft *raft, uint64_t now_ms)
     raft->private->now_ms = max_u64(raft->private->now_ms, now_ms);
 }
 
-static bool may_campaign(const struct raft *raft)
+bool raft_may_campaign(const struct raft *raft)
 {
     bool gives_way = raft->needs_image || (raft->is_unfit && raft->config.replica_count > 1);
     return (!gives_way || raft->private->passed_over >= STAND_IN_AFTER) && /* I21 */
@@ -445,11 +451,13 @@ void raft_tick(struct raft *raft, uint64_t now_ms)
     raft_clock(raft, now_ms);
     if (raft->role == RAFT_LEADER) {
         raft_lead_tick(raft);
-    } else if (p->now_ms >= p->election_deadline_ms && !may_campaign(raft)) {
+    } else if (p->now_ms >= p->election_deadline_ms && !raft_may_campaign(raft)) {
+        raft->is_hurried = false;
         p->passed_over += p->passed_over < STAND_IN_AFTER;
         raft_become_follower(raft, raft->term, 0);
         raft_reset_election_timer(raft);
     } else if (p->now_ms >= p->election_deadline_ms) {
+        raft->is_hurried &= raft->role == RAFT_FOLLOWER; /* only the first attempt is */
         raft_become_pre_candidate(raft);
     } else if (raft->role == RAFT_PRE_CANDIDATE ||
                (raft->role == RAFT_CANDIDATE && p->state_durable)) {
@@ -482,6 +490,8 @@ void raft_entries_durable(struct raft *raft, uint64_t index, uint64_t term)
     raft->durable_index = index;
     if (raft->role == RAFT_LEADER) {
         raft_leader_advance_commit(raft);
+    } else if (raft->role == RAFT_PRE_CANDIDATE && raft->is_hurried) {
+        raft_campaign_ask(raft); /* its claim was shorter than its log (I6) */
     } else if (min_u64(p->verified, raft_sound_index(raft)) > p->acked) {
         p->ack_due = raft->role == RAFT_FOLLOWER;
     }

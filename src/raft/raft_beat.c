@@ -83,7 +83,8 @@ bool raft_beat_next(struct raft *raft, uint64_t *to, struct raft_beat *beat)
     *to = raft->progress[at].id;
     *beat = (struct raft_beat){ .term = raft->term,
                                 .stamp = raft->private->now_ms,
-                                .echo = raft->lease.peers[at].vouched_ms };
+                                .echo = raft->lease.peers[at].vouched_ms,
+                                .no_lease = !lease_is_asked(&raft->lease, raft->private->now_ms) };
     return true;
 }
 
@@ -107,7 +108,10 @@ bool raft_beat_hear(struct raft *raft, uint64_t leader, const struct raft_beat *
         return false;
     }
     struct raft_private *p = raft->private;
-    lease_promise(&raft->lease, p->now_ms, raft->config.election_timeout_ms);
+    raft_heard_leader(raft);
+    if (!beat->no_lease) {
+        lease_heard_ask(&raft->lease, beat->stamp, p->now_ms, raft->config.election_timeout_ms);
+    }
     p->election_deadline_ms = p->now_ms + p->election_wait_ms; /* as the last append drew it */
     lease_heard_append(&raft->lease, beat->stamp, beat->echo, raft->commit, p->now_ms);
     return true;
@@ -129,5 +133,9 @@ void raft_beat_answered(struct raft *raft, uint64_t replica, const struct raft_b
     }
     lease_heard_reply(&raft->lease, (int)(peer - raft->progress), answer->stamp, answer->echo,
                       raft->private->now_ms);
+    if (!answer->no_lease) { /* L5 */
+        lease_heard_promise(&raft->lease, (int)(peer - raft->progress), answer->echo,
+                            raft->private->now_ms);
+    }
     raft_leader_vouch(raft);
 }

@@ -15,6 +15,9 @@ enum { STEP_DOWN_TIMEOUTS = 4, STAND_IN_TIMEOUTS = 2 /* until somebody has caugh
  * part stay below twice the timeout. */
 enum { SUCCESSION_STEP = 4, SUCCESSION_SPREAD = 8, SUCCESSION_RANKS = 4 };
 
+/* Hurried followers campaign this part of a heartbeat's time apart (I28). */
+enum { HURRIED_STEP = 4 };
+
 uint64_t raft_random(struct raft *raft)
 {
     /* splitmix64 */
@@ -34,14 +37,15 @@ static uint32_t succession_rank(const struct raft *raft)
     return rank < SUCCESSION_RANKS ? rank : SUCCESSION_RANKS - 1;
 }
 
-/* Nobody campaigns before T has passed since it heard a leader: stickiness (raft_is_sticky) would refuse
- * it, and leases rest on that. Behind T, the followers of a leader that falls silent come in the
- * order of the list of members, a quarter of T apart: so the first attempt is nearly always made by
- * one alone, soon after T. Drawing from T to 2T instead costs half of T on the average and, over
- * the many groups that a dead node led, nearly all of T for the slowest. When the successor is dead
- * too, or its log is too short, the next has its turn; whoever has tried in vain, or never heard a
- * leader, draws from T to 2T as in the paper (§9.3), so that no order can repeat a collision for
- * ever. */
+/* Nobody campaigns before T has passed since it heard a leader, unless it is hurried (I28):
+ * stickiness (raft_is_sticky) would refuse it, and leases rest on that. Behind T, the followers of
+ * a leader that falls silent come in the order of the list of members, a quarter of T apart: so
+ * the first attempt is nearly always made by one alone, soon after T.
+ *
+ * Drawing from T to 2T instead costs half of T on the average and, over the many groups that a dead
+ * node led, nearly all of T for the slowest. When the successor is dead too, or its log is too
+ * short, the next has its turn; whoever has tried in vain, or never heard a leader, draws from T to
+ * 2T as in the paper (§9.3), so that no order can repeat a collision for ever. */
 void raft_reset_election_timer(struct raft *raft)
 {
     uint64_t timeout = raft->config.election_timeout_ms, behind;
@@ -103,6 +107,7 @@ void raft_become_follower(struct raft *raft, uint64_t term, uint64_t leader)
     if (raft->role != RAFT_FOLLOWER) {
         raft_reset_election_timer(raft);
         raft->role = RAFT_FOLLOWER;
+        raft->is_hurried = false;
         raft_note_change(raft);
     }
     if (raft->leader != leader) {
@@ -209,11 +214,12 @@ void raft_flush_transfer(struct raft *raft)
     p->transfer_sent_ms = p->now_ms;
 }
 
-/* §9.6, §6.4.1: who hears a leader does not help to depose it. Leases rest on it, so it holds
- * whatever became of that leader and its term meanwhile. */
+/* §9.6, §6.4.1: who hears a leader does not help to depose it (I28). Leases rest on the promise,
+ * so it holds whatever became of that leader and its term meanwhile. */
 bool raft_is_sticky(const struct raft *raft)
 {
     return raft->role == RAFT_LEADER || /* a leader without a majority steps down by itself */
+           raft->private->now_ms < raft->private->loyal_until_ms ||
            raft->private->now_ms < raft->lease.promise_until_ms;
 }
 
@@ -244,18 +250,64 @@ static void stop_giving_way(struct raft *raft)
     p->passed_over = STAND_IN_AFTER;
 }
 
+/* Whether this hurried pre-candidate goes before the sender. Hurried replicas campaign at nearly
+ * the same time. If two granted each other's pre-vote, neither would win before a timeout. */
+static bool goes_first(struct raft *raft, const struct raft_message *m)
+{
+    const struct raft_progress *peer = raft_find_peer(raft, m->from);
+    uint64_t claim = raft->durable_index;
+    return raft->is_hurried && raft->role == RAFT_PRE_CANDIDATE && peer &&
+           peer - raft->progress > raft->private->self &&
+           !raft_is_before(raft_term_at(raft, claim), claim, m->log_term, m->index);
+}
+
 void raft_step_pre_vote(struct raft *raft, const struct raft_message *m)
 {
     if (raft_is_sticky(raft)) {
+        raft->private->unanswered = *m;
+        raft->private->unanswered_ms = raft->private->now_ms;
         return;
     }
-    if (!is_up_to_date(raft, m)) {
+    bool is_behind = !is_up_to_date(raft, m);
+    if (is_behind) {
         stop_giving_way(raft);
     }
-    bool granted = m->term > raft->term && is_up_to_date(raft, m) && !raft->is_suspect; /* I14 */
+    bool granted =
+        m->term > raft->term && !is_behind && !raft->is_suspect /* I14 */ && !goes_first(raft, m);
     struct raft_message *reply = raft_emit(raft, RAFT_PRE_VOTE_REPLY, m->from);
     reply->granted = granted;
     reply->term = granted ? m->term : raft->term;
+    if (raft->is_hurried && granted && raft->role != RAFT_CANDIDATE) {
+        raft->is_hurried = false; /* it leaves the election to the sender */
+        raft_become_follower(raft, raft->term, raft->leader);
+        raft_reset_election_timer(raft);
+    } else if (raft->is_hurried && is_behind && raft->role == RAFT_FOLLOWER &&
+               raft_may_campaign(raft)) {
+        raft_become_pre_candidate(raft); /* there is no use in waiting for the sender */
+    }
+}
+
+void raft_leader_lost(struct raft *raft)
+{
+    struct raft_private *p = raft->private;
+    if (raft->role != RAFT_FOLLOWER || p->now_ms >= p->loyal_until_ms) {
+        return;
+    }
+    p->loyal_until_ms = 0;
+    if (raft_is_sticky(raft)) {
+        return; /* L5 */
+    }
+    if (raft->hole == 0) { /* else who may have the payload goes first */
+        uint64_t step_ms = raft->config.heartbeat_ms / HURRIED_STEP;
+        uint64_t wait_ms = step_ms * succession_rank(raft);
+        p->election_deadline_ms = min_u64(p->election_deadline_ms, p->now_ms + wait_ms);
+        raft->is_hurried = true;
+    }
+    /* Another follower may have noticed the loss first. */
+    if (p->unanswered_ms != 0 && p->now_ms - p->unanswered_ms < raft->config.heartbeat_ms) {
+        p->unanswered_ms = 0;
+        raft_step_pre_vote(raft, &p->unanswered);
+    }
 }
 
 /* In the current term. */
@@ -296,7 +348,7 @@ bool raft_follow(struct raft *raft, uint64_t leader)
     }
     raft_become_follower(raft, raft->term, leader);
     raft->private->passed_over = 0;
-    lease_promise(&raft->lease, raft->private->now_ms, raft->config.election_timeout_ms);
+    raft_heard_leader(raft);
     raft_reset_election_timer(raft);
     return true;
 }

@@ -2,6 +2,12 @@
  * raft.c). */
 #include "raft/raft_private.h"
 
+static void echo_append(const struct raft *raft, struct raft_message *reply)
+{
+    reply->echo = raft->lease.append_ms;
+    reply->no_lease = raft->lease.asked_ms != raft->lease.append_ms;
+}
+
 void raft_flush_ack(struct raft *raft)
 {
     struct raft_private *p = raft->private;
@@ -20,7 +26,7 @@ void raft_flush_ack(struct raft *raft)
     reply->sequence = p->ack_sequence;
     reply->hint = raft->unfilled <= p->verified ? raft->unfilled : 0;
     reply->episode = raft->episode;
-    reply->echo = raft->lease.append_ms;
+    echo_append(raft, reply);
     if (!raft->is_suspect) {
         raft_remember_ack(raft, raft->leader, reply->index, reply->log_term, true);
     }
@@ -42,7 +48,7 @@ static void append_refuse(struct raft *raft, const struct raft_message *m)
     reply->needs_image = raft->needs_image;
     reply->is_full = raft->room != RAFT_ROOM_ANY;
     reply->sequence = m->sequence;
-    reply->echo = raft->lease.append_ms; /* refused, but followed */
+    echo_append(raft, reply); /* refused, but followed */
 }
 
 /* Compares the entries with the log; takes those that are new. False: they contradict what must not
@@ -134,6 +140,9 @@ void raft_step_append(struct raft *raft, const struct raft_message *message,
     taken.count = entries_taken(raft, message, entries);
     if (!raft_follow(raft, m->from)) {
         return;
+    }
+    if (!m->no_lease) {
+        lease_heard_ask(&raft->lease, m->stamp, p->now_ms, raft->config.election_timeout_ms);
     }
     lease_heard_append(&raft->lease, m->stamp, m->echo, m->commit, p->now_ms);
     if (raft_start_is_unknown(raft)) {

@@ -121,6 +121,7 @@ static void append_emit(struct raft *raft, struct raft_progress *peer, uint32_t 
     append->count = count;
     append->sequence = ++peer->sequence;
     append->echo = raft->lease.peers[peer - raft->progress].vouched_ms;
+    append->no_lease = !lease_is_asked(&raft->lease, raft->private->now_ms);
     peer->told_commit = append->commit;
     peer->told_cut = append->flushed;
     peer->is_settled = false;
@@ -422,6 +423,10 @@ void raft_step_append_reply(struct raft *raft, const struct raft_message *m)
     if (!peer->episode) {
         lease_heard_reply(&raft->lease, (int)(peer - raft->progress), m->stamp, m->echo,
                           raft->private->now_ms);
+        if (!m->no_lease) { /* L5 */
+            lease_heard_promise(&raft->lease, (int)(peer - raft->progress), m->echo,
+                                raft->private->now_ms);
+        }
         raft_leader_vouch(raft);
     }
     if (m->flushed > peer->flushed && m->flushed <= raft->last_index) {

@@ -17,6 +17,7 @@ struct raft_private {
     uint64_t
         next_beat_ms; /* the first multiple of the heartbeat's time behind now_ms and its grace, as of the last raft_note_sent */
     uint64_t election_deadline_ms, election_wait_ms; /* the second: as drawn last */
+    uint64_t loyal_until_ms; /* no vote for another before, unless the leader's connection closes */
     uint64_t campaign_sent_ms;
     uint8_t passed_over;          /* election timeouts without a leader in which it could not campaign */
     uint64_t stand_in_until_ms;   /* of a leader that needs an image */
@@ -51,6 +52,9 @@ struct raft_private {
     size_t member_count, member_capacity;
     uint64_t learners[LIMIT_RAFT_PEERS];
     int learner_count;
+
+    struct raft_message unanswered; /* the last pre-vote that came while it was sticky */
+    uint64_t unanswered_ms;         /* when it came; 0: there is none */
 
     struct raft_message held[LIMIT_RAFT_HELD_MESSAGES]; /* I4 */
     uint32_t held_count;
@@ -95,6 +99,8 @@ void raft_note_change(struct raft *raft);
 void raft_become_follower(struct raft *raft, uint64_t term, uint64_t leader);
 /* Asks everybody who has not granted yet. */
 void raft_campaign_ask(struct raft *raft);
+/* Whether nothing keeps this replica from a campaign. */
+bool raft_may_campaign(const struct raft *raft);
 /* Begins a campaign. */
 void raft_become_pre_candidate(struct raft *raft);
 /* That member (its position) has granted; the role follows from it. */
@@ -258,6 +264,13 @@ static inline bool raft_is_member(const struct raft *raft)
 static inline bool raft_is_alone(const struct raft *raft)
 {
     return raft->config.replica_count == 1 && raft_is_member(raft);
+}
+
+/* The leader was heard: whatever raft_leader_lost has concluded is void. */
+static inline void raft_heard_leader(struct raft *raft)
+{
+    raft->private->loyal_until_ms = raft->private->now_ms + raft->config.election_timeout_ms;
+    raft->is_hurried = false;
 }
 
 /* The other member, or learner, of that id; NULL for strangers and for itself. */

@@ -188,17 +188,44 @@ void raft_read_granted(struct raft *raft, uint64_t term, uint64_t commit)
     }
 }
 
+/* Whether a lease that began at since_ms (0: never) would still hold. */
+static bool is_within_lease(const struct raft *raft, uint64_t since_ms, uint64_t now_ms)
+{
+    uint64_t length = (uint64_t)raft->config.election_timeout_ms * LEASE_PERCENT / 100;
+    return raft->commit >= raft->noop_index && since_ms != 0 && now_ms < since_ms + length &&
+           !raft->transfer_to && !raft->lease.was_ordered;
+}
+
 int raft_lease(const struct raft *raft, uint64_t now_ms)
 {
     if (raft->role != RAFT_LEADER) {
         return ERR_NOT_PRIMARY;
     }
+    uint64_t since = lease_promised(&raft->lease, raft->config.replica_count, raft->private->self,
+                                    max_u64(now_ms, raft->private->now_ms));
+    return is_within_lease(raft, since, now_ms) ? 0 : ERR_UNAVAILABLE;
+}
+
+bool raft_want_lease(struct raft *raft, uint64_t now_ms)
+{
+    CHECK(raft->role == RAFT_LEADER);
+    bool was_asking = lease_is_asked(&raft->lease, now_ms);
+    raft->lease.wanted_until_ms =
+        now_ms + (uint64_t)LEASE_ASK_TIMEOUTS * raft->config.election_timeout_ms;
+    for (int i = 0; !was_asking && i < raft->peer_count; i++) {
+        raft->progress[i].heartbeat_due = i != raft->private->self;
+    }
+    return !was_asking;
+}
+
+bool raft_seems_current(const struct raft *raft, uint64_t now_ms)
+{
+    if (raft->role != RAFT_LEADER) {
+        return false;
+    }
     uint64_t since = lease_confirmed(&raft->lease, raft->config.replica_count, raft->private->self,
                                      max_u64(now_ms, raft->private->now_ms));
-    uint64_t length = (uint64_t)raft->config.election_timeout_ms * LEASE_PERCENT / 100;
-    bool holds = raft->commit >= raft->noop_index && since != 0 && now_ms < since + length &&
-                 !raft->transfer_to && !raft->lease.was_ordered;
-    return holds ? 0 : ERR_UNAVAILABLE;
+    return is_within_lease(raft, since, now_ms);
 }
 
 void raft_applied(struct raft *raft, uint64_t applied)

@@ -74,6 +74,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "base/level.h"
 #include "replica/replica_private.h"
 
 enum {
@@ -355,6 +356,7 @@ void replica_tick(struct replica *replica, uint64_t now_ms)
         replica_wake(replica);
     }
     replica->raft.is_unfit = gives_way(replica);
+    replica->raft.lease.is_on_demand = replica->host->feature_level >= LEVEL_0_4;
     /* Without a log a campaign cannot succeed. It would only depose a primary that serves reads. */
     if (replica->raft.role != RAFT_LEADER && log_is_suspended(replica->host->log)) {
         raft_clock(&replica->raft, now_ms);
@@ -589,6 +591,20 @@ void replica_peer_reset(struct replica *replica, uint64_t node_id)
     }
 }
 
+void replica_peer_lost(struct replica *replica, uint64_t node_id)
+{
+    if (node_id == 0 || replica_leader_node(replica) != node_id || replica->failed ||
+        log_is_suspended(replica->host->log)) {
+        return;
+    }
+    uint64_t now_ms = env_now_us(replica->host->env) / 1000;
+    raft_clock(&replica->raft, now_ms);
+    replica->raft.is_unfit = gives_way(replica);
+    raft_leader_lost(&replica->raft);
+    raft_tick(&replica->raft, now_ms);
+    replica_settle(replica);
+}
+
 void replica_peer_restarted(struct replica *replica, uint64_t node_id)
 {
     const struct topology_replica *member = replica_member_on(replica, node_id);
@@ -654,6 +670,7 @@ static void note_role(struct replica *replica)
     replica->is_steered = false;
     if (raft->role == RAFT_LEADER) {
         replica->stats.elections++;
+        replica->stats.elections_fast += raft->is_hurried;
     }
     if (replica->is_damaged && raft->leader != 0) {
         replica->damaged_reigns++;

@@ -10,8 +10,8 @@
  * keeps its struct replica_read until done() is called. No data is read here: done() with status 0
  * means that the store now has every write committed before the read arrived. ERR_NOT_PRIMARY means
  * that another node must serve the read, and ERR_CORRUPT that the only replica is damaged. The last
- * three kinds do not wait; the caller checks replica_has_lease, replica_staleness_ms or
- * replica_may_read_unconfirmed. */
+ * three kinds do not wait; the caller checks replica_use_lease (or replica_seems_current),
+ * replica_staleness_ms or replica_may_read_unconfirmed. */
 #include "replica/replica_private.h"
 
 #include <stddef.h>
@@ -365,12 +365,35 @@ bool replica_is_readable(const struct replica *replica)
            replica->applied == store_replica_applied(replica->store);
 }
 
+static bool has_applied_all(const struct replica *replica)
+{
+    return replica_is_readable(replica) && replica->applied >= replica->raft.commit &&
+           replica_overdue_index(replica) == 0;
+}
+
 bool replica_has_lease(const struct replica *replica)
 {
-    const struct raft *raft = &replica->raft;
-    return replica_is_readable(replica) && replica->applied >= raft->commit &&
-           raft_lease(raft, env_now_us(replica->host->env) / 1000) == 0 &&
-           replica_overdue_index(replica) == 0;
+    return raft_lease(&replica->raft, env_now_us(replica->host->env) / 1000) == 0 &&
+           has_applied_all(replica);
+}
+
+bool replica_use_lease(struct replica *replica)
+{
+    if (replica->raft.role != RAFT_LEADER) {
+        return false;
+    }
+    uint64_t now_ms = env_now_us(replica->host->env) / 1000;
+    if (raft_want_lease(&replica->raft, now_ms)) {
+        replica->stats.leases_asked++;
+        replica_wake(replica);
+    }
+    return raft_lease(&replica->raft, now_ms) == 0 && has_applied_all(replica);
+}
+
+bool replica_seems_current(const struct replica *replica)
+{
+    return raft_seems_current(&replica->raft, env_now_us(replica->host->env) / 1000) &&
+           has_applied_all(replica);
 }
 
 uint64_t replica_staleness_ms(const struct replica *replica)

@@ -209,13 +209,14 @@ static bool own_command(struct operation *operation)
     return true;
 }
 
-bool kv_may_read_alone(struct operation *operation, const struct replica *replica)
+bool kv_may_read_alone(struct operation *operation, struct replica *replica)
 {
     if (kv_is_snapshot_read(operation)) {
         return true; /* or it is lost, which reading has found out */
     }
     if (!kv_is_stale_read(operation)) {
-        return replica_has_lease(replica);
+        return operation->is_tentative ? replica_seems_current(replica)
+                                       : replica_use_lease(replica);
     }
     operation->staleness_ms = replica_staleness_ms(replica);
     return replica_is_readable(replica) && (operation->max_staleness_ms == 0 ||

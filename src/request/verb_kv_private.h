@@ -70,7 +70,7 @@ void kv_finish(struct operation *operation, int status);
 /* It is asked again, a read at the primary this time. */
 void kv_ask_again(struct operation *operation);
 /* Whether the replica here may answer (or has just rightly answered) this weak read by itself. */
-bool kv_may_read_alone(struct operation *operation, const struct replica *replica);
+bool kv_may_read_alone(struct operation *operation, struct replica *replica);
 /* A read that has leave, and finds its key locked by a transaction. */
 bool kv_waits_for_lock(const struct operation *operation);
 /* From now on it is a linearizable read. */

@@ -4,7 +4,8 @@
  * has applied is committed, so a later read sees it. A request waits until there is something to
  * report:
  *
- *   start → judge each partition → a change matches, or a verdict is not WELL → answer
+ *   start → a majority confirms the primaries, where A2 or A4 needs that
+ *         → judge each partition → a change matches, or a verdict is not WELL → answer
  *                                → wait → a turn applies a change that matches → answer
  *                                       → a flush begins, or time is up → answer with places
  *
@@ -30,8 +31,9 @@
  *       in the partition's log at all, the watcher would otherwise wait silently for ever.
  *   A3  No request waits at a place that a flush has passed. A node that restarts remembers only
  *       the changes after its last flush, so the watcher must hold a later place by then.
- *   A4  "From now on" is answered by a primary that holds its lease: every write acknowledged
- *       earlier is before that place, and every write sent later is after it. */
+ *   A4  "From now on" is answered by a primary that has a read lease, or that a majority has
+ *       confirmed since the request arrived: every write acknowledged earlier is before that place,
+ *       and every write sent later is after it. A watch asks for no lease. */
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/reference.h"
@@ -65,6 +67,14 @@ struct watched {
     uint32_t seen;  /* changes of that entry that were already seen */
 };
 
+/* A linearizable read, which shows that the primary here has every acknowledged write. */
+struct proof {
+    struct replica_read read;
+    struct watching *watching;
+    struct replica *replica; /* not NULL while the read is pending */
+    bool is_given;
+};
+
 struct watching {
     struct list link; /* in requests->watching while the request waits, else zeroed */
     struct watch_entry entry; /* in the index while it waits and no change has matched */
@@ -73,6 +83,8 @@ struct watching {
     const Cairn__V1__WatchRequest *asked;
     struct changes *changes; /* NULL if no requested group has a current replica here */
     struct watched *watched;
+    struct proof *proofs; /* by slot; NULL if none is needed, and after the verdicts */
+    size_t pending_proofs;
     uint32_t *slots; /* by group number: its slot plus 1, or 0 if not requested */
     size_t slot_count;
     uint64_t at;     /* ring offset before which all changes have been examined */
@@ -143,13 +155,13 @@ static void leave_index(struct watching *watching)
     watching->at = index->at;
 }
 
-/* Whether this primary has told another replica to take over. If that transfer failed, it has no
- * read lease for the rest of its term, which may be long. Its applied index is still a valid place.
- * At worst another replica has taken over, and the watcher gets a few changes from before it
- * began. */
-static bool has_tried_transfer(const struct replica *replica)
+/* Whether the replica has applied every write that was acknowledged before the request arrived. */
+static bool has_all(const struct watching *watching, size_t slot, struct replica *replica)
 {
-    return replica_is_primary(replica) && replica_raft(replica)->lease.was_ordered;
+    const struct proof *proof = watching->proofs ? &watching->proofs[slot] : NULL;
+    return replica_has_lease(replica) ||
+           (proof && proof->is_given &&
+            proof->read.index <= store_replica_applied(replica_store(replica)));
 }
 
 /* A1 */
@@ -173,12 +185,12 @@ static Verdict judge(struct watching *watching, size_t slot)
     watching->changes = store_replica_changes(store);
     if (place->from == 0) {
         watched->index = next;
-        return replica_has_lease(replica) || has_tried_transfer(replica) ? WELL : ELSEWHERE;
+        return has_all(watching, slot, replica) ? WELL : ELSEWHERE; /* A4 */
     }
     watched->index = place->from > watched->base ? place->from - watched->base : 0;
     watched->seen = place->seen;
-    if (watched->index > next) { /* A2. No replica is ahead of a primary that holds its lease. */
-        return replica_has_lease(replica) ? TOO_OLD : ELSEWHERE;
+    if (watched->index > next) { /* A2. No replica is ahead of a confirmed primary. */
+        return has_all(watching, slot, replica) ? TOO_OLD : ELSEWHERE;
     }
     if (!changes_seek(watching->changes, place->group, watched->index, watched->seen, &at)) {
         return TOO_OLD;
@@ -531,6 +543,16 @@ static void relay_lost(struct forward *forward)
     relay_fail(forward->request);
 }
 
+static void forget_proofs(struct watching *watching)
+{
+    for (size_t i = 0; watching->proofs && i < watching->asked->n_places; i++) {
+        if (watching->proofs[i].replica) {
+            replica_read_forget(watching->proofs[i].replica, &watching->proofs[i].read);
+        }
+    }
+    watching->proofs = NULL;
+}
+
 static void watch_drop(struct request *request)
 {
     struct requests *requests = request_owner(request);
@@ -541,6 +563,7 @@ static void watch_drop(struct request *request)
         watch_index_remove(requests->watch_index, &request->watching->entry);
     }
     list_remove(&request->watching->link);
+    forget_proofs(request->watching);
     account_release(request->account, SHARE_WATCHES);
     requests->watch_count--;
 }
@@ -629,6 +652,73 @@ static int judge_share(const struct request *request, bool is_new, struct err *e
     return share_judge(limits, &claim, err);
 }
 
+static void judge_all(struct watching *watching)
+{
+    const Cairn__V1__WatchRequest *asked = watching->asked;
+    watching->has_news = asked->at_once;
+    for (size_t i = 0; i < asked->n_places; i++) {
+        watching->watched[i].verdict = judge(watching, i);
+        watching->has_news = watching->has_news || asked->places[i]->from == 0 ||
+                             watching->watched[i].verdict != WELL;
+    }
+    forget_proofs(watching);
+    watching->has_news = watching->has_news || is_passed_by_flush(watching);
+    if (watching->changes) {
+        uint64_t end = changes_end(watching->changes);
+        watching->at = watching->at < end ? watching->at : end;
+        watching->begun = changes_begun(watching->changes);
+    }
+    poll_changes(watching);
+}
+
+static void on_proof(struct replica_read *read, int status)
+{
+    struct proof *proof = container_of(read, struct proof, read);
+    proof->replica = NULL;
+    proof->is_given = status == 0;
+    if (--proof->watching->pending_proofs == 0) {
+        request_park(proof->watching->request);
+        request_owner(proof->watching->request)->freed++; /* it goes on in this turn */
+    }
+}
+
+/* Whether the verdict for the place will depend on has_all, and only a majority can decide that. */
+static bool needs_proof(const Place *place, struct replica *replica)
+{
+    if (!replica || !replica_is_primary(replica)) {
+        return false;
+    }
+    struct store_replica *store = replica_store(replica);
+    uint64_t next = store_replica_partition(store)->version_base + store_replica_applied(store) + 1;
+    return (place->from == 0 || place->from > next) && !replica_has_lease(replica);
+}
+
+/* Returns false if out of memory. */
+static bool ask_proofs(struct watching *watching)
+{
+    struct request *request = watching->request;
+    size_t count = watching->asked->n_places;
+    for (size_t i = 0; i < count; i++) {
+        const Place *place = watching->asked->places[i];
+        struct replica *replica = groups_find(request->host->groups, place->group);
+        if (!needs_proof(place, replica)) {
+            continue;
+        }
+        if (!watching->proofs) {
+            request->exempt_bytes += count * sizeof *watching->proofs;
+            watching->proofs = request_try_alloc(request, count * sizeof *watching->proofs);
+        }
+        if (!watching->proofs) {
+            return false;
+        }
+        watching->proofs[i] =
+            (struct proof){ .read.done = on_proof, .watching = watching, .replica = replica };
+        watching->pending_proofs++;
+        replica_read(replica, &watching->proofs[i].read);
+    }
+    return true;
+}
+
 static void watch_start(struct request *request, const struct frame *frame)
 {
     request_set_kind(request, MEM_SCAN);
@@ -677,24 +767,29 @@ static void watch_start(struct request *request, const struct frame *frame)
         relay(watching);
         return;
     }
-    watching->has_news = asked->at_once;
-    for (size_t i = 0; i < asked->n_places; i++) {
-        watching->watched[i].verdict = judge(watching, i);
-        watching->has_news = watching->has_news || asked->places[i]->from == 0 ||
-                             watching->watched[i].verdict != WELL;
+    if (!ask_proofs(watching)) {
+        request_fail(request, ERR_NO_MEMORY, NULL);
+    } else if (!watching->proofs) {
+        judge_all(watching);
     }
-    watching->has_news = watching->has_news || is_passed_by_flush(watching);
-    if (watching->changes) {
-        uint64_t end = changes_end(watching->changes);
-        watching->at = watching->at < end ? watching->at : end;
-        watching->begun = changes_begun(watching->changes);
+}
+
+static void watch_look_again(struct request *request)
+{
+    if (!request->watching->proofs) {
+        poll_in_turn(request);
+    } else if (request->watching->pending_proofs == 0) {
+        judge_all(request->watching);
     }
-    poll_changes(watching);
 }
 
 static void watch_expire(struct request *request)
 {
     struct watching *watching = request->watching;
+    if (watching->proofs) {
+        judge_all(watching); /* a partition without its proof gets ELSEWHERE */
+        return;
+    }
     leave_index(watching);
     for (size_t i = 0; i < watching->asked->n_places; i++) {
         if (!is_current(groups_find(request->host->groups, watching->asked->places[i]->group))) {
@@ -707,7 +802,7 @@ static void watch_expire(struct request *request)
 
 const struct request_verb verb_watch = {
     .start = watch_start,
-    .look_again = poll_in_turn,
+    .look_again = watch_look_again,
     .expire = watch_expire,
     .drop = watch_drop,
 };

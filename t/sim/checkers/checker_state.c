@@ -48,7 +48,7 @@ static void check_promises(struct checker *checker, uint32_t node, uint32_t numb
 {
     uint64_t now_ms = now_ms_of(checker->nodes[node]);
     for (int i = 0; i < leader->config.replica_count; i++) {
-        uint64_t until_ms = leader->lease.peers[i].followed_ms + lease_ms(leader);
+        uint64_t until_ms = leader->lease.peers[i].promised_ms + lease_ms(leader);
         uint32_t of = 0;
         if (leader->config.replicas[i] == leader->config.self || until_ms <= now_ms) {
             continue;

@@ -187,7 +187,7 @@ static int receive(struct peer *peer, struct span payload)
 static void beats_share_a_frame_and_its_least_stamp(void **state)
 {
     static const struct peer_beat beats[] = { { 7, PEER_BEAT, 3, 111, false },
-                                              { 8, PEER_BEAT_FOLLOWED, 4, 222, false },
+                                              { 8, PEER_BEAT_FOLLOWED, 4, 222, true },
                                               { 4096, PEER_BEAT_REFUSED, 5, 333, false } };
     static const uint64_t stamps[] = { 1005, 1000, 1010 };
     struct peer peer;
@@ -212,6 +212,7 @@ static void beats_share_a_frame_and_its_least_stamp(void **state)
         assert_int_equal(heard.beats[i].kind, beats[i].kind);
         assert_int_equal(heard.beats[i].term, beats[i].term);
         assert_int_equal(heard.beats[i].echo, beats[i].echo);
+        assert_int_equal(heard.beats[i].no_lease, beats[i].no_lease);
     }
     /* Malformed: nothing is called. */
     assert_int_equal(receive(&peer, span_of(payload, PEER_HEAD_BYTES + 2 * PEER_BEAT_BYTES)),
