@@ -122,7 +122,8 @@ sub start_etcd {
                 scratch => $scratch, timeout => 10);
             my ($member) = $status =~ /"MemberID" : (\d+)/;
             my ($leader) = $status =~ /"Leader" : (\d+)/;
-            return peer($bench, $name, 'etcd', $endpoint, \@pids) if $leader && $leader eq ($member // '');
+            next if !$leader || $leader ne ($member // '');
+            return { %{ peer($bench, $name, 'etcd', $endpoint, \@pids) }, members => [ map {"127.0.0.1:$_->[0]"} @ports ] };
         }
     }
     die "etcd elected no leader within 60 s; see $scratch/$name*.log\n";

@@ -1,52 +1,88 @@
-# The failover part of bench/figures: runs t/faults/260_failover.t for a fixed time and collects the time
-# that it reports for each kill.
+# The failover part of bench/figures: the longest wait of a write after `kill -9` of a node, in
+# Cairn, its previous release and etcd. Each kill gets a new cluster, and the systems take turns.
 package Figures::Failover;
 use strict;
 use warnings;
-use Cwd qw(abs_path);
-use POSIX qw(ceil);
+use utf8;
+use File::Path qw(make_path remove_tree);
+use HTTP::Tiny;
+use List::Util qw(max min);
 use Time::HiRes qw(sleep time);
-use Bench::Process qw(spawn stop_children);
-use Figures::Common qw(progress);
-use Figures::Results qw(paragraph table);
+use Bench::Systems qw(start_system);
+use Figures::Common qw(balanced_cairn median output_of previous_cairn progress);
+use Figures::Results qw(number paragraph table);
 
-sub times_in {
-    my ($log) = @_;
-    open my $file, '<', $log or return;
-    return map { /^# kill \d+ .*last_ms (\d+)\b.*\n/ ? $1 : () } <$file>;
+my $SECONDS = 40;      # after which no further round begins
+my $KEYS    = 1024;    # a third of them are on the killed node, eight in each of its partitions
+
+# etcd drops a write that it has passed to a dead leader, and reports that only after seconds. So
+# the client gives up much sooner, and tries again.
+my $ETCD_ATTEMPT_S = 0.025;
+
+sub kill_cairn {
+    my ($run, $cairn) = @_;
+    sleep 0.7;    # a node votes for nobody during the first election timeout after its start
+    my $output = output_of($run, "$run->{build}/t/failover", $cairn->{endpoint}, 'n1',
+        $cairn->{pids}[0], $KEYS);
+    return $output =~ /last_ms (\d+)/ ? $1 : die "t/failover printed: $output\n";
+}
+
+sub kill_etcd {
+    my (undef, $etcd) = @_;
+    my @members = @{ $etcd->{members} };
+    my ($leader) = grep { $members[$_] eq $etcd->{endpoint} } 0 .. $#members;
+    my $http = HTTP::Tiny->new(timeout => $ETCD_ATTEMPT_S, proxy => undef, http_proxy => undef);
+    my $await_put = sub {
+        my $began = time;
+        until ($http->post("http://$members[ $leader - 1 ]/v3/kv/put",
+            { content => '{"key":"aw==","value":"eA=="}' })->{success})
+        {
+            die "etcd accepted no write for 30 s\n" if time > $began + 30;
+            sleep 0.001;
+        }
+    };
+    $await_put->();
+    my $killed = time;
+    kill KILL => $etcd->{pids}[$leader];
+    $await_put->();
+    return 1000 * (time - $killed);
+}
+
+my @SYSTEMS = (
+    { name => 'Cairn',    start => \&balanced_cairn, kill => \&kill_cairn },
+    { name => 'Previous', start => \&previous_cairn, kill => \&kill_cairn },
+    { name => 'etcd',     start => sub { start_system($_[0], 'etcd') }, kill => \&kill_etcd },
+);
+
+sub wait_ms {
+    my ($run, $system) = @_;
+    my $own = { %$run, scratch => "$run->{scratch}/kill" };
+    make_path($own->{scratch});
+    my $cluster = $system->{start}->($own);
+    my $ms      = $system->{kill}->($own, $cluster);
+    kill KILL => @{ $cluster->{pids} };
+    $cluster->{stop}->();
+    remove_tree($own->{scratch});
+    progress(sprintf '%-8s %4.0f ms', $system->{name}, $ms);
+    return $ms;
 }
 
 sub measure {
     my ($run) = @_;
-    my ($scratch, $log) = ($run->{scratch}, "$run->{scratch}/failover.log");
-
-    # The test expects the nodes and its own client in one build directory.
-    symlink(abs_path("$run->{programs}/bin"), "$scratch/bin")
-        && symlink(abs_path("$run->{build}/t"), "$scratch/t")
-        or die "cannot create links in $scratch: $!\n";
-    my $pid = spawn($log, { BUILD => $scratch, KILLS => 1_000_000 },
-        $^X, '-It/lib', 't/faults/260_failover.t');
-
-    # Stop right after a kill has been reported. Stopping at the deadline itself would tend to
-    # discard a slow failover.
-    my $deadline = time + ($run->{smoke} ? 8 : 120);
-    my @times;
-    while (1) {
-        sleep 0.1;
-        die "t/faults/260_failover.t failed; see $log\n" if Bench::Process::reap($pid);
-        my @all = times_in($log);
-        next if @all == @times;
-        @times = @all;
-        progress(sprintf 'kill %d: %d ms without a primary', scalar @times, $times[-1]);
-        last if time > $deadline;
+    my $deadline = time + ($run->{smoke} ? 0 : $SECONDS);
+    my %waits;
+    while (!%waits || time < $deadline) {
+        push @{ $waits{ $_->{name} } }, wait_ms($run, $_) for @SYSTEMS;
     }
-    stop_children($pid);
-
-    my @sorted = sort { $a <=> $b } @times;
-    return paragraph('Time from `kill -9` of one of three nodes until all partitions that it led',
-        'have acknowledged a write again, with default timeouts.')
-        . table(0, ['Kills', 'Minimum, ms', 'Median, ms', 'p90, ms', 'Maximum, ms'],
-            [scalar @sorted, $sorted[0], map { $sorted[ ceil($_ * @sorted) - 1 ] } 0.5, 0.9, 1]);
+    my @rows;
+    for my $name (map { $_->{name} } @SYSTEMS) {
+        my @ms = @{ $waits{$name} };
+        push @rows, [ $name, scalar @ms, map { number($_) } min(@ms), median(@ms), max(@ms) ];
+    }
+    return paragraph('The longest wait of a write after `kill -9` of one of three nodes, with',
+        'default timeouts and no lease readers. For etcd, the leader is killed. "Previous" is',
+        "Cairn's previous release. After a power loss, Cairn still waits for the election timeout.")
+        . table(1, [ 'System', 'Kills', 'Minimum, ms', 'Median, ms', 'Maximum, ms' ], @rows);
 }
 
 1;
