@@ -249,7 +249,7 @@ void small_read_try(ForeignScanState *node)
     is_valid = read_rows(node, read, wanted);
     ExecClearTuple(node->ss.ss_ScanTupleSlot);
     scan_stop(state);
-    if (is_valid && !tentative_snapshot_is_exact(state->tentative)) {
+    if (is_valid && !cairn_snapshot_is_exact(state->tentative)) {
         state->round_trips++;
         is_valid = connection_validate(state->connection, state->tentative);
     }

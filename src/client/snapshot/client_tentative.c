@@ -23,7 +23,7 @@ int cairn_snapshot_tentative(struct cairn *cairn, struct cairn_snapshot **out)
     return 0;
 }
 
-bool tentative_snapshot_is_exact(const struct cairn_snapshot *snapshot)
+bool cairn_snapshot_is_exact(const struct cairn_snapshot *snapshot)
 {
     CHECK(snapshot->is_tentative);
     return core_tentative_is_exact(snapshot->cairn->core, snapshot->id);

@@ -7,7 +7,7 @@
 /* Returns true if the responses show that all results so far were the state of the cluster when the
  * tentative snapshot was opened (one_round.h). It sends nothing. If it returns false, call
  * cairn_snapshot_validate, which promises an instant during its own call instead. */
-bool tentative_snapshot_is_exact(const struct cairn_snapshot *snapshot);
+bool cairn_snapshot_is_exact(const struct cairn_snapshot *snapshot);
 
 /* Declares that the caller checks the result of every CAIRN_LEASE get on this handle later, as a
  * commit does with its conditions. From feature level 15 on, those gets are sent as tentative reads.
