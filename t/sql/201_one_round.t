@@ -7,7 +7,7 @@
 use strict;
 use warnings;
 use lib 't/lib';
-use Cairn::Cluster;
+use Cairn::Cluster qw(wait_until);
 use Cairn::Postgres;
 use Test::More;
 
