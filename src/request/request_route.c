@@ -64,6 +64,20 @@ struct peer_link *request_link_to_replica(struct request *request, uint32_t grou
     return silent;
 }
 
+/* Whether the local replica leads the group, or can count on hearing from each new primary. One
+ * that is being added hears nothing until the primary begins to fill it, and one that is leaving
+ * hears nothing once it is removed. */
+static bool takes_part(const struct request_host *host, uint32_t group)
+{
+    const struct replica *replica = groups_find(host->groups, group);
+    if (!replica || replica_is_primary(replica)) {
+        return replica != NULL;
+    }
+    const struct raft *raft = replica_raft(replica);
+    return replica_is_wanted(replica) &&
+           raft_members_find(raft_members_newest(raft), raft->config.self);
+}
+
 struct peer_link *request_link_to(struct request *request, uint32_t group, int *status)
 {
     const struct request_host *host = request->host;
@@ -79,15 +93,15 @@ struct peer_link *request_link_to(struct request *request, uint32_t group, int *
     }
     struct peer_link *link =
         leader != 0 && leader != host->node_id ? peer_links_find(host->links, leader) : NULL;
-    bool has_replica = groups_find(host->groups, group) != NULL;
+    bool is_member = takes_part(host, group);
     /* Do not forward to a silent primary. A write sent there would have an unknown outcome, whereas
      * one that waits here is known not to be applied. */
-    if (link && link->peer.conn && (has_replica ? is_heard(host, link) : !is_silent(host, link))) {
+    if (link && link->peer.conn && (is_member ? is_heard(host, link) : !is_silent(host, link))) {
         return link;
     }
-    /* A node with a replica knows the primary, or waits for the election. A node without one learns
-     * of a new primary only from an answer, so it asks any replica. */
-    return has_replica ? NULL : request_link_to_replica(request, group);
+    /* A member knows the primary, or waits for the election. Any other node would wait in vain, so
+     * it asks a replica. */
+    return is_member ? NULL : request_link_to_replica(request, group);
 }
 
 struct peer_link *request_link_to_snapshot(struct request *request, uint64_t id, uint32_t group,

@@ -11,6 +11,7 @@
 #include "sim/scenarios/deposed_test.h"
 #include "sim/scenarios/directory_test.h"
 #include "sim/scenarios/distance_test.h"
+#include "sim/scenarios/drain_test.h"
 #include "sim/scenarios/endless_test.h"
 #include "sim/scenarios/guard_test.h"
 #include "sim/scenarios/handover_test.h"
@@ -114,6 +115,7 @@ static const struct {
     { "majority", .scenario = majority_test },
     { "lease", .scenario = lease_test },
     { "distance", .scenario = distance_test },
+    { "drain", .scenario = drain_test },
     { "one-round", .scenario = one_round_test },
 };
 
