@@ -49,7 +49,6 @@ enum {
     AHEAD_CELLS = 6,     /* read ahead during sequential reads */
     CLEAN_CELLS_MAX = 8, /* clean cells cached for later reads */
     READERS_AHEAD = 8,   /* see is_lean */
-    SENDING_MAX = 4,     /* chunk writes in flight */
     EXTRA_CELLS = 4,     /* dirty cells allowed beyond the size of an inline value */
     NUMBERS_FIRST = 16,  /* chunk numbers that an upload reserves at first; then doubled */
     PATIENCE = 4,        /* timeout factor for chunks, which queue behind much other data */
@@ -107,7 +106,9 @@ struct core_content {
     uint32_t chunk_bytes, count;
     size_t capacity;
     struct buf tail;    /* the last cell's bytes after `stored`, unless that cell is resident */
-    uint32_t *resident; /* indexes of the cells that have bytes in memory */
+    /* The indexes of the cells that have bytes in memory, oldest first. They are sent in this
+     * order, so a file's chunk numbers ascend, and one range of a note frees them all. */
+    uint32_t *resident;
     uint32_t resident_count, resident_capacity;
     uint64_t uses, next_read;
     uint32_t last_written;
@@ -393,7 +394,9 @@ static void free_bytes(struct core_content *content, uint32_t place)
     struct cell *cell = &content->cells[content->resident[place]];
     mem_free(cell->bytes);
     cell->bytes = NULL;
-    content->resident[place] = content->resident[--content->resident_count];
+    content->resident_count--;
+    memmove(content->resident + place, content->resident + place + 1,
+            (content->resident_count - place) * sizeof content->resident[0]);
 }
 
 static void evict_cell(struct core_content *content, uint32_t place)
@@ -918,7 +921,7 @@ static void pump(struct core_content *content)
                 }
                 break;
             }
-            if (content->sending >= SENDING_MAX || content->sending >= bulk_window(content->core)) {
+            if (content->sending >= bulk_window(content->core)) {
                 break;
             }
             send(content, index);
