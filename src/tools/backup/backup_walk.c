@@ -265,12 +265,28 @@ int backup_walk_check_value(struct backup_walk *walk, struct err *err)
     return code;
 }
 
+/* Returns the index of the last piece that begins at or before `offset`. */
+static size_t find_piece(const struct backup_walk *walk, uint64_t offset)
+{
+    size_t low = 0, high = walk->piece_count;
+    while (low + 1 < high) {
+        size_t middle = low + (high - low) / 2;
+        if (walk->pieces[middle].offset <= offset) {
+            low = middle;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}
+
 int backup_walk_read_range(struct backup_walk *walk, uint64_t offset, void *out, size_t size,
                            struct err *err)
 {
     size_t done = 0;
     int code = 0;
-    for (size_t i = 0; i < walk->piece_count && done < size && code == 0; i++) {
+    for (size_t i = find_piece(walk, offset); i < walk->piece_count && done < size && code == 0;
+         i++) {
         const struct backup_piece *piece = &walk->pieces[i];
         uint64_t at = offset + done, end = piece->offset + piece->size;
         if (at < end) {
