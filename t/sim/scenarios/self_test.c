@@ -13,6 +13,7 @@
 #include "sim/scenarios/distance_test.h"
 #include "sim/scenarios/drain_test.h"
 #include "sim/scenarios/endless_test.h"
+#include "sim/scenarios/failover_test.h"
 #include "sim/scenarios/guard_test.h"
 #include "sim/scenarios/handover_test.h"
 #include "sim/scenarios/one_round_test.h"
@@ -99,6 +100,7 @@ static const struct {
     { "disk", .test = self_test_disk },
     { "network", .test = self_test_network },
     { "handover", .scenario = handover_test },
+    { "failover", .scenario = failover_test },
     { "outage", .scenario = outage_test },
     { "endless", .scenario = endless_test },
     { "guard", .scenario = guard_test },
