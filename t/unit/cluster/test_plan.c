@@ -272,14 +272,14 @@ static size_t least(size_t a, size_t b)
 
 /* Every plan has as many replicas as possible, only on eligible nodes, and in as many zones as
  * possible. Planning takes less than a second, and a second plan changes nothing. */
-static void any_cluster_gets_a_sound_plan(void **state)
+static void check_random_plans(uint32_t fewest)
 {
     static const char *const places[] = { "", "a", "b", "c", "d", "e" };
     clock_t longest = 0;
     for (int run = 0; run < 300; run++) {
         struct topology topology;
         size_t zones = 1 + draw(6), usable = 0;
-        uint32_t partitions = (run % 5 == 1 ? 1u : 16u) << draw(run % 10 == 0 ? 9 : 5);
+        uint32_t partitions = fewest << draw(run % 10 == 0 ? 9 : 5);
         size_t nodes = 1 + draw(LIMIT_NODES / 2);
         make(&topology, nodes, partitions, 1 + (uint32_t)draw(LIMIT_REPLICAS));
         uint64_t *bytes = mem_zalloc((partitions + 1) * sizeof *bytes);
@@ -317,6 +317,16 @@ static void any_cluster_gets_a_sound_plan(void **state)
                   (double)longest / CLOCKS_PER_SEC);
     assert_timing(longest < CLOCKS_PER_SEC);
     assert_true(longest < 3 * CLOCKS_PER_SEC || getenv("CAIRN_EMULATED"));
+}
+
+static void any_cluster_gets_a_sound_plan(void **state)
+{
+    check_random_plans(16);
+}
+
+static void few_partitions_get_a_sound_plan(void **state)
+{
+    check_random_plans(1);
 }
 
 static void copies_lie_on_different_hosts(void **state)
@@ -553,6 +563,7 @@ int main(void)
         cmocka_unit_test(any_cluster_gets_a_sound_plan),
         cmocka_unit_test(the_control_group_survives_what_every_partition_survives),
         cmocka_unit_test(the_largest_cluster_takes_less_than_a_second),
+        cmocka_unit_test(few_partitions_get_a_sound_plan),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
