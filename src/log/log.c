@@ -9,6 +9,7 @@
  *   log.c         groups, appending, cutting, room, the end
  *   log_batch.c   what waits, and the batch in flight
  *   log_cache.c   which places are live, and the payloads in memory
+ *   log_files.c   payloads that have a file of their own
  *   log_keeper.c  segments and their files
  *   log_read.c    reading, holes, moving what pins the oldest segment
  *
@@ -176,7 +177,7 @@ static bool is_at_rest(const struct log *log, const struct log_group *group)
             }
         }
     }
-    return !log->moving || log->moving->group != group;
+    return !group->is_held && (!log->moving || log->moving->group != group);
 }
 
 bool log_group_renew(struct log *log, uint32_t group_number, uint64_t replica)
@@ -202,7 +203,7 @@ bool log_group_renew(struct log *log, uint32_t group_number, uint64_t replica)
 static void replace_from(struct log *log, struct log_group *group, uint64_t first)
 {
     for (uint64_t i = first; i <= group->index.last_index; i++) {
-        log_drop_slot(log, group, log_index_at(&group->index, i));
+        log_drop_slot(log, group, i, first);
     }
     log_index_truncate(&group->index, first);
     if (group->durable_index >= first) {
@@ -212,7 +213,9 @@ static void replace_from(struct log *log, struct log_group *group, uint64_t firs
 
 bool log_append_reserve(struct log *log, struct log_group *group, uint32_t count, uint32_t runs)
 {
-    return !mem_gate_refuses(log->gate) && log_pendings_reserve(&log->pending, log->gate, count) &&
+    return !mem_gate_refuses(log->gate) &&
+           log_pendings_reserve(&log->pending, log->gate, log->held.count + count) &&
+           (!group->is_held || log_pendings_reserve(&log->held, log->gate, count)) &&
            log_index_reserve(&group->index, log->gate, count, runs) &&
            log_cache_reserve(log, log->gate, count);
 }
@@ -241,6 +244,7 @@ void log_append(struct log *log, uint32_t group_number, uint64_t first, const ui
     struct log_group *group = log_group_find(log, group_number);
     CHECK(group && count > 0);
     CHECK(first >= group->index.log_start && first <= group->index.last_index + 1);
+    bool replaces = first <= group->index.last_index;
     keep_replaced(log, group, first);
     replace_from(log, group, first);
     for (uint32_t i = 0; i < count; i++) {
@@ -258,8 +262,9 @@ void log_append(struct log *log, uint32_t group_number, uint64_t first, const ui
                                       .term = terms[i],
                                       .payload = payloads[i],
                                       .is_members = payloads[i]->is_members,
+                                      .replaces = replaces && i == 0,
                                       .old_at = slot->at };
-        log_pending_add(&log->pending, &record);
+        log_files_queue(log, &record);
     }
     log_schedule(log);
 }
@@ -329,7 +334,7 @@ void log_set_start_term(struct log *log, uint32_t group_number, uint64_t start_t
 
 bool log_is_busy(const struct log *log)
 {
-    return log->is_in_flight || log->pending.count > 0;
+    return log->is_in_flight || log->pending.count > 0 || log->held.count > 0;
 }
 
 size_t log_in_flight(const struct log *log)
@@ -364,7 +369,7 @@ void log_cut(struct log *log, uint32_t group_number, uint64_t log_start, uint64_
         return;
     }
     for (uint64_t i = group->index.log_start; i < log_start && i <= group->index.last_index; i++) {
-        log_drop_slot(log, group, log_index_at(&group->index, i));
+        log_drop_slot(log, group, i, 0);
     }
     log_index_cut(&group->index, log_start, start_term);
     if (group->durable_index + 1 < log_start) {
@@ -374,12 +379,14 @@ void log_cut(struct log *log, uint32_t group_number, uint64_t log_start, uint64_
 }
 
 /* What waits of the group's entries must not be written behind the reset. */
-static void pending_drop_entries(struct log *log, const struct log_group *group)
+static void drop_entries(struct log *log, struct log_pendings *queue, const struct log_group *group)
 {
-    for (size_t left = log->pending.count; left > 0; left--) {
-        struct log_pending record = log_pending_take(&log->pending);
+    for (size_t left = queue->count; left > 0; left--) {
+        struct log_pending record = log_pending_take(queue);
         if (record.group != group || !log_pending_is_entry(&record)) {
-            log_pending_add(&log->pending, &record);
+            log_pending_add(queue, &record);
+        } else if (record.is_filed) {
+            log_files_drop(log, group, record.index, record.term, 0);
         }
         blob_unref(record.payload);
     }
@@ -392,7 +399,9 @@ void log_reset(struct log *log, uint32_t group_number, uint64_t start_index, uin
     replace_from(log, group, group->index.log_start);
     log_index_cut(&group->index, start_index, start_term);
     group->durable_index = start_index - 1;
-    pending_drop_entries(log, group);
+    drop_entries(log, &log->pending, group);
+    drop_entries(log, &log->held, group);
+    group->is_held = false;
     group->is_reset = true;
     add_start(log, group, LOG_RECORD_RESET);
 }
@@ -428,7 +437,7 @@ void log_release_freed(struct log *log, bool is_releasing)
 
 uint64_t log_live_bytes(const struct log *log)
 {
-    uint64_t sum = 0;
+    uint64_t sum = log->files.live_bytes;
     for (size_t i = 0; i < log->chain_count; i++) {
         sum += (uint64_t)log->chain[i]->used * LOG_RECORD_SECTOR;
     }
@@ -455,7 +464,7 @@ static uint64_t sectors_gathered(const struct log *log)
 static uint64_t bytes_on_the_way(const struct log *log)
 {
     uint64_t in_flight = log->is_in_flight ? log->batch.head.sectors : 0;
-    return (in_flight + sectors_gathered(log)) * LOG_RECORD_SECTOR;
+    return (in_flight + sectors_gathered(log)) * LOG_RECORD_SECTOR + log->held.bytes;
 }
 
 uint64_t log_load_bytes(const struct log *log)
@@ -485,7 +494,7 @@ static int admit(const struct log *log, size_t bytes, size_t spares_needed)
     if (log->is_spare_refused && log->spare_count < spares_needed) {
         return ERR_DISK_FULL;
     }
-    if (log->pending.bytes + bytes > LOG_PENDING_BYTES_MAX) {
+    if (log->pending.bytes + log->held.bytes + bytes > LOG_PENDING_BYTES_MAX) {
         return ERR_BUSY;
     }
     return 0;
@@ -555,6 +564,8 @@ uint64_t log_latency_us(const struct log *log)
     }
     uint64_t median = count ? sorted[count / 2] : 0;
     uint64_t age = log->is_in_flight ? env_now_us(log->config.env) - log->begun_us : 0;
+    uint64_t files_age = log_files_age_us(log);
+    age = files_age > age ? files_age : age;
     return age > median && age > LOG_HANGS_US ? age : median;
 }
 
@@ -594,6 +605,8 @@ void log_free(struct log *log)
     log_batch_fini(&log->batch);
     log_pendings_fini(&log->pending);
     log_pendings_fini(&log->moves);
+    log_pendings_fini(&log->held);
+    log_files_fini(log);
     for (size_t i = 0; i < log->group_count; i++) {
         group_free(log, log->groups[i]);
     }
@@ -620,6 +633,7 @@ void log_free(struct log *log)
 /* Writes what is gathered, here and now. */
 static void close_flush(struct log *log)
 {
+    log_files_release(log);
     while (!log->is_failed && log_batch_begin(log)) {
         log_batch_work(&log->batch);
         if (log->batch.status < 0) {
@@ -635,7 +649,7 @@ static void close_flush(struct log *log)
 void log_close_step(struct log *log)
 {
     if (!log->is_closing || log->is_in_flight || log->is_telling || log->keeper.is_busy ||
-        !list_is_empty(&log->readings)) {
+        !list_is_empty(&log->readings) || log_files_are_busy(log)) {
         return;
     }
     close_flush(log);

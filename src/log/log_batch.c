@@ -393,7 +393,7 @@ static void batch_fill(struct log *log, const struct plan *plan, bool are_others
         struct log_pending record = log_pending_take(&log->moves);
         batch_push(&log->batch, &record);
     }
-    if (log->pending.count == 0) {
+    if (log->pending.count == 0 && log->replaced_from != 0 && !log_files_hold_replacement(log)) {
         log->replaced_from = 0;
     }
 }
@@ -432,6 +432,7 @@ bool log_batch_begin(struct log *log)
     batch_fill(log, &plan, are_others, checkpoint);
     log->is_flush_wanted = false;
     batch_lay_out(log, &plan);
+    log_files_doom(log);
     return true;
 }
 
@@ -444,7 +445,7 @@ static void batch_pack(struct log_batch *batch)
     for (size_t i = 0; i < batch->count; i++) {
         struct log_pending *record = &batch->records[i];
         struct span payload = record->payload ? blob_span(record->payload) : (struct span){ 0 };
-        if (!record->is_bare) {
+        if (!record->is_bare && !record->is_filed) {
             record->crc = record->payload && record->payload->is_summed
                               ? record->payload->crc
                               : hash_crc32c(0, payload.data, payload.size);
@@ -458,6 +459,7 @@ static void batch_pack(struct log_batch *batch)
                                      .length = record->size,
                                      .crc = record->crc,
                                      .is_bare = record->is_bare,
+                                     .is_filed = record->is_filed,
                                      .is_members = record->is_members };
         log_record_pack_add(&batch->packer, &header);
     }
@@ -517,6 +519,7 @@ static void batch_start(struct log *log)
 void log_task_run(struct env_task *task)
 {
     struct log *log = container_of(task, struct log, task);
+    log_files_step(log);
     batch_start(log);
     CHECK_TURN(log, log_check(log));
 }
@@ -526,18 +529,27 @@ static void settle_entry(struct log *log, const struct log_pending *record)
 {
     struct log_group *group = record->group;
     struct log_slot *slot = log_record_slot(record);
+    if (!slot && record->is_filed && record->kind == LOG_RECORD_ENTRY) {
+        uint64_t next = group->durable_index + 1; /* its successor begins there or before */
+        log_files_drop(log, group, record->index, record->term,
+                       next < record->index ? next : record->index);
+    }
     if (!slot) {
         return; /* replaced or cut meanwhile */
     }
     if (slot->segment) {
         log_live_remove(log, slot);
     }
+    if (slot->is_filed && !record->is_filed) {
+        log_files_drop(log, group, record->index, record->term, 0);
+    }
+    slot->is_filed = record->is_filed;
     slot->segment = log->batch.segment->number;
     slot->at = record->at;
     slot->crc = record->crc;
     slot->is_moved = record->kind == LOG_RECORD_MOVED;
     log_live_add(log, slot);
-    if (slot->is_hole && !record->is_bare) {
+    if (slot->is_hole && !record->is_bare && !record->is_filed) {
         slot->is_hole = slot->is_filling = 0;
         group->hole_count--;
         log->stats.holes_filled++;
@@ -586,6 +598,7 @@ void log_batch_settle(struct log *log)
         }
     }
     free_segments(log, log->first_segment);
+    log_files_settle(log);
     log->stats.batches++;
     log->stats.bytes += (uint64_t)batch->head.sectors * LOG_RECORD_SECTOR;
     log->stats.syncs_us_total += batch->sync_us;
@@ -676,6 +689,7 @@ static void batch_done(struct env_job *job)
             log_schedule(log);
         }
         log_keeper_step(log);
+        log_files_step(log);
     }
     log->is_telling = false;
     log_close_step(log);

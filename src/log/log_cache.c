@@ -5,7 +5,7 @@
 
 static uint64_t live_size(const struct log_slot *slot)
 {
-    return (uint64_t)slot->size + LOG_RECORD_HEADER;
+    return (slot->is_filed ? 0 : (uint64_t)slot->size) + LOG_RECORD_HEADER;
 }
 
 void log_holes_add(struct log *log, struct log_group *group, uint64_t index, struct log_slot *slot)
@@ -24,6 +24,7 @@ void log_live_add(struct log *log, struct log_slot *slot)
     struct log_segment *segment = log_segment_find(log, slot->segment);
     segment->live_count++;
     segment->live_bytes += live_size(slot);
+    log->files.live_bytes += slot->is_filed ? slot->size : 0;
 }
 
 void log_live_remove(struct log *log, const struct log_slot *slot)
@@ -32,6 +33,7 @@ void log_live_remove(struct log *log, const struct log_slot *slot)
     CHECK(segment->live_count > 0 && segment->live_bytes >= live_size(slot));
     segment->live_count--;
     segment->live_bytes -= live_size(slot);
+    log->files.live_bytes -= slot->is_filed ? slot->size : 0;
 }
 
 static uint64_t blob_cost(const struct blob *blob)
@@ -155,8 +157,12 @@ void log_trim(struct log *log)
     }
 }
 
-void log_drop_slot(struct log *log, struct log_group *group, struct log_slot *slot)
+void log_drop_slot(struct log *log, struct log_group *group, uint64_t index, uint64_t until)
 {
+    struct log_slot *slot = log_index_at(&group->index, index);
+    if (slot->is_filed) {
+        log_files_drop(log, group, index, log_index_term(&group->index, index), until);
+    }
     log_cache_drop_slot(log, slot);
     group->hole_count -= slot->is_hole;
     if (slot->segment) {

@@ -14,7 +14,8 @@
 struct log_slot {
     uint32_t segment; /* 0: not durable yet, then `at` is the serial number of its pending record */
     uint32_t at;
-    uint32_t size : 28;
+    uint32_t size : 27;
+    uint32_t is_filed : 1;   /* its payload is in a file of its own; the place is that of its header */
     uint32_t is_moved : 1;   /* its place is not in order of its neighbours' */
     uint32_t is_hole : 1;    /* its payload is damaged on disk; the place is that of its header */
     uint32_t is_filling : 1; /* a peer gave the payload back, a record of it waits or is written */

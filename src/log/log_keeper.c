@@ -236,6 +236,7 @@ void log_arm(struct log *log)
     log->memory_retry.fire = memory_retry_fire;
     log->batch.log = log->keeper.log = log;
     list_init(&log->readings);
+    log_files_init(log);
 }
 
 void log_segments_fini(struct log *log, struct log_segment **segments, size_t count)

@@ -5,6 +5,7 @@
 #include "base/hashtab.h"
 #include "base/limits.h"
 #include "log/log.h"
+#include "log/log_files.h"
 #include "log/log_index.h"
 #include "log/log_votes.h"
 
@@ -59,6 +60,7 @@ struct log_group {
      * the new start to the old entries behind it. */
     bool is_reset;
     bool is_suspect;
+    bool is_held; /* it has records in log->held */
     /* Who the members are where the log begins, or later: each START says so, too. NULL: it doesn't know. */
     struct blob *members;
     uint64_t members_index; /* of the entry that said so */
@@ -88,13 +90,16 @@ struct log_pending {
     struct log_group *group;
     uint64_t index, term;
     struct blob *payload; /* referenced, or NULL */
-    uint32_t crc;         /* filled by the job, unless it is bare */
-    uint32_t size;        /* of a bare one's payload */
+    uint32_t crc;         /* filled by the job, unless it is bare or filed */
+    uint32_t size;        /* of the payload of one that is bare or filed */
     uint32_t at;          /* content position, from when the batch is laid out */
     uint32_t old_segment,
         old_at; /* where the slot says the entry is until this record is durable */
     uint8_t kind;
     bool is_bare;   /* the payload is lost: only the header is written */
+    bool is_filed;  /* the payload is in a durable file: only the header is written */
+    uint8_t filing; /* enum log_filing */
+    bool replaces;  /* the log had an entry at its index */
     bool is_members; /* as in struct log_record */
     bool is_silent; /* a checkpoint's: nobody waits for it */
 };
@@ -144,6 +149,7 @@ struct log_item {
     struct blob *payload;
     bool is_hole; /* known before, or found by this reading */
     bool is_members;
+    bool is_filed;
 };
 
 struct log_reading {
@@ -152,6 +158,7 @@ struct log_reading {
     struct log *log;
     struct mem_gate *gate;
     struct log_group *group;
+    uint64_t replica; /* the group's, for the job */
     uint64_t first;
     struct log_item *items;
     uint32_t count, capacity;
@@ -203,6 +210,8 @@ struct log {
     struct env_timer memory_retry; /* a batch that found no memory is begun again */
 
     struct log_pendings pending, moves;
+    struct log_pendings held; /* entries that wait for a file, before they are pending */
+    struct log_files files;
     uint32_t serial;   /* of pending entries */
     uint64_t replaced_from; /* the oldest segment with an entry whose successor waits, 0: none */
     uint64_t clean_to; /* segments to this one have lost record headers: what they hold is moved, so
@@ -273,8 +282,8 @@ bool log_cache_reserve(struct log *log, struct mem_gate *gate, size_t more);
 void log_cache_add(struct log *log, struct log_group *group, uint64_t index, struct log_slot *slot);
 /* Drops the oldest durable payloads until the cache is within the bound. */
 void log_cache_evict(struct log *log, uint64_t bytes_max);
-/* The entry is gone, from the cache and from its segment. */
-void log_drop_slot(struct log *log, struct log_group *group, struct log_slot *slot);
+/* The entry is gone, from the cache and from its segment. `until` is for log_files_drop. */
+void log_drop_slot(struct log *log, struct log_group *group, uint64_t index, uint64_t until);
 
 /* --- log_batch.c */
 

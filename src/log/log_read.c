@@ -81,7 +81,12 @@ static bool reading_add(struct log_reading *reading, struct log_group *group, ui
     *item = (struct log_item){ .index = index,
                                .term = log_index_term(&group->index, index),
                                .place = { slot->segment, slot->at, slot->size, slot->crc },
-                               .is_members = slot->is_members };
+                               .is_members = slot->is_members,
+                               .is_filed = slot->is_filed && !slot->is_hole };
+    reading->replica = group->replica;
+    if (item->is_filed && reading->goes_on) {
+        return true; /* only its header is moved */
+    }
     if (slot->blob) {
         item->payload = blob_ref(slot->blob);
     } else if (slot->is_hole) {
@@ -121,6 +126,18 @@ static bool item_is_current(const struct log_group *group, const struct log_item
            log_index_term(&group->index, item->index) == item->term;
 }
 
+static int read_item(struct log_reading *reading, struct log_item *item,
+                     struct log_segment_window *window)
+{
+    if (item->is_filed) {
+        struct log_file_name name = { reading->group->number, reading->replica, item->index,
+                                      item->term };
+        return log_file_read(reading->log, &name, &item->place, item->payload->data, &reading->err);
+    }
+    return log_segment_read(reading->log->config.env, item->segment->file, item->segment->sectors,
+                            &item->place, window, item->payload->data, &reading->err);
+}
+
 static void read_work(struct env_job *job)
 {
     struct log_reading *reading = container_of(job, struct log_reading, job);
@@ -134,9 +151,11 @@ static void read_work(struct env_job *job)
             if (!item->payload) {
                 break;
             }
-            item->is_hole = log_segment_read(reading->log->config.env, item->segment->file,
-                                             item->segment->sectors, &item->place, &window,
-                                             item->payload->data, &reading->err) < 0;
+            int status = read_item(reading, item, &window);
+            if (status == ERR_IO && item->is_filed) {
+                break; /* out of descriptors: it is tried again, as when out of memory */
+            }
+            item->is_hole = status < 0;
             item->payload->is_members = item->is_members;
             item->payload->crc = item->place.crc;
             item->payload->is_summed = !item->is_hole;
@@ -383,7 +402,7 @@ static void move_collect(struct log_reading *reading, struct log_group *group, u
          i <= group->index.last_index && *bytes < LOG_MOVE_BYTES; i++) {
         const struct log_slot *slot = log_index_at(&group->index, i);
         if (slot->segment == segment) {
-            *bytes += slot->size;
+            *bytes += slot->is_filed ? 0 : slot->size;
             if (!reading_add(reading, group, i)) {
                 return; /* the rest the next time */
             }
@@ -418,6 +437,7 @@ static void move_finish(struct log_reading *reading)
                                           .term = item->term,
                                           .payload = item->payload,
                                           .is_bare = item->is_hole,
+                                          .is_filed = item->is_filed,
                                           .is_members = item->is_members,
                                           .size = item->place.size,
                                           .crc = item->place.crc,

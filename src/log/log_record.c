@@ -315,6 +315,7 @@ void log_record_pack_add(struct log_record_packer *packer, const struct log_reco
     put_u64(out + 16, record->index);
     put_u64(out + 24, record->term);
     uint32_t kind = record->kind | (record->is_members ? FORMAT_LOG_HAS_MEMBERS : 0);
+    kind |= record->is_filed ? FORMAT_LOG_HAS_FILE : 0;
     put_u32(out + 32, record->length | kind << 24 | (record->is_bare ? BARE : 0));
     put_u32(out + 36, record->crc);
     put_u32(out, hash_crc32c(packer->seed, out + 4, LOG_RECORD_HEADER - 4));
@@ -481,6 +482,9 @@ static void unpack_record(const uint8_t *in, struct log_record *out)
 {
     uint32_t length = get_u32(in + 32);
     out->kind = (uint8_t)(length >> 24 & 0x7f & ~(uint32_t)FORMAT_LOG_HAS_MEMBERS);
+    uint8_t plain = out->kind & (uint8_t)~FORMAT_LOG_HAS_FILE;
+    out->is_filed = plain != out->kind && (plain == LOG_RECORD_ENTRY || plain == LOG_RECORD_MOVED);
+    out->kind = out->is_filed ? plain : out->kind;
     out->is_members = length >> 24 & FORMAT_LOG_HAS_MEMBERS;
     out->group = get_u32(in + 4);
     out->replica = get_u64(in + 8);
@@ -516,7 +520,7 @@ static bool record_is_sound(struct log_record_scan *scan, const uint8_t *in, uin
 /* Bytes of the record's payload in the batch. */
 static uint32_t stored_bytes(const struct log_record *record)
 {
-    return record->is_bare ? 0 : record->length;
+    return record->is_bare || record->is_filed ? 0 : record->length;
 }
 
 bool log_record_copies(const uint8_t *image, const struct log_record_head *head, struct buf *out)
@@ -613,7 +617,7 @@ static void find_payloads(struct log_record_scan *scan, uint32_t count, uint32_t
     }
     for (uint32_t k = 0; k < count; k++) {
         struct log_record *record = &scan->records[k];
-        if (record->kind == 0 || record->is_bare) {
+        if (record->kind == 0 || record->is_bare || record->is_filed) {
             continue;
         }
         record->is_hole = record->at == 0 || !payload_is_sound(scan, record, record->at, end);
@@ -738,7 +742,7 @@ static enum log_record_found scan_torn(struct log_record_scan *scan,
             hurt(scan, header_at / LOG_RECORD_CONTENT, "the header of record %u is damaged", i);
             return LOG_RECORD_DAMAGED;
         }
-        if (range_is_new(scan, at, stored_bytes(&record)) && !record.is_bare &&
+        if (range_is_new(scan, at, stored_bytes(&record)) && !record.is_bare && !record.is_filed &&
             !payload_is_sound(scan, &record, at, end)) {
             hurt(scan, at / LOG_RECORD_CONTENT,
                  "the payload of group %u index %llu fails its checksum", record.group,
@@ -797,7 +801,7 @@ static bool take_copies(struct log_record_scan *scan, struct span headers, bool 
             note_newer(scan, record); /* the copies have a checksum of their own */
             return false;
         }
-        record->is_hole = record->length > 0;
+        record->is_hole = record->length > 0 && !record->is_filed;
     }
     scan->count = count;
     return true;

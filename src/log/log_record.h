@@ -52,7 +52,8 @@
  *       32    4 length, 24 bits; kind in the top 8, whose highest bit says "bare": the payload of
  *               that length and checksum is lost, the batch holds none of its bytes; the next one (FORMAT_LOG_HAS_MEMBERS) that the payload
  *               of an entry names the members of the group, or that a START or RESET has one, which says who they are there (raft/members.h); where
- *               that is empty the replica has ended
+ *               that is empty the replica has ended. The third (FORMAT_LOG_HAS_FILE) says that an entry's payload is in a file
+ *               of its own (log_files.c), and that the batch holds none of its bytes
  *       36    4 CRC32C of the payload, unseeded: peers compare it
  */
 #ifndef LOG_LOG_RECORD_H
@@ -100,6 +101,7 @@ struct log_record {
     uint32_t crc; /* of the payload */
     bool is_bare; /* the batch holds no payload: it was lost before */
     bool is_members; /* the payload says who the members are */
+    bool is_filed; /* the batch holds no payload: a file of its own does */
     /* Not in the header: */
     uint32_t at;  /* content position of the payload in its segment, follows from the layout */
     bool is_hole; /* found by a scan: the payload is not there (bare), damaged, or its place is

@@ -22,7 +22,8 @@
  *    segment, that segment holds nothing proven and leaves the chain: the fresh one follows the
  *    segment before.
  *
- * 5  Only then unneeded files are removed or left to be recycled.
+ * 5  Only then unneeded files are removed or left to be recycled. So are the chunk files that no
+ *    entry names. An entry whose chunk file is missing or damaged is a hole.
  *
  * Replay. START makes a group known, or cuts it; STATE: the newer term wins, in one term the vote
  * that was given; ENTRY replaces what is behind; MOVED gives an entry a place; RESET is a START
@@ -172,7 +173,8 @@ static int recover(struct recovery *recovery)
         return rc;
     }
     recovery_tell_starts(recovery->log);
-    return recovery_remove_files(recovery);
+    rc = recovery_remove_files(recovery);
+    return rc < 0 ? rc : log_files_remove_orphans(recovery->log, recovery->err);
 }
 
 static void recovery_fini(struct recovery *recovery)

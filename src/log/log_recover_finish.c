@@ -124,6 +124,24 @@ static int finish_hole(struct recovery *recovery, struct log_group *group, uint6
     return 0;
 }
 
+/* Verifies an entry's file, as the scan has verified the payloads in the segments. */
+static int finish_file(struct recovery *recovery, struct log_group *group, uint64_t i,
+                       struct log_slot *slot)
+{
+    struct log *log = recovery->log;
+    struct log_file_name name = { group->number, group->replica, i, slot->term };
+    struct log_place place = { .size = slot->size, .crc = slot->crc };
+    struct err why;
+    uint8_t *payload = mem_alloc(place.size + 1);
+    int rc = log_file_read(log, &name, &place, payload, &why);
+    mem_free(payload);
+    slot->is_hole = rc == ERR_CORRUPT && !log->config.is_alone;
+    return rc == 0 || slot->is_hole
+               ? 0
+               : err_set(recovery->err, rc, "%s: %s", rc == ERR_CORRUPT ? "log damaged" : "log",
+                         why.text);
+}
+
 static int finish_group(struct recovery *recovery, struct log_group *group)
 {
     struct log_index *index = &group->index;
@@ -140,6 +158,7 @@ static int finish_group(struct recovery *recovery, struct log_group *group)
             break;
         }
         term = slot->term;
+        rc = slot->is_filed ? finish_file(recovery, group, i, slot) : 0;
         if (slot->is_hole) {
             rc = finish_hole(recovery, group, i, slot);
         }

@@ -98,6 +98,7 @@ static void set_place(struct log_slot *slot, const struct log_record *record, ui
     slot->is_moved = record->kind == LOG_RECORD_MOVED;
     slot->is_hole = record->is_hole;
     slot->is_members = record->is_members;
+    slot->is_filed = record->is_filed;
     slot->term = record->term;
 }
 
@@ -265,12 +266,13 @@ static void keep_last(struct recovery *recovery, const struct log_record_scan *s
                                        .index = record->index,
                                        .term = record->term,
                                        .is_bare = record->is_hole,
+                                       .is_filed = record->is_filed,
                                        .is_members = record->is_members,
                                        .size = record->length,
                                        .crc = record->crc,
                                        .old_segment = (uint32_t)scan->segment,
                                        .old_at = record->at };
-        if (!record->is_hole) {
+        if (!record->is_hole && !record->is_filed) {
             pending.payload = blob_new(record->length);
             pending.payload->is_members = record->is_members;
             log_record_copy(scan->image, 0, record->at, record->length, pending.payload->data);

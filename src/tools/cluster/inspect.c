@@ -44,9 +44,10 @@ static void print_record(const struct log_record *record)
     } else {
         printf("index=%llu term=%llu bytes=%u crc=%08x%s\n", (unsigned long long)record->index,
                (unsigned long long)record->term, record->length, record->crc,
-               record->is_bare   ? " bare"
-               : record->is_hole ? " damaged"
-                                 : "");
+               record->is_bare    ? " bare"
+               : record->is_filed ? " file"
+               : record->is_hole  ? " damaged"
+                                  : "");
     }
 }
 
