@@ -22,6 +22,13 @@ static size_t list_expected(const struct node *node, struct log_expected *out, b
     return count;
 }
 
+/* Only chunks stay as they are until they are dropped, so only they gain from a file. */
+static bool wants_file(void *ctx, const struct blob *payload)
+{
+    const struct node *node = ctx;
+    return payload->size >= node->config.chunk_file_bytes && payload->data[0] == COMMAND_CHUNK;
+}
+
 static int open_log(struct node *node, struct err *err)
 {
     bool is_alone;
@@ -39,6 +46,7 @@ static int open_log(struct node *node, struct err *err)
         .expected = expected,
         .expected_count = list_expected(node, expected, &is_alone),
         .is_alone = is_alone,
+        .wants_file = wants_file,
     };
     node_hear_log(node, &config);
     memcpy(config.cluster_id, identity_data_id(node), 16);
@@ -91,6 +99,12 @@ static uint32_t databases_max(const struct node *node)
     return count < LIMIT_PARTITIONS_MAX ? count + LIMIT_STORE_STAGES + 16 : 0;
 }
 
+static char *find_entry_file(void *ctx, uint32_t group, uint64_t index, const struct blob *payload)
+{
+    const struct node *node = ctx;
+    return log_find_file(node->log, group, index, payload);
+}
+
 static int open_store(struct node *node, struct err *err)
 {
     char *directory = mem_printf("%s/store", node->config.data);
@@ -106,6 +120,9 @@ static int open_store(struct node *node, struct err *err)
         .flush_transaction_bytes = node->config.flush_transaction_bytes,
         .databases_max = databases_max(node),
         .changes_bytes = node->config.watch_bytes,
+        .chunk_file_bytes = node->config.chunk_file_bytes,
+        .chunk_file_margin_bytes = 2 * node_log_segment_bytes(node),
+        .find_entry_file = find_entry_file,
         .no_sync = node->config.store_no_sync,
     };
     node_hear_store(node, &config);
@@ -284,6 +301,7 @@ static void copy_config(struct node *node, const struct node_config *config)
     own->flush_bytes = config->flush_bytes ? config->flush_bytes : 256 << 20;
     own->flush_idle_ms = config->flush_idle_ms ? config->flush_idle_ms : 2000;
     own->image_chunk_bytes = config->image_chunk_bytes ? config->image_chunk_bytes : 512 << 10;
+    own->chunk_file_bytes = config->chunk_file_bytes ? config->chunk_file_bytes : 256 << 10;
     own->value_bytes = config->value_bytes ? config->value_bytes : 1 << 30;
     own->keep_replaced_ms = config->keep_replaced_ms ? config->keep_replaced_ms : 11 * 60 * 1000;
     own->upload_ms = config->upload_ms ? config->upload_ms : 3600 * 1000;

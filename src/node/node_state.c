@@ -114,7 +114,7 @@ void node_dump(const struct node *node, struct buf *out)
     if (node->store) {
         const struct store_stats *stats = store_stats(node->store);
         buf_printf(out, "  store overlay=%lu used=%lu keys=%lu flushes=%lu\n", stats->overlay_bytes,
-                   stats->used_bytes, stats->keys, stats->flushes);
+                   store_stored_bytes(node->store), stats->keys, stats->flushes);
         buf_printf(out, "  log live=%lu batches=%lu\n", log_live_bytes(node->log),
                    log_stats(node->log)->batches);
     }

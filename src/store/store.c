@@ -14,6 +14,7 @@
 #include "store/history/store_history.h"
 #include "store/files/store_notes.h"
 #include "store/store_private.h"
+#include "store/large/chunk_files.h"
 
 /* With more operations unflushed, the number of keys is estimated rather than looked up. */
 enum { COUNT_OPERATIONS_MAX = 4096 };
@@ -1107,7 +1108,7 @@ struct store_lines store_lines(const struct store *store)
 uint64_t store_total_bytes(const struct store *store)
 {
     uint64_t padding = store->active->padding + (store->frozen ? store->frozen->padding : 0);
-    return store->stats.used_bytes + store->due_bytes + overlay_bytes(store) + padding;
+    return store_stored_bytes(store) + store->due_bytes + overlay_bytes(store) + padding;
 }
 
 /* --- Turns, numbers, the end */
@@ -1199,11 +1200,13 @@ void store_unpinned(struct store *store)
 {
     store->stats.pinned_bytes = 0;
     store_remove_next(store);
+    chunk_shards_move(&store->chunk_files->due, &store->chunk_files->deferred);
+    chunk_sweep_next(store);
 }
 
 enum store_pinned store_pinned(const struct store *store)
 {
-    uint64_t used = store->stats.used_bytes, map = store->config.map_bytes;
+    uint64_t used = store_stored_bytes(store), map = store->config.map_bytes;
     uint64_t left = map > used ? map - used : 0;
     return store->is_pinned_full                  ? STORE_PINNED_ALL
            : store->stats.pinned_bytes > left / 2 ? STORE_PINNED_MUCH
@@ -1213,6 +1216,11 @@ enum store_pinned store_pinned(const struct store *store)
 uint64_t store_used_bytes(const struct store *store)
 {
     return store->stats.used_bytes;
+}
+
+uint64_t store_stored_bytes(const struct store *store)
+{
+    return store->stats.used_bytes + store_chunk_file_bytes(store);
 }
 
 const struct store_stats *store_stats(struct store *store)
@@ -1251,6 +1259,7 @@ void store_close(struct store *store)
     store_stages_free(store);
     store_removals_free(store);
     store_flush_close(store);
+    chunk_files_close(store);
     if (store->reader) {
         mdb_txn_abort(store->reader);
     }

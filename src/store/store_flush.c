@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "base/logger.h"
 #include "store/history/history_entry.h"
+#include "store/large/chunk_files.h"
 
 enum {
     /* Entries of a dropped generation that are freed in one go: some 0.3 ms. */
@@ -26,6 +27,8 @@ struct flush_item {
     const struct overlay *state;   /* NULL: none did */
     struct index_flush *indexes;   /* NULL: it has none */
     struct span sessions;          /* packed changes */
+    struct buf chunk_sources;
+    uint64_t dropped_file_bytes;   /* the job fills it in */
     uint64_t digest;               /* before */
     struct store_mark mark;
     uint64_t mark_digest;   /* the job fills it in */
@@ -42,6 +45,7 @@ struct flush {
     MDB_txn *measurer;
     MDB_dbi meta, sessions, state;
     struct store_identity identity;
+    struct chunk_writer chunks;
     struct flush_item *items;
     size_t count;
     size_t at;         /* the first item that the next transaction writes */
@@ -170,6 +174,16 @@ static int write_sessions(MDB_txn *txn, MDB_dbi sessions, const struct flush_ite
     return rc;
 }
 
+static int write_state(struct flush *flush, MDB_txn *txn, struct flush_item *item)
+{
+    flush->chunks.sources = buf_span(&item->chunk_sources);
+    int rc = store_state_write(txn, flush->state, &item->name, item->state, &flush->chunks);
+    item->dropped_file_bytes = flush->chunks.dropped;
+    rc = rc == 0 ? chunk_writer_count(&flush->chunks, txn, &item->name, false) : rc;
+    item->meta.bytes += rc == 0 ? chunk_files_count(txn, flush->meta, &item->name) : 0;
+    return rc;
+}
+
 static int write_item(struct flush *flush, MDB_txn *txn, struct flush_item *item)
 {
     MDB_stat stat;
@@ -190,7 +204,7 @@ static int write_item(struct flush *flush, MDB_txn *txn, struct flush_item *item
     item->meta.bytes = store_stat_bytes(&stat);
     flush->dirtied += history_dirties(flush, item->state);
     rc = write_sessions(txn, flush->sessions, item);
-    rc = rc == 0 ? store_state_write(txn, flush->state, &item->name, item->state) : rc;
+    rc = rc == 0 ? write_state(flush, txn, item) : rc;
     return rc != 0 ? rc
                    : store_meta_write(txn, flush->meta, item->name.group, item->name.replica,
                                       &item->meta);
@@ -207,6 +221,7 @@ static int write_items(struct flush *flush, size_t *at, size_t end)
         return rc;
     }
     flush->dirtied = 0;
+    chunk_writer_begin(&flush->chunks);
     rc = store_identity_write(&flush->identity, txn, flush->meta);
     while (i < end && rc == 0 && flush->dirtied < flush->transaction_bytes) {
         rc = write_item(flush, txn, &flush->items[i++]);
@@ -215,7 +230,7 @@ static int write_items(struct flush *flush, size_t *at, size_t end)
         mdb_txn_abort(txn);
         return rc;
     }
-    rc = mdb_txn_commit(txn);
+    rc = chunk_writer_commit(&flush->chunks, txn);
     for (; *at < i && rc == 0; ++*at) {
         flush->items[*at].is_written = true;
     }
@@ -330,6 +345,7 @@ static void free_flush(struct flush *flush)
 {
     for (size_t i = 0; i < flush->count; i++) {
         index_flush_free(flush->items[i].indexes);
+        chunk_sources_fini(&flush->items[i].chunk_sources);
     }
     mem_free(flush->gaps);
     mem_free(flush->items);
@@ -426,9 +442,28 @@ void store_flush_drop(struct store *store)
     }
 }
 
+/* Like replaced pages, the files of dropped chunks stay while an image or a scrub reads them (I9). */
+static void count_pinned_files(struct store *store)
+{
+    for (size_t i = 0; i < store->flush->count; i++) {
+        const struct flush_item *item = &store->flush->items[i];
+        item->owner->pinned_file_bytes += item->dropped_file_bytes;
+    }
+    LIST_FOR(link, &store->replicas)
+    {
+        struct store_replica *replica = container_of(link, struct store_replica, link);
+        struct store_name name = store_replica_name(replica);
+        if (!store_image_uses(store, &name) && !store_scrub_uses(store, &name)) {
+            replica->pinned_file_bytes = 0;
+        }
+        store->stats.pinned_bytes += replica->pinned_file_bytes;
+    }
+}
+
 static void flush_succeeded(struct store *store)
 {
     struct flush *flush = store->flush;
+    count_pinned_files(store);
     store->stats.flushes++;
     store->stats.flush_us_total += flush->duration_us;
     latency_note(&store->stats.flush_times, flush->duration_us);
@@ -561,6 +596,7 @@ static void flush_done(struct store_job *job)
     struct flush *flush = container_of(job, struct flush, job);
     struct store *store = job->store;
     CHECK(store->flush == flush);
+    chunk_writer_settle(&flush->chunks, store);
     if (flush->status == 0 && !flush->is_complete) {
         flush_more(store);
         return;
@@ -653,6 +689,7 @@ static void make_item(struct store_replica *replica, struct flush_item *item)
     item->overlay = replica->frozen;
     item->state = replica->frozen_state;
     item->sessions = buf_span(&replica->frozen_sessions);
+    chunk_sources_find(replica, &item->chunk_sources);
     item->digest = replica->digest;
     item->mark = replica->frozen_mark;
     item->meta = (struct store_meta){ .generation = replica->generation,
@@ -693,6 +730,7 @@ bool store_flush_start(struct store *store)
     flush->meta = store->meta;
     flush->sessions = store->sessions;
     flush->state = store->state;
+    chunk_writer_init(&flush->chunks, store);
     flush->bytes = store->frozen->bytes;
     flush->transaction_bytes = store->config.flush_transaction_bytes;
     flush->limits = store_limits(store);

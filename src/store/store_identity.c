@@ -24,10 +24,16 @@ static uint32_t identity_sum(struct span identity)
     return format_sum((struct span){ 0 }, identity, 12, FORMAT_STORE_FIRST);
 }
 
+static uint32_t format_at(uint32_t level)
+{
+    return level_format(level, FORMAT_STORE_FIRST,
+                        level < LEVEL_0_4 ? FORMAT_STORE : FORMAT_IDENTITY);
+}
+
 static void pack_identity(const struct store_config *config, uint8_t *out)
 {
     memcpy(out, STORE_MAGIC, 8);
-    put_u32(out + 8, level_format(config->level, FORMAT_STORE_FIRST, FORMAT_STORE));
+    put_u32(out + 8, format_at(config->level));
     memcpy(out + 16, config->cluster_id, 16);
     put_u64(out + 32, config->node_id);
     put_u32(out + 12, identity_sum(span_of(out, STORE_IDENTITY_BYTES)));
@@ -43,8 +49,8 @@ static int check_identity(const struct store_config *config, struct span stored,
                        config->directory);
     }
     uint32_t format = get_u32(stored.data + 8);
-    if (format < FORMAT_STORE_FIRST || format > FORMAT_STORE_READ) {
-        return format_refuse(err, config->directory, format, FORMAT_STORE_READ);
+    if (format < FORMAT_STORE_FIRST || format > FORMAT_IDENTITY_READ) {
+        return format_refuse(err, config->directory, format, FORMAT_IDENTITY_READ);
     }
     if (stored.size != STORE_IDENTITY_BYTES) {
         return err_set(err, ERR_CORRUPT, "%s: the store's identity record is damaged",
@@ -88,10 +94,10 @@ static int compare(struct store *store, struct span stored, MDB_txn *txn, struct
         return rc;
     }
     uint32_t format = get_u32(stored.data + 8);
-    uint32_t level = level_of_format(format, FORMAT_STORE_FIRST, FORMAT_STORE);
-    store->config.level = level > store->config.level ? level : store->config.level;
-    bool is_older = format < level_format(store->config.level, FORMAT_STORE_FIRST, FORMAT_STORE);
-    return is_older ? write_now(store, txn, err) : 0;
+    while (format_at(store->config.level) < format) {
+        store->config.level++;
+    }
+    return format < format_at(store->config.level) ? write_now(store, txn, err) : 0;
 }
 
 int store_identify(struct store *store, MDB_txn *txn, struct err *err)

@@ -31,6 +31,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/level.h"
+#include "store/large/chunk_files.h"
 #include "store/store_image.h"
 
 enum {
@@ -53,6 +54,7 @@ struct store_image {
     MDB_txn *txn;
     MDB_dbi data, sessions, state_dbi;
     const struct store_map *map;
+    const struct chunk_files *files;
     struct store_meta meta;
     uint32_t level;        /* the cluster's */
     struct mem_gate *gate; /* for a piece */
@@ -119,6 +121,7 @@ int store_image_open(struct store_replica *replica, struct store_image **out, st
     image->sessions = store->sessions;
     image->state_dbi = store->state;
     image->map = &store->map;
+    image->files = store->chunk_files;
     image->meta = meta;
     image->level = store->config.level;
     list_append(&store->images, &image->link);
@@ -175,10 +178,15 @@ uint64_t store_image_pinned_from(const struct store *store)
 
 bool store_image_uses(const struct store *store, const struct store_name *name)
 {
+    return store_image_reaches(store, name, 0);
+}
+
+bool store_image_reaches(const struct store *store, const struct store_name *name, uint64_t index)
+{
     LIST_FOR(link, &store->images)
     {
         const struct store_image *image = container_of(link, struct store_image, link);
-        if (store_name_equal(&image->name, name)) {
+        if (store_name_equal(&image->name, name) && index <= image->meta.applied) {
             return true;
         }
     }
@@ -268,6 +276,23 @@ static int pack_records(struct packing *packing, struct span from, struct err *e
                                          : store_lmdb_error(err, rc, "reading a replica snapshot");
 }
 
+/* Packs a chunk that is in a file as if it were in LMDB (K5 in large/chunk_files.h). */
+static int add_file(struct packing *packing, struct span key, const struct chunk_file *file,
+                    struct err *err)
+{
+    const struct store_image *image = packing->image;
+    size_t size = sizeof file->checksum + file->size;
+    uint8_t *value = mem_try_alloc(image->gate, size);
+    if (!value) {
+        return err_set(err, ERR_NO_MEMORY, "no memory for a chunk of a replica snapshot");
+    }
+    put_u32(value, file->checksum);
+    int rc = chunk_file_read(image->files, &image->name, key, file, value + 4, err);
+    rc = rc == 0 ? add_item(packing, STORE_CHUNK_STATE, key, span_of(value, size), err) : rc;
+    mem_free(value);
+    return rc;
+}
+
 static int check_item(enum store_chunk_kind kind, struct span key, struct span value,
                       struct err *err)
 {
@@ -302,8 +327,13 @@ static int pack_shared(struct packing *packing, enum store_chunk_kind kind, stru
             set_next(packing, kind, rest);
             break;
         }
-        code = check_item(kind, rest, span_of_val(value), err);
-        code = code == 0 ? add_item(packing, kind, rest, span_of_val(value), err) : code;
+        struct chunk_file file;
+        if (chunk_file_unpack(rest, span_of_val(value), &file)) {
+            code = add_file(packing, rest, &file, err);
+        } else {
+            code = check_item(kind, rest, span_of_val(value), err);
+            code = code == 0 ? add_item(packing, kind, rest, span_of_val(value), err) : code;
+        }
         if (code != 0) {
             break;
         }

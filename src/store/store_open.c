@@ -9,6 +9,7 @@
 #include "base/hash.h"
 #include "base/level.h"
 #include "base/limits.h"
+#include "store/large/chunk_files.h"
 #include "store/store_format.h"
 
 #define MAP_BYTES_DEFAULT (64ull << 30)
@@ -216,6 +217,7 @@ int store_open(const struct store_config *config, struct store **out, struct err
         }
         rc = rc == 0 ? 0 : store_lmdb_error(err, rc, "measuring the store");
     }
+    rc = rc == 0 ? chunk_files_open(store, err) : rc;
     if (rc == 0) {
         struct store_limits limits = store_limits(store);
         store->gaps = store_measure_gaps(store->measurer, &limits);
@@ -268,7 +270,7 @@ static int open_data(struct store_replica *replica, MDB_txn *txn, struct err *er
     if (rc != 0) {
         return store_lmdb_error(err, rc, "opening a replica's database");
     }
-    replica->bytes = store_stat_bytes(&stat);
+    replica->bytes = store_stat_bytes(&stat) + chunk_files_count(txn, replica->store->meta, &name);
     if ((int64_t)stat.ms_entries != replica->keys) { /* I3 */
         return err_set(err, ERR_CORRUPT, "replica holds %llu keys, and should hold %lld",
                        (unsigned long long)stat.ms_entries, (long long)replica->keys);

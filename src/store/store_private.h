@@ -848,7 +848,7 @@ int store_walk_step(struct store_walk *walk, MDB_txn *txn, size_t bytes_max, str
 int store_state_check(struct span key, struct span stored, struct span *value, struct err *err);
 /* Writes a generation's changes. LMDB's code. */
 int store_state_write(MDB_txn *txn, MDB_dbi dbi, const struct store_name *name,
-                      const struct overlay *overlay);
+                      const struct overlay *overlay, struct chunk_writer *chunks);
 /* Changes an entry whose value so far the caller knows (NULL: there was none). Can't fail after store_plan_reserve; takes the reference to the value,
  * NULL removes it. */
 void store_state_replace(struct store_replica *replica, struct span key, const struct span *old, struct blob *value);

@@ -11,6 +11,7 @@
 
 #include "base/check.h"
 #include "base/logger.h"
+#include "store/large/chunk_files.h"
 
 enum {
     /* A database of so many pages goes at once: LMDB only lists their numbers. */
@@ -30,6 +31,7 @@ struct removal {
     MDB_txn *measurer;
     MDB_dbi meta, sessions, state, data;
     struct store_walk walk;
+    struct chunk_writer chunks;
     bool is_sound; /* the walk is over */
     bool is_gone;  /* the database is: sessions may be left */
     /* Results of a step. */
@@ -51,14 +53,18 @@ static void free_job(struct store_job *job)
     free_removal(container_of(job, struct removal, job));
 }
 
-/* Deletes up to `limit` pairs from where the cursor stands. */
+/* Deletes up to `limit` pairs from where the cursor stands. `chunks` is NULL for records. */
 static int delete_some(MDB_cursor *cursor, struct span prefix, MDB_cursor_op first, unsigned limit,
-                       bool *is_empty)
+                       struct chunk_writer *chunks, bool *is_empty)
 {
     MDB_val key = val_of(prefix), value;
     int rc = mdb_cursor_get(cursor, &key, &value, first);
     unsigned count = 0;
     while (rc == 0 && span_has_prefix(span_of_val(key), prefix) && count < limit) {
+        if (chunks) {
+            struct span rest = span_of((uint8_t *)key.mv_data + prefix.size, key.mv_size - prefix.size);
+            chunk_writer_drop(chunks, rest, span_of_val(value));
+        }
         rc = mdb_cursor_del(cursor, 0);
         rc = rc == 0 ? mdb_cursor_get(cursor, &key, &value, MDB_NEXT) : rc; /* the one behind */
         count++;
@@ -83,7 +89,7 @@ static int delete_data(MDB_txn *txn, MDB_dbi dbi, bool *is_gone)
     rc = mdb_cursor_open(txn, dbi, &cursor);
     if (rc == 0) {
         bool is_empty;
-        rc = delete_some(cursor, span_of("", 0), MDB_FIRST, REMOVE_RECORDS, &is_empty);
+        rc = delete_some(cursor, span_of("", 0), MDB_FIRST, REMOVE_RECORDS, NULL, &is_empty);
         mdb_cursor_close(cursor);
     }
     return rc;
@@ -121,7 +127,7 @@ static int remove_sessions(struct removal *removal, MDB_txn *txn, MDB_dbi dbi, b
     int rc = mdb_cursor_open(txn, dbi, &cursor);
     if (rc == 0) {
         rc = delete_some(cursor, span_of(prefix, sizeof prefix), MDB_SET_RANGE, REMOVE_SESSIONS,
-                         is_gone);
+                         &removal->chunks, is_gone);
         mdb_cursor_close(cursor);
     }
     return rc;
@@ -138,6 +144,7 @@ static int remove_some(struct removal *removal, MDB_txn *txn)
     if (rc == 0 && removal->is_done) {
         rc = remove_sessions(removal, txn, removal->state, &removal->is_done);
     }
+    rc = rc == 0 ? chunk_writer_count(&removal->chunks, txn, &removal->name, removal->is_done) : rc;
     if (rc == 0 && removal->is_done && removal->is_replica) {
         rc = store_meta_delete(txn, removal->meta, removal->name.group, removal->name.replica);
     }
@@ -150,6 +157,7 @@ static void measure(struct removal *removal, bool has_deleted)
     uint64_t pinned_bytes;
     removal->bytes =
         removal->is_gone ? 0 : store_measure_database(removal->measurer, removal->data);
+    removal->bytes += chunk_files_measure(removal->measurer, removal->meta, &removal->name);
     if (has_deleted) {
         store_pass_transaction(removal->lmdb, removal->meta);
     }
@@ -177,7 +185,7 @@ static void remove_work(struct store_job *job)
         mdb_txn_abort(txn);
         return;
     }
-    rc = mdb_txn_commit(txn); /* after a walk there is nothing to write */
+    rc = chunk_writer_commit(&removal->chunks, txn); /* after a walk there is nothing to write */
     removal->status = rc == 0 ? 0 : store_lmdb_error(&removal->err, rc, "deleting");
     if (removal->status == 0) {
         measure(removal, was_sound || removal->is_gone);
@@ -190,6 +198,7 @@ static void remove_done(struct store_job *job)
     struct removal *removal = container_of(job, struct removal, job);
     struct store *store = job->store;
     store->is_removing = false;
+    chunk_writer_settle(&removal->chunks, store);
     if (removal->status == ERR_STORE_FULL || removal->status == ERR_DISK_FULL) {
         env_timer_start(store->config.env, &store->remove_timer, STORE_RETRY_US);
         return;
@@ -230,6 +239,7 @@ void store_remove_next(struct store *store)
         if (!store_image_uses(store, &removal->name) && !store_scrub_uses(store, &removal->name) &&
             !store_directories_use(store, &removal->name)) {
             store->is_removing = true;
+            chunk_writer_init(&removal->chunks, store);
             store_job_start(&removal->job, ENV_JOB_FLUSH);
             return;
         }

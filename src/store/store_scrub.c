@@ -7,6 +7,7 @@
 #include "store/store_private.h"
 
 #include "base/check.h"
+#include "store/large/chunk_files.h"
 
 struct store_scrub {
     struct store_job job;
@@ -67,6 +68,11 @@ bool store_scrub_uses(const struct store *store, const struct store_name *name)
     return store->scrub && store_name_equal(&store->scrub->name, name);
 }
 
+bool store_scrub_reaches(const struct store *store, const struct store_name *name, uint64_t index)
+{
+    return store_scrub_uses(store, name) && index <= store->scrub->meta.applied;
+}
+
 int store_scrub_open(struct store_replica *replica, struct store_scrub **out, struct err *err)
 {
     struct store *store = replica->store;
@@ -91,7 +97,9 @@ int store_scrub_open(struct store_replica *replica, struct store_scrub **out, st
     scrub->name = store_replica_name(replica);
     scrub->txn = txn;
     scrub->sessions = store->sessions;
-    scrub->state = (struct store_state_walk){ .dbi = store->state, .reads_chunks = true };
+    scrub->state = (struct store_state_walk){ .dbi = store->state,
+                                              .reads_chunks = true,
+                                              .files = store->chunk_files };
     scrub->meta = meta;
     scrub->indexes = index_scrub_new(replica);
     scrub->walk.map = &store->map;

@@ -27,6 +27,7 @@
 #include "base/level.h"
 #include "base/limits.h"
 #include "base/logger.h"
+#include "store/large/chunk_files.h"
 
 enum { PIECE_PAGES = 16 };
 
@@ -57,12 +58,14 @@ struct store_stage {
     MDB_txn *measurer;
     MDB_dbi meta_dbi, sessions_dbi, state_dbi, data;
     MDB_dbi replaced; /* the database that the swap takes out of use */
+    struct store_name replaced_name;
     bool has_data;    /* the database is made, and `data` its handle */
     struct store_name name;
     uint64_t hash_seed;
     size_t sessions_max;
     struct store_meta meta; /* of what is there so far */
     struct store_totals totals;
+    struct chunk_writer chunks;
 
     /* What the job gives back. */
     int status;
@@ -159,7 +162,7 @@ int store_stage_open(struct store_replica *replica, uint64_t index, uint64_t ter
     stage->meta_dbi = store->meta;
     stage->sessions_dbi = store->sessions;
     stage->state_dbi = store->state;
-    stage->name = store_replica_name(replica);
+    stage->name = stage->replaced_name = store_replica_name(replica);
     stage->name.generation = ++replica->generation_last;
     stage->hash_seed = replica->hash_seed;
     stage->sessions_max = replica->sessions->count_max;
@@ -326,17 +329,18 @@ static int write_session(struct store_stage *stage, MDB_txn *txn, struct span id
 /* How many there are, and whether all of them, the swap looks. */
 static int write_state(struct store_stage *stage, MDB_txn *txn, struct span key, struct span value)
 {
-    uint8_t packed[SESSION_KEY_PREFIX_BYTES + STORE_STATE_KEY_BYTES];
-    struct span ignored;
-    int code = store_state_check(key, value, &ignored, &stage->err);
+    struct overlay_entry entry = { 0 };
+    int code = store_state_check(key, value, &entry.value, &stage->err);
     if (code != 0) {
         return code;
     }
-    store_name_sessions(&stage->name, packed);
-    memcpy(packed + SESSION_KEY_PREFIX_BYTES, key.data, key.size);
-    MDB_val key_val = val_of(span_of(packed, SESSION_KEY_PREFIX_BYTES + key.size)),
-            value_val = val_of(value);
-    int rc = mdb_put(txn, stage->state_dbi, &key_val, &value_val, 0);
+    entry.checksum = get_u32(value.data);
+    MDB_cursor *cursor;
+    int rc = mdb_cursor_open(txn, stage->state_dbi, &cursor);
+    if (rc == 0) {
+        rc = store_state_put(cursor, &stage->name, key, &entry, &stage->chunks);
+        mdb_cursor_close(cursor);
+    }
     return rc == 0 ? 0 : lmdb_failed(stage, rc, "writing a replica snapshot's state");
 }
 
@@ -398,11 +402,14 @@ static int write_chunk(struct store_stage *stage, struct store_chunk *chunk)
     rc = rc == 0 ? open_data(stage, txn) : rc;
     int code = rc == 0 ? write_items(stage, txn, chunk)
                        : lmdb_failed(stage, rc, "making a database for a replica snapshot");
+    if (code == 0 && (rc = chunk_writer_count(&stage->chunks, txn, &stage->name, false)) != 0) {
+        code = lmdb_failed(stage, rc, "counting a replica snapshot's chunk files");
+    }
     if (code != 0) {
         mdb_txn_abort(txn);
         return code;
     }
-    rc = mdb_txn_commit(txn);
+    rc = chunk_writer_commit(&stage->chunks, txn);
     stage->has_data |= rc == 0;
     return rc == 0 ? 0 : lmdb_failed(stage, rc, "writing a replica snapshot");
 }
@@ -440,7 +447,8 @@ static void write_work(struct store_job *job)
     }
     if (stage->status == 0) {
         uint64_t pinned_bytes;
-        stage->bytes_after = store_measure_database(stage->measurer, stage->data);
+        stage->bytes_after = store_measure_database(stage->measurer, stage->data) +
+                             chunk_files_measure(stage->measurer, stage->meta_dbi, &stage->name);
         if (store_measure_used(stage->measurer, UINT64_MAX, &stage->used_bytes, &pinned_bytes) !=
             0) {
             stage->used_bytes = 0; /* the next flush measures again, and says what is wrong */
@@ -472,6 +480,7 @@ static void write_done(struct store_job *job)
     store->stats.used_bytes = stage->used_bytes ? stage->used_bytes : store->stats.used_bytes;
     stage->due_bytes = 0;
     store->wants_larger_map |= stage->status == ERR_STORE_FULL && !stage->has_no_room; /* I11 */
+    chunk_writer_settle(&stage->chunks, store);
     if (stage->status == 0) {
         advance(stage);
     }
@@ -507,6 +516,7 @@ void store_stage_write(struct store_stage *stage, struct blob *chunk, store_stag
     stage->chunk = blob_ref(chunk);
     take_level(store, chunk);
     stage->identity = store->identity;
+    chunk_writer_init(&stage->chunks, store);
     stage->done = done;
     stage->ctx = ctx;
     stage->job.work = write_work;
@@ -524,7 +534,8 @@ static int check_totals(struct store_stage *stage, MDB_txn *txn)
         return lmdb_failed(stage, rc, "measuring a replica snapshot");
     }
     const struct store_totals *totals = &stage->totals;
-    stage->meta.bytes = store_stat_bytes(&stat);
+    stage->meta.bytes =
+        store_stat_bytes(&stat) + chunk_files_count(txn, stage->meta_dbi, &stage->name);
     if (stage->meta.keys != totals->keys || stat.ms_entries != totals->keys ||
         stage->meta.sessions != totals->sessions || stage->table->count != totals->sessions) {
         return err_set(&stage->err, ERR_CORRUPT,
@@ -570,7 +581,9 @@ static void install_work(struct store_job *job)
 {
     struct store_stage *stage = container_of(job, struct store_stage, job);
     MDB_txn *txn;
-    stage->replaced_bytes = store_measure_database(stage->measurer, stage->replaced);
+    stage->replaced_bytes =
+        store_measure_database(stage->measurer, stage->replaced) +
+        chunk_files_measure(stage->measurer, stage->meta_dbi, &stage->replaced_name);
     int rc = mdb_txn_begin(stage->lmdb, NULL, 0, &txn);
     if (rc != 0) {
         stage->status = lmdb_failed(stage, rc, "installing a replica snapshot");

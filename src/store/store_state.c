@@ -4,7 +4,8 @@
  * LMDB yet, overlay.h), are written to LMDB by a flush, and belong to one generation of the
  * replica's data (I2, I3 and I7 in store_private.h).
  *
- * In LMDB each value is preceded by a 4-byte CRC32C of the entry's key and value.
+ * In LMDB each value is preceded by a 4-byte CRC32C of the entry's key and value. The
+ * exception is a chunk that has a file of its own (large/chunk_files.c).
  *
  * store_txn.c, store_expiry.c and store_large.c keep their data here, mainly through
  * store_state_get, store_state_set and store_state_replace. A value that is read is borrowed from
@@ -16,6 +17,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/level.h"
+#include "store/large/chunk_files.h"
 
 enum { STATE_HEAD_BYTES = 4 };
 
@@ -67,6 +69,27 @@ struct found {
     uint32_t checksum;
 };
 
+/* `find` for a chunk that is in a file. */
+static int find_in_file(struct store_replica *replica, struct span key,
+                        const struct chunk_file *file, bool is_read, struct found *out,
+                        struct err *err)
+{
+    struct store *store = replica->store;
+    struct store_name name = store_replica_name(replica);
+    *out = (struct found){ .checksum = file->checksum };
+    int rc = store_judge_size(store, file->size, err);
+    if (rc != 0 || !is_read) {
+        return rc;
+    }
+    uint8_t *bytes = store_lend(store, file->size);
+    if (!bytes) {
+        return err_set(err, ERR_NO_MEMORY, "no memory to read a chunk of a large value");
+    }
+    out->value = span_of(bytes, file->size);
+    rc = chunk_file_read(store->chunk_files, &name, key, file, bytes, err);
+    return rc == 0 ? 0 : store_read_failed(replica, rc, false, err);
+}
+
 /* Finds an entry, like store_state_get. With `is_read` false, only out->checksum is reliable and
  * the value is not verified, which is enough to replace or remove the entry. */
 static int find(struct store_replica *replica, struct span key, bool is_read, struct found *out,
@@ -94,6 +117,10 @@ static int find(struct store_replica *replica, struct span key, bool is_read, st
     }
     rc = rc == 0 ? store_map_check(&store->map, value, err)
                  : store_lmdb_error(err, rc, "reading a replica's state");
+    struct chunk_file file;
+    if (rc == 0 && chunk_file_unpack(key, span_of_val(value), &file)) {
+        return find_in_file(replica, key, &file, is_read, out, err);
+    }
     if (rc == 0 && store_judge_size(store, value.mv_size, err) != 0) {
         return ERR_VALUE_TOO_LARGE;
     }
@@ -518,19 +545,31 @@ int store_state_seek(struct state_seeker *seeker, struct span at, size_t prefix_
 
 /* --- In LMDB */
 
-static int write_node(MDB_cursor *cursor, const struct store_name *name,
-                      const struct overlay_node *node)
+int store_state_put(MDB_cursor *cursor, const struct store_name *name, struct span key,
+                    const struct overlay_entry *entry, struct chunk_writer *chunks)
 {
-    const struct overlay_entry *entry = overlay_entry(node);
     struct state_key packed;
-    MDB_val key = pack_key(name, overlay_key(node), &packed),
-            value = { STATE_HEAD_BYTES + entry->value.size, NULL };
-    if (entry->is_deleted) {
-        int rc = mdb_cursor_get(cursor, &key, &value, MDB_SET);
-        /* It is not found if it was created and deleted since the last flush. */
-        return rc == 0 ? mdb_cursor_del(cursor, 0) : rc == MDB_NOTFOUND ? 0 : rc;
+    MDB_val at = pack_key(name, key, &packed), value;
+    bool is_chunk = state_key_is_chunk(key), has_file = false;
+    int rc = entry->is_deleted || is_chunk ? mdb_cursor_get(cursor, &at, &value, MDB_SET)
+                                           : MDB_NOTFOUND;
+    if (rc == 0) {
+        chunk_writer_drop(chunks, key, span_of_val(value));
+    } else if (rc != MDB_NOTFOUND) {
+        return rc;
     }
-    int rc = mdb_cursor_put(cursor, &key, &value, MDB_RESERVE);
+    if (entry->is_deleted) {
+        /* It is not found if it was created and deleted since the last flush. */
+        return rc == 0 ? mdb_cursor_del(cursor, 0) : 0;
+    }
+    uint8_t reference[CHUNK_FILE_PACKED_BYTES];
+    rc = is_chunk ? chunk_writer_add(chunks, name, key, entry, reference, &has_file) : 0;
+    if (rc != 0 || has_file) {
+        value = val_of(span_of(reference, sizeof reference));
+        return rc != 0 ? rc : mdb_cursor_put(cursor, &at, &value, 0);
+    }
+    value = (MDB_val){ STATE_HEAD_BYTES + entry->value.size, NULL };
+    rc = mdb_cursor_put(cursor, &at, &value, MDB_RESERVE);
     if (rc == 0) {
         put_u32(value.mv_data, entry->checksum);
     }
@@ -542,28 +581,43 @@ static int write_node(MDB_cursor *cursor, const struct store_name *name,
 
 /* One cursor serves all keys, so that neighbours need no search from the root. */
 int store_state_write(MDB_txn *txn, MDB_dbi dbi, const struct store_name *name,
-                      const struct overlay *overlay)
+                      const struct overlay *overlay, struct chunk_writer *chunks)
 {
     const struct overlay_node *node = overlay_first(overlay);
     MDB_cursor *cursor = NULL;
     int rc = node ? mdb_cursor_open(txn, dbi, &cursor) : 0;
     for (; node && rc == 0; node = overlay_next(node)) {
-        rc = write_node(cursor, name, node);
+        rc = store_state_put(cursor, name, overlay_key(node), overlay_entry(node), chunks);
     }
     mdb_cursor_close(cursor);
     return rc;
 }
 
-/* Verifies one entry. Returns the number of bytes read, or ERR_CORRUPT. */
-static int64_t walk_entry(struct store_state_walk *walk, struct span key, MDB_val value,
-                          struct err *err)
+static int verify_file(const struct chunk_files *files, const struct store_name *name,
+                       struct span key, const struct chunk_file *file, struct err *err)
+{
+    uint8_t *bytes = mem_try_alloc(NULL, file->size + 1);
+    int code = bytes ? chunk_file_read(files, name, key, file, bytes, err)
+                     : err_set(err, ERR_NO_MEMORY, "no memory to verify a chunk file");
+    mem_free(bytes);
+    return code;
+}
+
+/* Verifies one entry. Returns the number of bytes read, or an error. */
+static int64_t walk_entry(struct store_state_walk *walk, const struct store_name *name,
+                          struct span key, MDB_val value, struct err *err)
 {
     struct span rest =
         span_of(key.data + SESSION_KEY_PREFIX_BYTES, key.size - SESSION_KEY_PREFIX_BYTES);
     struct span ignored;
     bool is_read = walk->reads_chunks || rest.size == 0 || rest.data[0] != STORE_STATE_CHUNK ||
                    value.mv_size < STATE_HEAD_BYTES;
-    int code = is_read ? store_state_check(rest, span_of_val(value), &ignored, err) : 0;
+    struct chunk_file file;
+    bool has_file = chunk_file_unpack(rest, span_of_val(value), &file);
+    is_read = has_file ? walk->files != NULL : is_read;
+    int code = !is_read   ? 0
+               : has_file ? verify_file(walk->files, name, rest, &file, err)
+                          : store_state_check(rest, span_of_val(value), &ignored, err);
     if (code == 0 && key.size > sizeof walk->last) {
         code = err_set(err, ERR_CORRUPT, "state of a replica: invalid key size of %zu bytes",
                        key.size);
@@ -571,10 +625,10 @@ static int64_t walk_entry(struct store_state_walk *walk, struct span key, MDB_va
     if (code != 0) {
         return code;
     }
-    tally(&walk->found, rest, get_u32(value.mv_data), 1);
+    tally(&walk->found, rest, has_file ? file.checksum : get_u32(value.mv_data), 1);
     walk->last_size = key.size;
     memcpy(walk->last, key.data, key.size);
-    return is_read ? (int64_t)value.mv_size : 0;
+    return !is_read ? 0 : has_file ? file.size : (int64_t)value.mv_size;
 }
 
 static bool is_walked(MDB_val key, struct span prefix, bool skips_bulk)
@@ -622,7 +676,7 @@ int store_state_walk_step(struct store_state_walk *walk, MDB_txn *txn,
         rc = mdb_cursor_get(cursor, &key, &value, MDB_NEXT);
     }
     while (rc == 0 && bytes < bytes_max && is_walked(key, prefix, skips_bulk)) {
-        read = walk_entry(walk, span_of_val(key), value, err);
+        read = walk_entry(walk, name, span_of_val(key), value, err);
         if (read < 0) {
             break;
         }

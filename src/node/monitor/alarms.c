@@ -279,7 +279,7 @@ static void check_space(struct node *node, uint64_t now_us)
     node_count_refusals(node, &counters);
     if (alarm_update(&alarms->store, counters.store_full, now_us, FULL_US, ROOM_US)) {
         const struct store_stats *stats = store_stats(node->store);
-        uint64_t used = stats->used_bytes + store_unflushed_bytes(node->store);
+        uint64_t used = store_stored_bytes(node->store) + store_unflushed_bytes(node->store);
         if (alarms->store.is_on) {
             LOG_WARN(node->logger,
                      "event=store_full used_bytes=%lu of %lu replaced_bytes=%lu: this node stores "

@@ -25,6 +25,7 @@ struct scrub {
     uint32_t hurried; /* to be looked at next; UINT32_MAX: none */
     uint64_t next_us; /* when the next replica's turn comes */
     uint64_t opened_us, step_us;
+    uint64_t sweep_us; /* when all chunk files are next searched for orphans */
 };
 
 struct scrub *scrub_new(struct node *node)
@@ -154,6 +155,10 @@ void scrub_tick(struct scrub *scrub)
         }
         scrub_drop(scrub, scrub->group);
         return;
+    }
+    if (now_us >= scrub->sweep_us) {
+        scrub->sweep_us = now_us + scrub->node->config.scrub_interval_ms * 1000;
+        store_sweep_chunk_files(scrub->node->store);
     }
     if (!scrub->open && (now_us >= scrub->next_us || scrub->hurried != UINT32_MAX)) {
         begin(scrub);

@@ -175,7 +175,7 @@ static void add_indexes(struct rows *rows)
 static void add_store(struct rows *rows)
 {
     const struct request_host *host = rows->host;
-    uint64_t bytes = store_used_bytes(host->store) + store_unflushed_bytes(host->store), count = 0;
+    uint64_t bytes = store_stored_bytes(host->store) + store_unflushed_bytes(host->store), count = 0;
     for (size_t i = 1; i < host->groups->count; i++) {
         count += host->groups->replicas[i] != NULL;
     }

@@ -18,6 +18,7 @@
 
 #include "base/check.h"
 #include "store/compact/store_copy.h"
+#include "store/large/chunk_files.h"
 
 /* In the store's directory. LMDB derives the second name from the first. */
 #define COPY_FILE "compact.mdb"
@@ -288,7 +289,9 @@ static void take_target(struct store *store, struct compaction *compaction)
     LIST_FOR(link, &store->replicas)
     {
         struct store_replica *replica = container_of(link, struct store_replica, link);
-        replica->bytes = store_measure_database(store->measurer, replica->dbi);
+        struct store_name name = store_replica_name(replica);
+        replica->bytes = store_measure_database(store->measurer, replica->dbi) +
+                         chunk_files_measure(store->measurer, store->meta, &name);
     }
 }
 

@@ -106,7 +106,7 @@ int store_history_admit_delete(const struct store_replica *replica, const struct
     const struct store *store = replica->store;
     struct session_id session;
     struct span key;
-    return store->stats.used_bytes > store->config.map_bytes &&
+    return store_stored_bytes(store) > store->config.map_bytes &&
                    command_peek(command, &session, &key) && records(replica, key)
                ? ERR_STORE_FULL
                : 0;

@@ -102,7 +102,7 @@ static void expect_refusal(struct fixture *fixture, int expected)
 
 static size_t newer_identity(struct span key, uint8_t *value, size_t size)
 {
-    put_u32(value + 8, FORMAT_STORE_READ + 1);
+    put_u32(value + 8, FORMAT_IDENTITY_READ + 1);
     memset(value + size, 5, 20); /* a newer format may be longer */
     put_u32(value + 12,
             format_sum((struct span){ 0 }, span_of(value, size + 20), 12, FORMAT_STORE_FIRST));
