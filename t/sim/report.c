@@ -80,6 +80,8 @@ void report_add(struct report *report, const struct world_report *run, double cp
     report->sectors_torn += run->sectors_torn;
     report->blocks_spoiled += run->blocks_spoiled;
     report->names_lost += run->names_lost;
+    report->chunk_files += run->chunk_files;
+    report->chunk_links += run->chunk_links;
     if (run->recovery_us > report->recovery_us_max) {
         report->recovery_us_max = run->recovery_us;
     }
@@ -246,6 +248,9 @@ void report_print(const struct report *report)
     if (report->diagnoses[0] > 0) {
         printf("health checked: %lu ok, %lu degraded, %lu down; %lu survivable losses tried\n",
                report->diagnoses[0], report->diagnoses[1], report->diagnoses[2], report->losses);
+    }
+    if (report->chunk_files > 0) {
+        printf("chunk files: %lu written, %lu linked\n", report->chunk_files, report->chunk_links);
     }
     if (report->queries > 0) {
         printf("indexes: %lu queries were compared with scans, %lu of them used an index\n",

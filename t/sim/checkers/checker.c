@@ -12,6 +12,7 @@
 #include "node/node_private.h"
 #include "request/request_private.h"
 #include "log/log_private.h"
+#include "sim/checkers/checker_files.h"
 #include "sim/checkers/checker_members.h"
 #include "sim/checkers/checker_state.h"
 #include "sim/env/disk.h"
@@ -618,10 +619,15 @@ static void check_disk(struct checker *checker, uint32_t node, uint32_t number,
                  end = (slot->at + slot->size + LOG_RECORD_CONTENT - 1) / LOG_RECORD_CONTENT;
         bool is_held =
             slot->segment != 0 &&
-            (slot->size == 0 /* no sector is its own */ ||
+            (slot->size == 0 /* no sector is its own */ || slot->is_filed ||
              disk_file_is_durable(log_segment_find(log, slot->segment)->file,
                                   first * LOG_RECORD_SECTOR, (end - first) * LOG_RECORD_SECTOR)) &&
             (!slot->blob || hash_crc32c(0, slot->blob->data, slot->blob->size) == slot->crc);
+        if (slot->is_filed && !checker_files_is_durable(log, number, i)) { /* C40 */
+            checker_fail(checker, "n%u holds group %u index %lu for durable, and its file is not",
+                         node + 1, number, i);
+            return;
+        }
         if (!is_held) {
             checker_fail(checker,
                          "n%u holds group %u index %lu for durable, and its disk does not (segment "
@@ -752,6 +758,7 @@ void checker_step(struct checker *checker, uint32_t node, struct node *of)
     checker->opened[node] = of->groups.count;
     checker->touched[node] = 0;
     checker_state_node(checker, node, left);
+    checker_files_step(checker, node);
     checker_state_pins(checker, node);
     while (left != 0 && (size_t)__builtin_ctzll(left) < of->groups.count) {
         uint32_t number = (uint32_t)__builtin_ctzll(left);

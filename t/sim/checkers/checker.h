@@ -117,6 +117,7 @@ struct checker {
     bool is_old[CHECKER_NODES_MAX];
     bool was_old[CHECKER_NODES_MAX];       /* once: others may remember more than its store holds */
     bool may_recall[CHECKER_NODES_MAX];    /* until its process ends: it may say that it has forgotten something (C24) */
+    uint64_t flushes[CHECKER_NODES_MAX];   /* of the store, when C41 last looked */
     uint64_t batches[CHECKER_NODES_MAX];   /* of the log, when C20 and C21 last looked */
     struct checker_pin pins[CHECKER_NODES_MAX][CHECKER_PINS]; /* newest first */
     /* The transactions that may have been prepared, by hash. A collision only weakens C30. */

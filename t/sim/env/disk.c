@@ -153,16 +153,6 @@ void disk_count_outside(struct disk *disk, const char *path)
     disk->outside = mem_strdup(path);
 }
 
-static bool has_name(const struct disk *disk, const struct inode *inode)
-{
-    for (size_t i = 0; i < disk->now.count; i++) {
-        if (disk->now.items[i].inode == inode) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* Counted anew each time, as only growing files ask. (The durable names don't count: a file system
  * gives blocks back before the journal is written.) */
 uint64_t disk_used(const struct disk *disk)
@@ -171,12 +161,13 @@ uint64_t disk_used(const struct disk *disk)
     bool is_outside = disk->outside && stat(disk->outside, &outside) == 0;
     uint64_t used = is_outside ? (uint64_t)outside.st_size : 0;
     for (size_t i = 0; i < disk->now.count; i++) {
-        used += disk->now.items[i].inode ? disk->now.items[i].inode->size : 0;
+        const struct inode *inode = disk->now.items[i].inode;
+        used += !inode ? 0 : inode->names == 1 ? inode->size : inode->size / inode->names;
     }
     LIST_FOR(at, &disk->files)
     {
         const struct inode *inode = container_of(at, struct env_file, link)->inode;
-        used += has_name(disk, inode) ? 0 : inode->size;
+        used += inode->names > 0 ? 0 : inode->size;
     }
     return used;
 }
@@ -185,6 +176,12 @@ uint64_t disk_room(const struct disk *disk)
 {
     uint64_t used = disk_used(disk);
     return used < disk->capacity_bytes ? disk->capacity_bytes - used : 0;
+}
+
+uint64_t disk_free_inodes(const struct disk *disk)
+{
+    uint64_t all = disk->faults.inodes;
+    return all == 0 ? UINT64_MAX : all - (all < disk->now.count ? all : disk->now.count);
 }
 
 void disk_set_capacity(struct disk *disk, uint64_t bytes)

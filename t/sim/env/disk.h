@@ -22,11 +22,14 @@ struct disk_faults {
     bool dying;             /* die_in has struck */
     uint32_t misdirect_in;  /* of the n-th write to a log segment from now a sector goes elsewhere in the file */
     bool spoils_blocks;     /* a power loss spoils whole blocks that were being written, with what stood there */
+    bool refuses_links;     /* as if the log and the store were on different disks */
+    uint32_t inodes;        /* how many names the disk has room for; 0: any number */
     bool lies;              /* --break-sync: a sync makes nothing durable and says it did */
 };
 
 struct disk_stats {
     uint64_t writes, syncs, bytes, sectors_lost, sectors_torn, blocks_spoiled, sectors_kept, names_lost, writes_failed, syncs_failed, refused_full, misdirected;
+    uint64_t chunk_files, links, chunk_files_missed; /* created; linked; not found for reading */
 };
 
 struct disk *disk_new(uint64_t seed, uint64_t capacity_bytes);
@@ -38,6 +41,9 @@ void disk_count_outside(struct disk *disk, const char *path);
 /* Bytes of the files that have a name or are open; what is removed or cut off makes room at once. */
 uint64_t disk_used(const struct disk *disk);
 uint64_t disk_room(const struct disk *disk);
+uint64_t disk_free_inodes(const struct disk *disk);
+/* The names of chunk files, in the log and in the store. */
+uint64_t disk_count_chunk_files(const struct disk *disk);
 /* The disk becomes smaller or larger; below what is used, files can be overwritten and removed only. */
 void disk_set_capacity(struct disk *disk, uint64_t bytes);
 struct disk_faults *disk_faults(struct disk *disk);
@@ -57,6 +63,8 @@ enum disk_rot_place {
 };
 /* Flips one bit; false: there is no such sector. */
 bool disk_flip_log(struct disk *disk, enum disk_rot_place place);
+/* Flips a bit of a chunk file, shortens it or removes it; false: there is no such file. */
+bool disk_rot_chunk_file(struct disk *disk);
 /* How often log segments were written, as a mark for disk_ruin_log. */
 uint64_t disk_log_writes(const struct disk *disk);
 /* Spoils every sector written since that mark (of the last DISK_RECENT_WRITES writes); returns how many. */
@@ -71,6 +79,9 @@ int disk_file_resize(struct env_file *file, uint64_t size, struct err *err);
 void disk_file_close(struct env_file *file);
 /* For checkers: a power loss now leaves these bytes, and a name of the file. */
 bool disk_file_is_durable(const struct env_file *file, uint64_t offset, uint64_t size);
+/* The same for this name, and the first `size` bytes. */
+bool disk_path_is_durable(const struct disk *disk, const char *path, uint64_t size);
+int disk_link(struct disk *disk, const char *from, const char *to, struct err *err);
 int disk_rename(struct disk *disk, const char *from, const char *to, struct err *err);
 int disk_remove(struct disk *disk, const char *path, struct err *err);
 int disk_identify(const struct disk *disk, const char *path, struct env_file_id *out, struct err *err);

@@ -50,14 +50,21 @@ static int open_inode(struct disk *disk, const char *path, int flags, struct ino
         return 0;
     }
     if (!(flags & ENV_FILE_CREATE) || !names_is_reachable(&disk->now, path)) {
+        disk->stats.chunk_files_missed += !(flags & ENV_FILE_CREATE) && path_is_chunk_file(path);
         return err_set(err, ERR_NOT_FOUND, "%s: no such file or directory", path);
     }
     if (disk_is_dying(disk)) {
         return disk_fail_dying(err);
     }
+    if (disk_free_inodes(disk) == 0) {
+        disk->stats.refused_full++;
+        return err_set(err, ERR_DISK_FULL, "%s: no inode is left", path);
+    }
     struct inode *inode = MEM_NEW(struct inode);
     inode->disk = disk;
-    inode->is_segment = strstr(path, "/log/") != NULL && strstr(path, "votes") == NULL;
+    inode->is_segment = strstr(path, "/log/") != NULL && strstr(path, "votes") == NULL &&
+                        !path_is_chunk_file(path);
+    disk->stats.chunk_files += path_is_chunk_file(path);
     disk_operate(disk, NULL, path, inode);
     *out = inode;
     return 0;
@@ -187,11 +194,9 @@ int disk_file_resize(struct env_file *file, uint64_t size, struct err *err)
     return 0;
 }
 
-bool disk_file_is_durable(const struct env_file *file, uint64_t offset, uint64_t size)
+static bool inode_is_durable(const struct inode *inode, uint64_t offset, uint64_t size)
 {
-    const struct inode *inode = file->inode;
-    const struct disk *disk = file->disk;
-    bool is_durable = disk && inode->durable_names > 0 && offset + size <= inode->durable_size;
+    bool is_durable = inode->durable_names > 0 && offset + size <= inode->durable_size;
     for (uint64_t at = offset / SECTOR_BYTES; is_durable && at * SECTOR_BYTES < offset + size;
          at++) {
         const struct chunk *chunk =
@@ -199,6 +204,19 @@ bool disk_file_is_durable(const struct env_file *file, uint64_t offset, uint64_t
         is_durable = !chunk || !(chunk->dirty >> at % CHUNK_SECTORS & 1);
     }
     return is_durable;
+}
+
+bool disk_file_is_durable(const struct env_file *file, uint64_t offset, uint64_t size)
+{
+    return file->disk && inode_is_durable(file->inode, offset, size);
+}
+
+bool disk_path_is_durable(const struct disk *disk, const char *path, uint64_t size)
+{
+    const struct name *now = names_find(&disk->now, path);
+    const struct name *durable = names_find(&disk->durable, path);
+    return now && durable && now->inode == durable->inode &&
+           names_is_reachable(&disk->durable, path) && inode_is_durable(now->inode, 0, size);
 }
 
 void disk_file_close(struct env_file *file)

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/hash.h"
 #include "base/mem.h"
 #include "sim/env/disk_private.h"
 
@@ -10,8 +11,9 @@
 
 struct name *names_find(const struct names *names, const char *path)
 {
+    uint64_t hash = hash_bytes(path, strlen(path));
     for (size_t i = 0; i < names->count; i++) {
-        if (strcmp(names->items[i].path, path) == 0) {
+        if (names->items[i].hash == hash && strcmp(names->items[i].path, path) == 0) {
             return &names->items[i];
         }
     }
@@ -23,8 +25,9 @@ void names_remove(struct disk *disk, struct names *names, const char *path)
     struct name *name = names_find(names, path);
     if (name) {
         mem_free(name->path);
-        if (name->inode && names == &disk->durable) {
-            name->inode->durable_names--;
+        if (name->inode) {
+            name->inode->durable_names -= names == &disk->durable;
+            name->inode->names -= names == &disk->now;
         }
         disk_inode_unref(disk, name->inode);
         *name = names->items[--names->count];
@@ -41,8 +44,10 @@ void names_put(struct disk *disk, struct names *names, const char *path, struct 
     if (inode) {
         inode->references++;
         inode->durable_names += names == &disk->durable;
+        inode->names += names == &disk->now;
     }
-    names->items[names->count++] = (struct name){ mem_strdup(path), inode };
+    names->items[names->count++] =
+        (struct name){ mem_strdup(path), inode, hash_bytes(path, strlen(path)) };
 }
 
 void names_fini(struct disk *disk, struct names *names)
@@ -127,6 +132,35 @@ int disk_rename(struct disk *disk, const char *from, const char *to, struct err 
     }
     disk_operate(disk, from, to, name->inode);
     return 0;
+}
+
+int disk_link(struct disk *disk, const char *from, const char *to, struct err *err)
+{
+    const struct name *name = names_find(&disk->now, from);
+    if (!name || !names_is_reachable(&disk->now, to)) {
+        return err_set(err, ERR_NOT_FOUND, "%s: no such file or directory", name ? to : from);
+    }
+    if (names_find(&disk->now, to)) {
+        return err_set(err, ERR_EXISTS, "%s: exists", to);
+    }
+    if (disk->faults.refuses_links) {
+        return err_set(err, ERR_IO, "%s: invalid cross-device link", to);
+    }
+    if (disk_is_dying(disk)) {
+        return disk_fail_dying(err);
+    }
+    disk->stats.links++;
+    disk_operate(disk, NULL, to, name->inode);
+    return 0;
+}
+
+uint64_t disk_count_chunk_files(const struct disk *disk)
+{
+    uint64_t count = 0;
+    for (size_t i = 0; i < disk->now.count; i++) {
+        count += path_is_chunk_file(disk->now.items[i].path);
+    }
+    return count;
 }
 
 int disk_remove(struct disk *disk, const char *path, struct err *err)

@@ -22,6 +22,7 @@ struct spare {
 
 struct inode {
     uint32_t references;
+    uint32_t names;         /* of the references: those from disk->now */
     uint32_t durable_names; /* of the references: those from disk->durable */
     struct disk *disk;
     bool is_segment; /* of the log */
@@ -35,6 +36,7 @@ struct inode {
 struct name {
     char *path;
     struct inode *inode; /* NULL: a directory */
+    uint64_t hash;       /* of the path */
 };
 
 struct names {
@@ -90,6 +92,12 @@ struct disk {
                                  cleared with the inode */
     uint64_t last_sector;
 };
+
+static inline bool path_is_chunk_file(const char *path)
+{
+    const char *shard = strstr(path, "/store/chunks/");
+    return shard ? strlen(shard) > strlen("/store/chunks/00") : strstr(path, ".chunk") != NULL;
+}
 
 static inline bool bytes_are_zero(const uint8_t *data, size_t size)
 {

@@ -1,5 +1,6 @@
 /* What goes wrong on the simulated disk without anybody being told: bits of log segments flip, and writes to them go astray. Only
  * sectors that are durable rot, so that every later read sees it. */
+#include "base/mem.h"
 #include "sim/env/disk_private.h"
 
 /* A sector that is durable and in which something stands; NULL: this one is not. */
@@ -59,6 +60,40 @@ bool disk_flip_log(struct disk *disk, enum disk_rot_place place)
         flip_bit(disk, sector);
     }
     return sector != NULL;
+}
+
+bool disk_rot_chunk_file(struct disk *disk)
+{
+    const struct name *drawn = NULL;
+    uint64_t seen = 0;
+    for (size_t i = 0; i < disk->now.count; i++) {
+        const struct name *name = &disk->now.items[i];
+        if (path_is_chunk_file(name->path) && name->inode->size > 0 &&
+            random_one_in(&disk->random, ++seen)) {
+            drawn = name;
+        }
+    }
+    if (!drawn) {
+        return false;
+    }
+    struct inode *inode = drawn->inode;
+    uint64_t at = random_below(&disk->random, inode->size);
+    uint8_t byte;
+    if (random_percent(&disk->random, 30)) {
+        char *path = mem_strdup(drawn->path);
+        disk_operate(disk, path, NULL, NULL);
+        mem_free(path);
+        return true;
+    }
+    if (random_percent(&disk->random, 30)) {
+        inode->size = at;
+    } else {
+        inode_read(inode, at, &byte, 1);
+        byte ^= (uint8_t)(1U << random_below(&disk->random, 8));
+        inode_write(inode, at, &byte, 1);
+    }
+    inode_sync(disk, inode, false);
+    return true;
 }
 
 uint64_t disk_log_writes(const struct disk *disk)

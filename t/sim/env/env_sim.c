@@ -86,23 +86,31 @@ void env_sim_boot(struct env_sim *env)
 
 /* --- Dying */
 
-/* The log's job is cut in the middle of its file calls, a flush (atomic, see the README) happens or
- * does not. */
+/* Lets the process die at one of the next job's file calls. A flush has such calls only for chunk
+ * files; its transaction is atomic (see the README). */
+static void plan_death(struct env_sim *env, int class)
+{
+    if (class != ENV_JOB_FLUSH || env->has_chunk_files) {
+        uint64_t most = class == ENV_JOB_LOG ? 4 : class == ENV_JOB_FLUSH ? 12 : 6;
+        disk_faults(env->disk)->die_in = (uint32_t)random_between(&env->timing, 1, most);
+    }
+}
+
+/* Each job that waits is cut in the middle of its file calls, or does not begin. */
 static void die_in_jobs(struct env_sim *env)
 {
-    struct list *log = &env->jobs[ENV_JOB_LOG].waiting, *flush = &env->jobs[ENV_JOB_FLUSH].waiting;
-    if (!list_is_empty(flush) && random_percent(&env->timing, 50)) {
-        struct env_job *job = container_of(list_take_first(flush), struct env_job, link);
-        job->work(job);
-        list_append(&env->jobs[ENV_JOB_FLUSH].finished, &job->link);
-        env->jobs_cut++;
-    }
-    if (env->disk && !list_is_empty(log) && random_percent(&env->timing, 50)) {
-        struct env_job *job = container_of(list_take_first(log), struct env_job, link);
-        disk_faults(env->disk)->die_in = (uint32_t)random_between(&env->timing, 1, 4);
-        job->work(job);
-        list_append(&env->jobs[ENV_JOB_LOG].finished, &job->link);
-        env->jobs_cut++;
+    static const int classes[] = { ENV_JOB_FLUSH,    ENV_JOB_LOG,      ENV_JOB_FILE,
+                                   ENV_JOB_FILE + 1, ENV_JOB_FILE + 2, ENV_JOB_FILE + 3 };
+    for (size_t i = 0; i < sizeof classes / sizeof *classes; i++) {
+        struct env_sim_jobs *jobs = &env->jobs[classes[i]];
+        if ((env->disk || classes[i] == ENV_JOB_FLUSH) && !list_is_empty(&jobs->waiting) &&
+            random_percent(&env->timing, 50)) {
+            struct env_job *job = container_of(list_take_first(&jobs->waiting), struct env_job, link);
+            plan_death(env, classes[i]);
+            job->work(job);
+            list_append(&jobs->finished, &job->link);
+            env->jobs_cut++;
+        }
     }
 }
 
@@ -266,9 +274,9 @@ static void sim_timer_stop(struct env *base, struct env_timer *timer)
 
 static uint64_t draw_job_delay(struct env_sim *env, int class)
 {
-    uint64_t typical = class == ENV_JOB_LOG     ? env->log_delay_us
+    uint64_t typical = class == ENV_JOB_READ    ? env->read_delay_us
                        : class == ENV_JOB_FLUSH ? env->flush_delay_us
-                                                : env->read_delay_us;
+                                                : env->log_delay_us;
     uint64_t delay = random_delay(&env->timing, typical);
     uint64_t factor = env->slow_factor;
     if (class == ENV_JOB_FLUSH && env->flush_factor > factor) {
@@ -324,9 +332,7 @@ static void spring_ambush(struct env_sim *env, struct env_job *job)
 {
     struct schedule_event *ambush = env->ambush;
     env->ambush = NULL;
-    if (env->ambush_class == ENV_JOB_LOG) {
-        disk_faults(env->disk)->die_in = (uint32_t)random_between(&env->timing, 1, 4);
-    }
+    plan_death(env, env->ambush_class);
     job->work(job);
     list_append(&env->jobs[env->ambush_class].finished, &job->link);
     env->jobs_cut++;
@@ -404,6 +410,12 @@ static int sim_file_rename(struct env *base, const char *from, const char *to, s
     return env->is_dead ? fail_dead(err) : disk_rename(env->disk, from, to, err);
 }
 
+static int sim_file_link(struct env *base, const char *from, const char *to, struct err *err)
+{
+    struct env_sim *env = env_sim_of(base);
+    return env->is_dead ? fail_dead(err) : disk_link(env->disk, from, to, err);
+}
+
 static int sim_file_remove(struct env *base, const char *path, struct err *err)
 {
     struct env_sim *env = env_sim_of(base);
@@ -472,6 +484,16 @@ static int sim_dir_room(struct env *base, const char *path, uint64_t *out, struc
     return 0;
 }
 
+static int sim_dir_inodes(struct env *base, const char *path, uint64_t *out, struct err *err)
+{
+    struct env_sim *env = env_sim_of(base);
+    if (env->is_dead) {
+        return fail_dead(err);
+    }
+    *out = disk_free_inodes(env->disk);
+    return 0;
+}
+
 static int sim_dir_lock(struct env *base, const char *path, struct err *err)
 {
     struct env_sim *env = env_sim_of(base);
@@ -511,12 +533,14 @@ static const struct env_ops sim_ops = {
     .file_resize = disk_file_resize,
     .file_close = disk_file_close,
     .file_rename = sim_file_rename,
+    .file_link = sim_file_link,
     .file_remove = sim_file_remove,
     .file_identify = sim_file_identify,
     .dir_make = sim_dir_make,
     .dir_sync = sim_dir_sync,
     .dir_list = sim_dir_list,
     .dir_room = sim_dir_room,
+    .dir_inodes = sim_dir_inodes,
     .dir_lock = sim_dir_lock,
     .listen = sim_listen,
     .listener_close = network_listener_close,

@@ -36,6 +36,7 @@ struct env_sim {
     bool is_dead;      /* before the first boot, and between kill and boot */
     bool is_down;      /* dead by power loss: the machine does not answer either */
     bool is_real_too;  /* directories are made on the real disk as well: LMDB lies beside the simulated files */
+    bool has_chunk_files; /* so a flush, too, may be cut in the middle of its file calls */
     bool torn;         /* a power loss may tear a sector */
     uint64_t paused_until_us;
     uint64_t booted_us;

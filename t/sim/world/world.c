@@ -123,7 +123,7 @@ const char *world_bias_name(enum world_bias bias)
         "txns",     "snapshots", "watches",   "expiry",  "chunks", "kept",    "lost",   "looks",
         "restarts", "members",   "handovers", "leaps",   "pins",   "rejoins", "ranges", "history",
         "distance", "compact",   "rowlocks",  "indexes", "shares", "congestion", "health", "locks",
-        "patches",  "wal",       "closes"
+        "patches",  "wal",       "closes",    "files"
     };
     return names[bias];
 }
@@ -908,6 +908,11 @@ static void live(struct world *world)
                    "replicas do not converge after chunks were freed");
         }
         world_judge_chunks(world);
+    }
+    if (world->report->violations == 0 && world->nodes[0].env->has_chunk_files) {
+        expect(world,
+               world_run_until(world, schedule->now_us + CHUNKS_MAX_US, world_are_orphans_gone),
+               "chunk files that nothing refers to are not removed");
     }
     expect_watches(world);
     if (world->bias == BIAS_INDEXES && world->report->violations == 0) {

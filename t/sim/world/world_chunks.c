@@ -10,6 +10,7 @@
 #include "client/core_private.h"
 #include "node/node_private.h"
 #include "server/server.h"
+#include "sim/checkers/checker_files.h"
 #include "store/txn/txn_table.h"
 
 enum {
@@ -55,6 +56,17 @@ bool world_are_chunks_freed(struct world *world)
             if (table && (!list_is_empty(&table->notes) || !list_is_empty(&table->uploads))) {
                 return false;
             }
+        }
+    }
+    return true;
+}
+
+bool world_are_orphans_gone(struct world *world)
+{
+    for (uint32_t i = 0; i < world->node_count; i++) {
+        struct server *server = world->nodes[i].server;
+        if (!server || checker_files_have_orphans(server_node(server))) {
+            return false;
         }
     }
     return true;

@@ -85,6 +85,12 @@ static void flip_in_store(struct world_node *node)
 {
     uint32_t flips = (uint32_t)random_between(&node->world->nemesis, 1, 4);
     const struct store *store = node->server ? server_node(node->server)->store : NULL;
+    if (node->env->has_chunk_files && random_percent(&node->world->nemesis, 70)) {
+        for (; flips > 0 && disk_rot_chunk_file(node->disk); flips--) {
+            world_note_rot(node, FAULT_FLIP_RECORD);
+        }
+        return;
+    }
     if (!store) {
         node->flips_due += flips;
         return;

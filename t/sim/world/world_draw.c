@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 
 #include "base/level.h"
+#include "env/whole_file.h"
 #include "sim/checkers/checker.h"
 #include "sim/checkers/checker_state.h"
 #include "sim/env/env_sim.h"
@@ -30,6 +31,8 @@ enum {
     HISTORY_RATE = 700,    /* with BIAS_HISTORY; its calls count as several */
     HISTORY_RING_BYTES = 1 << 20, /* the ledger needs all changes of an entry, with their values */
     CHUNKS_PERCENT = 10,   /* ... and puts that go as large values */
+    FILES_PERCENT = 60,    /* of the runs with large values, from RANGES_SEED on: chunk files */
+    FILES_RATE = 600,      /* with BIAS_FILES, before CHUNKS_FACTOR */
     CHUNKS_FACTOR = 4,     /* so many fewer operations there: each is several */
     SNAPSHOTS_PERCENT = 8, /* of those without a bias: BIAS_SNAPSHOTS */
     DISTANCE_PERCENT = 10, /* ... BIAS_DISTANCE, from RANGES_SEED on */
@@ -178,6 +181,25 @@ static void bend_indexes(struct world *world, struct random *draw)
     world->fault_interval_us = (uint32_t)random_between(draw, 300000, 2ULL * SECOND_US);
     if (!world->options->fault_seconds) {
         world->trouble_us = random_between(draw, 3, 7) * SECOND_US;
+    }
+}
+
+/* A short run with large values. It has crashes and power losses, a short log, frequent scrubs,
+ * slow replica snapshots, and the other faults of any run. */
+static void bend_files(struct world *world, struct random *draw)
+{
+    world->mix = 1U << WORKLOAD_REGISTER | 1U << WORKLOAD_MOVES;
+    world->may_strike[FAULT_CRASH] = world->may_strike[FAULT_POWER] = true;
+    world->may_strike[FAULT_ABSENCE] = true;
+    world->may_strike[FAULT_FLIP_RECORD] = world->options->damage || random_percent(draw, 30);
+    world->partitions = LIMIT_PARTITIONS_BASE;
+    world->segment_bytes = 1 << 16;
+    world->log_bytes = 4 * world->segment_bytes;
+    world->scrub_interval_ms = (uint32_t)random_between(draw, 500, 8000);
+    world->image_chunk_bytes = 1024U << random_below(draw, 4);
+    world->fault_interval_us = (uint32_t)random_between(draw, 200000, 2ULL * SECOND_US);
+    if (!world->options->fault_seconds) {
+        world->trouble_us = random_between(draw, 8, 20) * SECOND_US;
     }
 }
 
@@ -409,6 +431,9 @@ static void bend_run(struct world *world, struct random *draw)
     case BIAS_CLOSES:
         bend_closes(world, draw);
         return;
+    case BIAS_FILES:
+        bend_files(world, draw);
+        return;
     case BIAS_CONGESTION:
         bend_congestion(world, draw);
         return;
@@ -552,6 +577,9 @@ static uint32_t draw_rate(struct world *world)
     if (world->bias == BIAS_DISTANCE) {
         return (uint32_t)(rate * DISTANCE_RATE / RATE_MOST) + RATE_LEAST / 2;
     }
+    if (world->bias == BIAS_FILES) {
+        return FILES_RATE;
+    }
     if (world->bias == BIAS_INDEXES) {
         return INDEXES_RATE;
     }
@@ -637,7 +665,7 @@ static void init_workload(struct world *world)
     /* What others promise holds only for clients whose process runs. */
     bool may_stop = (world->mix & ~(1u << WORKLOAD_EXPIRY | 1u << WORKLOAD_LOCKS)) == 0;
     bool is_chunked =
-        is_known && (world->bias == BIAS_CHUNKS ||
+        is_known && (world->bias == BIAS_CHUNKS || world->bias == BIAS_FILES ||
                      (world->bias == BIAS_HISTORY && random_percent(&rare, 50)) ||
                      (world->bias == BIAS_INDEXES && random_percent(&rare, 20)) ||
                      (world->bias == BIAS_NONE && random_percent(&rare, CHUNKS_PERCENT)));
@@ -706,13 +734,31 @@ static void init_workload(struct world *world)
     world->workload.snapshot_opened = on_snapshot_opened;
 }
 
+/* Whole chunks get files. Some disks have no hard links, and all have so few inodes that chunks
+ * often find none. That also keeps their directories short, which are searched linearly. */
+static void draw_chunk_files(struct world *world)
+{
+    struct random draw = shape_stream(world, 140); /* others are what they were */
+    uint64_t like = world->options->like ? world->options->like : world->options->seed;
+    bool has_files = world->bias == BIAS_FILES ||
+                     (world->chunk_bytes > 0 && world->options->bias == BIAS_DRAWN &&
+                      like >= RANGES_SEED && random_percent(&draw, FILES_PERCENT));
+    for (uint32_t i = 0; has_files && i < world->machine_count; i++) {
+        struct disk_faults *faults = disk_faults(world->nodes[i].disk);
+        world->nodes[i].env->has_chunk_files = true;
+        faults->refuses_links = random_percent(&draw, 20);
+        faults->inodes = WHOLE_FILE_SPARE_INODES + (uint32_t)random_between(&draw, 300, 1500);
+    }
+}
+
 static void draw_compactions(struct world *world)
 {
     struct random rare = shape_stream(world, 20); /* others are what they were */
     uint64_t like = world->options->like ? world->options->like : world->options->seed;
     world->compaction.is_on =
-        world->bias == BIAS_COMPACT || (world->options->bias == BIAS_DRAWN && like >= RANGES_SEED &&
-                                        random_percent(&rare, COMPACT_PERCENT));
+        world->bias == BIAS_COMPACT ||
+        ((world->bias == BIAS_FILES || (world->options->bias == BIAS_DRAWN && like >= RANGES_SEED)) &&
+         random_percent(&rare, COMPACT_PERCENT));
     world->compaction.random = random_stream(world->options->seed, 21);
     world->compaction.next.run = world_run_compaction;
 }
@@ -772,6 +818,7 @@ void world_init(struct world *world)
     }
     world->machine_count = world->node_count + (world->guest.node ? 1 : 0);
     init_workload(world);
+    draw_chunk_files(world);
     draw_compactions(world);
     if (world->node_count > 1 && world->bias != BIAS_HEALTH &&
         random_percent(&world->draw, MOVER_PERCENT)) {

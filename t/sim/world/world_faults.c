@@ -27,7 +27,7 @@ struct world_node *world_draw_node(struct world *world)
     return &world->nodes[random_below(&world->nemesis, world->node_count)];
 }
 
-/* At once, or in the middle of its next write to the log. */
+/* At once, or in the middle of its next write to the log or of chunk files. */
 static bool strike_one(struct world *world, enum env_sim_end end)
 {
     struct world_node *node = world_draw_node(world);
@@ -36,6 +36,10 @@ static bool strike_one(struct world *world, enum env_sim_end end)
     }
     node->ambush_end = end;
     node->env->ambush_class = ENV_JOB_LOG;
+    if (node->env->has_chunk_files) {
+        static const enum env_job_class classes[] = { ENV_JOB_LOG, ENV_JOB_FLUSH, ENV_JOB_FILE };
+        node->env->ambush_class = classes[random_below(&world->nemesis, 3)];
+    }
     node->env->ambush = &node->ambush;
     return true;
 }

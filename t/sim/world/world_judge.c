@@ -250,7 +250,7 @@ uint64_t world_images_max_us(const struct world *world)
     for (uint32_t i = 0; i < world->node_count; i++) {
         const struct world_node *node = &world->nodes[i];
         const struct store *store = node->server ? server_node(node->server)->store : NULL;
-        uint64_t of = store ? store_used_bytes(store) / world->image_chunk_bytes : 0;
+        uint64_t of = store ? store_stored_bytes(store) / world->image_chunk_bytes : 0;
         pieces = of > pieces ? of : pieces;
         delay_us = node->env->flush_delay_us > delay_us ? node->env->flush_delay_us : delay_us;
     }

@@ -198,6 +198,7 @@ static void run_start(struct schedule_event *event)
         .reserve_bytes = RESERVE_SEGMENTS * world->segment_bytes,
         .scrub_interval_ms = world->scrub_interval_ms,
         .image_chunk_bytes = world->image_chunk_bytes,
+        .chunk_file_bytes = node->env->has_chunk_files ? world->chunk_bytes : 0,
         .watch_bytes = world->watch_bytes,
         .shares = world->shares,
         .has_host_accounts = world->shares.each[SHARE_WRITES] != 0,
@@ -307,6 +308,8 @@ void world_fini_node(struct world_node *node)
     node->world->report->sectors_lost += disk_stats(node->disk)->sectors_lost;
     node->world->report->sectors_torn += disk_stats(node->disk)->sectors_torn;
     node->world->report->blocks_spoiled += disk_stats(node->disk)->blocks_spoiled;
+    node->world->report->chunk_files += disk_stats(node->disk)->chunk_files;
+    node->world->report->chunk_links += disk_stats(node->disk)->links;
     node->world->report->names_lost += disk_stats(node->disk)->names_lost;
     mem_free(node->data);
     env_sim_free(node->env);

@@ -399,6 +399,7 @@ void world_judge_leftovers(struct world_node *of);
 
 /* No node has notes or uploads of large values left. */
 bool world_are_chunks_freed(struct world *world);
+bool world_are_orphans_gone(struct world *world); /* C43 in checker_files.h */
 /* After that: each chunk has one owner, and each value its chunks. */
 void world_judge_chunks(struct world *world);
 
