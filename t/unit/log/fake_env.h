@@ -112,7 +112,9 @@ static inline struct env_file *fake_find(struct fake_env *fake, const char *path
 
 static inline void fake_names_changed(struct fake_env *fake)
 {
-    CHECK(fake->history_count < 64);
+    if (fake->history_count == 64) { /* the oldest change has reached the disk by itself */
+        memmove(fake->history, fake->history + 1, --fake->history_count * sizeof *fake->history);
+    }
     fake->history[fake->history_count++] = fake->names;
 }
 
@@ -188,6 +190,9 @@ static inline int fake_open(struct env *env, const char *path, int flags, struct
 {
     struct fake_env *fake = fake_of(env);
     struct env_file *file = fake_find(fake, path);
+    if (file && flags & ENV_FILE_EXCLUSIVE) {
+        return err_set(err, ERR_EXISTS, "%s: exists", path);
+    }
     if (!file && !(flags & ENV_FILE_CREATE)) {
         return err_set(err, ERR_NOT_FOUND, "%s: not there", path);
     }

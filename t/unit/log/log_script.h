@@ -11,6 +11,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "base/level.h"
 #include "fake_env.h"
 #include "log/log.h"
 #include "log/log_record.h"
@@ -45,6 +46,7 @@ struct world {
     uint64_t segment_bytes, cache_bytes;
     uint64_t state_tells;
     bool is_alone;
+    uint32_t file_bytes; /* payloads of at least this size get files; 0: none does */
     struct log_expected expected[GROUPS];
     int hole_tells, healed_tells;
 };
@@ -106,6 +108,11 @@ static inline void on_failure(void *ctx, const struct err *err)
     snprintf(world->failure, sizeof world->failure, "%s", err->text);
 }
 
+static inline bool wants_file(void *ctx, const struct blob *payload)
+{
+    return payload->size >= ((struct world *)ctx)->file_bytes;
+}
+
 static inline int world_open(struct world *world, struct err *err)
 {
     struct log_config config = { .env = &world->fake->env,
@@ -115,6 +122,8 @@ static inline int world_open(struct world *world, struct err *err)
                                  .node_id = 1,
                                  .segment_bytes = world->segment_bytes,
                                  .cache_bytes = world->cache_bytes,
+                                 .level = world->file_bytes ? LEVEL_0_4 : 0,
+                                 .wants_file = wants_file,
                                  .on_durable = on_durable,
                                  .on_state_durable = on_state_durable,
                                  .on_batch = on_batch,
@@ -418,6 +427,9 @@ static inline void random_step(struct world *world)
     case 5:
     case 6:
         fake_run_tasks(fake);
+        for (int i = 0; world->file_bytes && i < 3; i++) {
+            fake_run_job(fake, ENV_JOB_FILE + fake_below(fake, ENV_FILE_THREADS));
+        }
         fake_run_job(fake, ENV_JOB_LOG);
         break;
     case 7:

@@ -1,6 +1,6 @@
 /* Crashes of the log: what is told durable is there after each. Random work, a crash at any file call,
  * any subset of the unsynced sectors kept, and the model knows what was promised. LOG_SEED=n runs
- * one seed, LOG_SEEDS=n so many. */
+ * one seed, LOG_SEEDS=n so many. With every third seed, large payloads get files of their own. */
 #include "log_script.h"
 
 /* Opens, with a crash at some file call now and then, until it succeeds. */
@@ -37,6 +37,7 @@ static bool crash_run(uint64_t seed, bool skip_syncs, bool spoils_blocks)
     struct fake_env *fake = world->fake;
     bool is_caught = false;
     world->is_alone = spoils_blocks; /* others would heal it */
+    world->file_bytes = seed % 3 == 0 ? 7000 : 0;
     world->cache_bytes = 1 + fake_below(fake, 3) * 10000;
     world_start(world);
     add_groups(world);
