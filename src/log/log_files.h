@@ -1,5 +1,5 @@
-/* The log's chunk files: payloads that are in a file of their own instead of a segment. Only the
- * log's own files include this header. log_files.c has the invariants. */
+/* The log's chunk files: payloads that are in a file of their own instead of a segment. Outside the
+ * log, only log_file_path is of use. log_files.c has the invariants. */
 #ifndef LOG_LOG_FILES_H
 #define LOG_LOG_FILES_H
 

@@ -60,6 +60,8 @@ for my $n ($cluster->nodes) {
 }
 
 is($cluster->stop(3), 0, 'n3 stops');
+like(($cluster->cairn('inspect', $cluster->folder(3) . '/log'))[1],
+    qr/^    entry .* file removed$/m, 'inspect shows the entries that had files');
 my ($lost, $other) = store_files(3);
 my @orphans = ("${other}000", $cluster->folder(3) . '/log/1-1-999999-1.chunk');
 copy($other, $_) or die "$_: $!" for @orphans;

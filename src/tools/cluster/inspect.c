@@ -7,12 +7,15 @@
 
 #include <dirent.h>
 #include <errno.h>
+#include <libgen.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
+#include "base/hash.h"
 #include "base/mem.h"
+#include "log/log_files.h"
 #include "log/log_record.h"
 
 enum { FILE_BYTES_MAX = 1 << 30 };
@@ -26,7 +29,31 @@ static void print_owner(const struct log_record_owner *owner)
     printf(" node=%llu", (unsigned long long)owner->node_id);
 }
 
-static void print_record(const struct log_record *record)
+/* Describes an entry's chunk file. A missing one is normal once the entry was cut or replaced. */
+static const char *check_chunk_file(const char *segment_path, const struct log_record *record,
+                                    bool *is_damaged)
+{
+    struct log_file_name name = { record->group, record->replica, record->index, record->term };
+    char leaf[LOG_PATH_BYTES];
+    log_file_path(leaf, "", &name);
+    char *copy = mem_strdup(segment_path);
+    char *path = mem_printf("%s%s", dirname(copy), leaf);
+    uint8_t *bytes = mem_alloc(record->length + 1);
+    FILE *file = fopen(path, "rbe");
+    bool is_missing = !file && errno == ENOENT;
+    bool is_intact = file && fread(bytes, 1, record->length, file) == record->length &&
+                     hash_crc32c(0, bytes, record->length) == record->crc;
+    if (file) {
+        (void)fclose(file);
+    }
+    mem_free(bytes);
+    mem_free(path);
+    mem_free(copy);
+    *is_damaged |= !is_intact && !is_missing;
+    return is_intact ? " file" : is_missing ? " file removed" : " file damaged";
+}
+
+static void print_record(const char *path, const struct log_record *record, bool *is_damaged)
 {
     printf("    %-5s group=%u replica=%llu ", log_record_kind_name(record->kind), record->group,
            (unsigned long long)record->replica);
@@ -45,13 +72,14 @@ static void print_record(const struct log_record *record)
         printf("index=%llu term=%llu bytes=%u crc=%08x%s\n", (unsigned long long)record->index,
                (unsigned long long)record->term, record->length, record->crc,
                record->is_bare    ? " bare"
-               : record->is_filed ? " file"
+               : record->is_filed ? check_chunk_file(path, record, is_damaged)
                : record->is_hole  ? " damaged"
                                   : "");
     }
 }
 
-static void print_found(const struct log_record_scan *scan, enum log_record_found found)
+static void print_found(const char *path, const struct log_record_scan *scan,
+                        enum log_record_found found, bool *is_damaged)
 {
     const struct log_record_head *head = &scan->head;
     if (scan->is_hurt) {
@@ -75,7 +103,7 @@ static void print_found(const struct log_record_scan *scan, enum log_record_foun
         printf("  lost: some record headers could not be recovered\n");
     }
     for (uint32_t i = 0; i < scan->count; i++) {
-        print_record(&scan->records[i]);
+        print_record(path, &scan->records[i], is_damaged);
     }
 }
 
@@ -100,7 +128,7 @@ static int print_segment(const char *path, struct span image)
     log_record_scan_begin(&scan, image.data, (uint32_t)(image.size / LOG_RECORD_SECTOR),
                           segment.number);
     while ((found = log_record_scan_next(&scan)) == LOG_RECORD_BATCH || found == LOG_RECORD_LOST) {
-        print_found(&scan, found);
+        print_found(path, &scan, found, &is_damaged);
         is_damaged |= scan.is_hurt;
     }
     unsigned long long at = (unsigned long long)scan.next * LOG_RECORD_SECTOR;
