@@ -542,6 +542,7 @@ static void tend_history(struct node *node)
     struct counters refusals;
     struct clock_date date = node_date(node);
     const struct store_stats *store = store_counters(node->store);
+    uint64_t used_bytes = store_stored_bytes(node->store);
     node_count_refusals(node, &refusals);
     struct history_view view = {
         .earliest_us = date.earliest_us,
@@ -549,13 +550,13 @@ static void tend_history(struct node *node)
         .has_witnesses = node->groups.topology->partitions[1].replica_count > 1,
         .is_full = node->has_lacked_room || refusals.store_full || refusals.disk_full ||
                    disk_reserve_refuses(node->reserve, LIMIT_ENTRY_BYTES) ||
-                   store->used_bytes > store->quota_bytes - store->quota_bytes / 20,
+                   used_bytes > store->quota_bytes - store->quota_bytes / 20,
         .flushes = store->flushes,
-        .used_bytes = store->used_bytes,
+        .used_bytes = used_bytes,
     };
     node->has_lacked_room = false;
     /* The reserve wants room for three times the size of a write. */
-    uint64_t spare_bytes = store->used_bytes / (QUOTA_SPARE_PARTS - 1);
+    uint64_t spare_bytes = used_bytes / (QUOTA_SPARE_PARTS - 1);
     node->requests.is_disk_short =
         view.is_full || disk_reserve_refuses(node->reserve, LIMIT_ENTRY_BYTES + spare_bytes / 3);
     if (requests_tend_history(&node->requests, &view)) {

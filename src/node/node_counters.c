@@ -199,6 +199,7 @@ void node_count(void *ctx, struct counters *out)
     out->log_batches = log->batches;
     out->log_entries = log->entries;
     out->log_bytes = log->bytes;
+    out->log_chunk_files = log->files;
     out->log_sync_us = log->syncs_us_total;
     out->log_latency_us = log_latency_us(node->log);
     out->data_directory_lost = node->host.is_data_lost;
@@ -220,8 +221,11 @@ void node_count(void *ctx, struct counters *out)
     out->store_flush_us = store->flush_us_total;
     out->flush_latency_us = node_flush_us(node);
     out->store_overlay_bytes = store->overlay_bytes;
-    out->store_used_bytes = store->used_bytes;
-    out->store_file_bytes = store_file_bytes(node->store);
+    out->store_used_bytes = store_stored_bytes(node->store);
+    out->store_chunk_file_bytes = store_chunk_file_bytes(node->store);
+    out->store_file_bytes = store_file_bytes(node->store) + out->store_chunk_file_bytes;
+    out->store_chunk_copies = store->chunk_copies;
+    out->chunk_files_refused = log->files_refused + store->chunk_files_refused;
     out->store_replaced_bytes = store_replaced_bytes(node->store);
     out->store_size_bytes = store->quota_bytes;
     out->store_pinned_bytes = store->pinned_bytes;
