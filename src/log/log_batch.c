@@ -520,6 +520,9 @@ void log_task_run(struct env_task *task)
 {
     struct log *log = container_of(task, struct log, task);
     log_files_step(log);
+    if (log->is_in_flight) {
+        return; /* the task was run for files only */
+    }
     batch_start(log);
     CHECK_TURN(log, log_check(log));
 }
@@ -685,6 +688,7 @@ static void batch_done(struct env_job *job)
         /* What was moved frees the oldest segment only with a batch that says so; it may not wait
          * for one by chance. */
         log->is_flush_wanted = has_moved && log->chain_count > 1 && log->chain[0]->live_count == 0;
+        log->is_flush_wanted |= log_files_await_batch(log);
         if (log->pending.count > 0 || log->moves.count > 0 || log->is_flush_wanted) {
             log_schedule(log);
         }

@@ -66,6 +66,24 @@ void log_files_drop(struct log *log, const struct log_group *group, uint64_t ind
     add_dead(log, &(struct log_file_name){ group->number, group->replica, index, term }, until);
 }
 
+static bool is_superseded(const struct log *log, const struct list *link)
+{
+    const struct dead_file *file = container_of(link, struct dead_file, link);
+    const struct log_group *group = log_group_find(log, file->name.group);
+    return group->durable_index >= file->until || group->replica != file->name.replica;
+}
+
+bool log_files_await_batch(const struct log *log)
+{
+    LIST_FOR(link, &log->files.dead)
+    {
+        if (is_superseded(log, link)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void log_files_doom(struct log *log)
 {
     if (log->pending.others > 0) {
@@ -73,9 +91,7 @@ void log_files_doom(struct log *log)
     }
     LIST_FOR_SAFE(link, &log->files.dead)
     {
-        const struct dead_file *file = container_of(link, struct dead_file, link);
-        const struct log_group *group = log_group_find(log, file->name.group);
-        if (group->durable_index >= file->until || group->replica != file->name.replica) {
+        if (is_superseded(log, link)) {
             list_remove(link);
             list_append(&log->files.doomed, link);
         }

@@ -75,6 +75,8 @@ uint64_t log_files_age_us(const struct log *log);
  * cuts and resets up to then are durable. */
 void log_files_drop(struct log *log, const struct log_group *group, uint64_t index, uint64_t term,
                     uint64_t until);
+/* Whether a dead file needs only another batch, which may be empty. */
+bool log_files_await_batch(const struct log *log);
 /* Call these when a batch was laid out, and when it is durable. */
 void log_files_doom(struct log *log);
 void log_files_settle(struct log *log);
