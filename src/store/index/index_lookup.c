@@ -440,8 +440,10 @@ static void search_init(struct search *search, struct index_lookup *lookup, stru
     search->keys = search->read = search->saved_count = 0;
     search->horizon = span_of(NULL, 0);
     CHECK(!search->reduces || lookup->run_max == 0);
-    query_row_init(&search->row, lookup->program, search->gate);
-    query_top_init(&search->top, lookup->program, lookup->top_bound, search->gate);
+    if (search->reduces) { /* no other lookup judges records */
+        query_row_init(&search->row, lookup->program, search->gate);
+        query_top_init(&search->top, lookup->program, lookup->top_bound, search->gate);
+    }
 }
 
 int index_lookup_run(struct index_lookup *lookup, struct store_replica *const *replicas,
@@ -469,8 +471,10 @@ int index_lookup_run(struct index_lookup *lookup, struct store_replica *const *r
     if (status == 0) {
         arrange(&search);
     }
-    query_row_fini(&search.row);
-    query_top_fini(&search.top);
+    if (search.reduces) {
+        query_row_fini(&search.row);
+        query_top_fini(&search.top);
+    }
     mdb_cursor_close(lmdb);
     if (mirror) {
         mdb_cursor_close(mirror);
