@@ -137,9 +137,17 @@ static void on_lost(void *ctx, struct peer_link *link, bool was_open)
         read_index_lost(&node->reads, link);
     }
     request_peer_lost(&node->requests, link, was_open);
+    if (node->log && !node->is_stopped && !link->is_replaced && !rollback_is_asleep(node->recall)) {
+        for (size_t i = 0; i < node->groups.count; i++) {
+            if (node->groups.replicas[i]) {
+                replica_peer_lost(node->groups.replicas[i], link->node_id);
+            }
+        }
+    }
     if (!was_open) {
         return;
     }
+    node->requests.freed++; /* what was forwarded there may go to another node */
     if (node->images) {
         images_link_lost(node->images, link);
     }
@@ -166,13 +174,16 @@ static void on_raft_beat(void *ctx, const struct peer_beat *beat, uint64_t stamp
     if (!replica || rollback_is_asleep(node->recall)) {
         return;
     }
-    struct raft_beat heard = { .term = beat->term, .stamp = stamp, .echo = beat->echo };
+    struct raft_beat heard = {
+        .term = beat->term, .stamp = stamp, .echo = beat->echo, .no_lease = beat->no_lease
+    };
     if (beat->kind == PEER_BEAT) {
         bool is_followed = replica_beat(replica, link->node_id, &heard);
         struct peer_beat answer = { .group = beat->group,
                                     .kind = is_followed ? PEER_BEAT_FOLLOWED : PEER_BEAT_REFUSED,
                                     .term = beat->term,
-                                    .echo = stamp };
+                                    .echo = stamp,
+                                    .no_lease = beat->no_lease };
         peer_beat(&link->peer, &answer, node->now_ms);
     } else {
         replica_beat_answered(replica, link->node_id, &heard, beat->kind == PEER_BEAT_FOLLOWED);
@@ -360,7 +371,7 @@ static void send_frames(struct node *node, uint64_t now_us)
     }
 }
 
-/* Who waits for a lock need not wait for the tick. */
+/* Who waits for a lock or a primary need not wait for the tick. */
 static void look_behind_locks(struct node *node)
 {
     uint64_t settled = store_settled(node->store) + node->requests.freed;

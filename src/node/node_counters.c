@@ -179,6 +179,8 @@ void node_count(void *ctx, struct counters *out)
         if (node->groups.replicas[i]) {
             const struct replica_stats *stats = replica_stats(node->groups.replicas[i]);
             out->elections += stats->elections;
+            out->elections_fast += stats->elections_fast;
+            out->read_leases_asked += stats->leases_asked;
             out->proposals += stats->proposals;
             out->applied += stats->applied;
             out->reads_followed += stats->follows;
