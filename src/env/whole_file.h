@@ -11,8 +11,8 @@ enum { WHOLE_FILE_SPARE_INODES = 256 };
 /* Whether a file may be added to the file system of `directory`, and `bytes` are free there. */
 bool whole_file_has_room(struct env *env, const char *directory, uint64_t bytes);
 
-/* Creates a file and syncs its content. The caller syncs the directory. An existing file is never
- * opened, because it may have another name too.
+/* Creates a file and syncs its content, which zeroes may follow to the end of a block. The caller
+ * syncs the directory. An existing file is never opened, because it may have another name too.
  *
  * Returns ERR_IO if the disk failed a write or the sync. Any other error means that the file could
  * not be created or had no room. After an error, no new file is left. */

@@ -3,7 +3,7 @@
  *
  *   log_append -> held -> a writer: create, write, sync, sync the directory -> pending -> a batch
  *
- * The file is GROUP-REPLICA-INDEX-TERM.chunk in the log's directory, and holds exactly the payload.
+ * The file is GROUP-REPLICA-INDEX-TERM.chunk in the log's directory, and begins with the payload.
  * The entry's record has FORMAT_LOG_HAS_FILE, the payload's size and checksum, and no bytes.
  *
  * Invariants
@@ -163,7 +163,8 @@ void log_files_release(struct log *log)
     }
     for (size_t left = log->held.count; left > 0; left--) {
         struct log_pending record = log_pending_take(&log->held);
-        record.filing = log->is_closing && !log_files_are_busy(log) ? LOG_FILING_NONE : record.filing;
+        record.filing =
+            log->is_closing && !log_files_are_busy(log) ? LOG_FILING_NONE : record.filing;
         record.group->is_held |= record.filing != LOG_FILING_NONE; /* F1, F2 */
         log_pending_add(record.group->is_held ? &log->held : &log->pending, &record);
         blob_unref(record.payload);

@@ -283,9 +283,10 @@ void chunk_writer_init(struct chunk_writer *writer, struct store *store)
 {
     const struct store_config *config = &store->config;
     bool has_files = config->level >= LEVEL_0_4 && config->chunk_file_bytes > 0;
-    *writer = (struct chunk_writer){ .files = store->chunk_files,
-                                     .meta = store->meta,
-                                     .bytes_min = has_files ? config->chunk_file_bytes : UINT32_MAX };
+    *writer =
+        (struct chunk_writer){ .files = store->chunk_files,
+                               .meta = store->meta,
+                               .bytes_min = has_files ? config->chunk_file_bytes : UINT32_MAX };
 }
 
 void chunk_writer_begin(struct chunk_writer *writer)
@@ -347,9 +348,10 @@ int chunk_writer_add(struct chunk_writer *writer, const struct store_name *owner
         return 0;
     }
     struct chunk_file file = { entry->checksum, (uint32_t)entry->value.size, 0, entry->index };
-    int status = chunk_files_are_in_place(files) && whole_file_has_room(files->env, files->directory, 0)
-                     ? make_shard(files, key.data[1])
-                     : ERR_DISK_FULL;
+    int status =
+        chunk_files_are_in_place(files) && whole_file_has_room(files->env, files->directory, 0)
+            ? make_shard(files, key.data[1])
+            : ERR_DISK_FULL;
     if (status == 0) {
         char *path = path_of(files, owner, key, file.index);
         status = make_file(writer, path, has_source ? source.path : NULL, entry, &file);

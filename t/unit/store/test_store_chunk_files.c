@@ -102,8 +102,8 @@ static int read_chunk(struct fixture *fixture, char name)
     uint8_t key[CHUNK_KEY_BYTES];
     struct record record;
     struct err err;
-    int status = store_chunk_get(
-        fixture->replica, span_of(memset(key, name, sizeof key), sizeof key), &record, &err);
+    int status = store_chunk_get(fixture->replica,
+                                 span_of(memset(key, name, sizeof key), sizeof key), &record, &err);
     status = status == 0 ? record.value.data[record.value.size - 1] : status;
     store_turn_end(fixture->store);
     return status;
