@@ -13,7 +13,7 @@ use Test::More;
 
 # An election costs a validation, so a node that a busy machine stalls must not count as failed.
 my $cluster = Cairn::Cluster->new(nodes => 3, start => 0,
-    args => [qw(--partitions 128 --election-timeout-ms 4000)]);
+    args => [qw(--partitions 128 --election-timeout-ms 3000)]);
 $cluster->start($_) for $cluster->nodes;
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
 $cluster->wait_settled;
@@ -39,8 +39,9 @@ sub counters {
 
 my $session = $postgres->session;
 
+# EXPLAIN counts waits. A row that arrives before the other nodes' responses would split one in two.
 sub round_trips {
-    my ($trips) = $session->ask("EXPLAIN ANALYZE $lookup") =~ /Round Trips: (\d+)/;
+    my ($trips) = $session->ask('EXPLAIN ANALYZE SELECT id FROM t WHERE v = 75') =~ /Round Trips: (\d+)/;
     return $trips;
 }
 
@@ -48,9 +49,9 @@ is(round_trips(), 2, "a session's first lookup is validated");
 wait_until('the client to know all primaries', sub { round_trips() == 1 });
 my $before = counters();
 is(join(' ', map { round_trips() } 1 .. 5), '1 1 1 1 1', 'later ones take one round trip');
-is($session->ask($lookup), "7\n", 'and find the row');
+is($session->ask($lookup), "7\n", 'a lookup finds its row');
 is_deeply(counters(), { %$before, index_scans => $before->{index_scans} + 6 * 3 },
-    'with one request to each node');
+    'each with one request to each node');
 
 $postgres->value('INSERT INTO u VALUES (1, 70), (2, 70)');
 is(round_trips(), 1, 'a write to another table changes nothing');
@@ -68,7 +69,8 @@ $cluster = Cairn::Cluster->new(standalone => 1, args => [qw(--feature-level-max 
 is($postgres->value("ALTER SERVER cairn OPTIONS (SET endpoints '@{[ $cluster->endpoints ]}'); $rows"),
     '', 'a cluster at level 14');
 $session = $postgres->session;
-is(join(' ', map { round_trips() } 1 .. 3), '2 2 2', 'validates every lookup');
+is(join('', map { $session->ask($lookup) } 1 .. 3), "7\n7\n7\n", 'finds the row');
+is(counters()->{validations}, 3, 'and validates every lookup');
 $session->close;
 
 done_testing;
