@@ -28,9 +28,9 @@ struct ring_marks {
 };
 
 struct one_round {
-    bool needs_validation;     /* O2 does not hold; the owner sets it for a get */
-    struct ring_marks marks;   /* O1 */
-    struct quorum_round round; /* one answer for each node */
+    bool needs_validation;                     /* O2 does not hold; the owner sets it for a get */
+    struct ring_marks marks;                   /* O1 */
+    struct quorum_round round;                 /* one answer for each node */
     struct group_set *to_confirm[LIMIT_NODES]; /* by position in round.answers */
 };
 

@@ -64,8 +64,8 @@ void scan_origins_add_mark(struct request *request, const Cairn__V1__ScanRequest
     response->ring_id = (request->host->boot_id >> 1) + 1 + changes_begun(changes);
     response->ring_offset = changes_end(changes);
     struct comparison comparison = { .request = request, .covers = covers };
-    bool is_unchanged = asked->ring_id == response->ring_id &&
-                        asked->ring_offset <= response->ring_offset;
+    bool is_unchanged =
+        asked->ring_id == response->ring_id && asked->ring_offset <= response->ring_offset;
     for (size_t i = 0; is_unchanged && i < response->n_read_at; i += 2) {
         is_unchanged = !changes_may_match_from(changes, (uint32_t)response->read_at[i],
                                                asked->ring_offset, may_affect_page, &comparison);

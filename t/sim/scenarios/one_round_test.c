@@ -19,7 +19,8 @@ enum {
 
 static void write_key(struct script *script, enum cairn_verb verb, const char *key)
 {
-    int status = script_do(script, &script->writer, (struct cairn_request){ .verb = verb }, key).status;
+    int status =
+        script_do(script, &script->writer, (struct cairn_request){ .verb = verb }, key).status;
     CHECK(status == 0);
 }
 
