@@ -37,6 +37,8 @@ static inline uint64_t varint_of(ProtobufCType type, const void *member)
         return (uint64_t)(int64_t) * (const int32_t *)member;
     case PROTOBUF_C_TYPE_SINT32:
         return zigzag(*(const int32_t *)member);
+    case PROTOBUF_C_TYPE_SINT64:
+        return *(const uint64_t *)member << 1 ^ -(*(const uint64_t *)member >> 63);
     default:
         CHECK(!"a type that none of our messages has");
     }
@@ -352,6 +354,9 @@ static bool take_number(ProtobufCType type, void *member, struct input *in)
         return true;
     case PROTOBUF_C_TYPE_SINT32:
         *(int32_t *)member = (int32_t)((uint32_t)value >> 1 ^ -((uint32_t)value & 1));
+        return true;
+    case PROTOBUF_C_TYPE_SINT64:
+        *(uint64_t *)member = value >> 1 ^ -(value & 1);
         return true;
     default:
         return false;

@@ -117,6 +117,7 @@ static void fill_member(struct world *world, const ProtobufCFieldDescriptor *fie
         *(int32_t *)member = (int32_t)draw_number(world);
         break;
     case PROTOBUF_C_TYPE_UINT64:
+    case PROTOBUF_C_TYPE_SINT64:
     case PROTOBUF_C_TYPE_FIXED64:
         *(uint64_t *)member = draw_number(world);
         break;
