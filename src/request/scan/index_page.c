@@ -172,10 +172,12 @@ static int run_plan(struct index_page *page, struct plan *plan, struct index_loo
 /* The plan that has served goes first for the page's next partition. */
 static void prefer(struct index_page *page, size_t at)
 {
-    struct plan plan = page->plans[at];
-    memmove(&page->plans[1], &page->plans[0], at * sizeof plan);
-    page->plans[0] = plan;
-    page->used = plan.id;
+    page->used = page->plans[at].id;
+    if (at > 0) {
+        struct plan plan = page->plans[at];
+        memmove(&page->plans[1], &page->plans[0], at * sizeof plan);
+        page->plans[0] = plan;
+    }
 }
 
 /* --- Feeding */
