@@ -15,6 +15,8 @@
 #include "pgext/table/option.h"
 #include "pgext/row/segment.h"
 
+#include "client/scan/scan_numbers.h"
+
 #include "access/xact.h"
 #include "common/hashfn.h"
 #include "common/string.h"
@@ -809,6 +811,20 @@ struct cairn_scan *connection_scan_open(struct connection *connection,
                                         const struct cairn_scan_options *options)
 {
     return connection_scan_query(connection, options, NULL);
+}
+
+bool connection_scans_numbers(struct connection *connection)
+{
+    int status;
+
+    library_enter(connection);
+    status = cairn_scan_numbers_check(connection->handle);
+    library_leave(connection);
+    connection->round_trips--; /* it sends no request */
+    if (status != 0 && status != CAIRN_UNSUPPORTED) {
+        connection_raise(connection, status, NULL);
+    }
+    return status == 0;
 }
 
 struct cairn_scan *connection_scan_query(struct connection *connection,

@@ -152,6 +152,8 @@ extern void connection_snapshot_close(struct connection *connection,
 extern void connection_load_abandon(struct connection *connection, struct cairn_load *load);
 extern struct cairn_scan *connection_scan_open(struct connection *connection,
                                                const struct cairn_scan_options *options);
+/* Returns whether the cluster can scan numbered keys (client/scan/scan_numbers.h). */
+extern bool connection_scans_numbers(struct connection *connection);
 /* `query` may be NULL. */
 extern struct cairn_scan *connection_scan_query(struct connection *connection,
                                                 const struct cairn_scan_options *options,

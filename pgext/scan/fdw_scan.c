@@ -288,6 +288,21 @@ static const struct cairn_snapshot *snapshot_of(struct scan_state *state)
 
 /* --- Starting a run */
 
+/* A lookup in an index may beat numbered keys. A SERIALIZABLE commit would check their whole range,
+ * and so conflict with writes to longer keys. */
+static void make_set(struct scan_state *state)
+{
+    bool may_number = node_query_index(state->node_query) == NULL && !IsolationIsSerializable();
+
+    key_set_make_sized(state->table, state->table_rows, may_number, state->arguments,
+                       state->argument_count, &state->set);
+    if (state->set.numbers.count > 0 && state->connection != NULL &&
+        !connection_scans_numbers(state->connection)) {
+        key_set_make_sized(state->table, state->table_rows, false, state->arguments,
+                           state->argument_count, &state->set);
+    }
+}
+
 /* Arguments, then keys or range, all in the run's memory. */
 void scan_evaluate(ForeignScanState *node)
 {
@@ -307,8 +322,7 @@ void scan_evaluate(ForeignScanState *node)
 
         argument->value = ExecEvalExpr((ExprState *)lfirst(cell), context, &argument->is_null);
     }
-    key_set_make_sized(state->table, state->table_rows, state->arguments, state->argument_count,
-                       &state->set);
+    make_set(state);
     MemoryContextSwitchTo(old);
 }
 
@@ -378,6 +392,9 @@ static uint32 page_entries(const struct scan_state *state)
     if (state->limit_hint > 0 || state->table->fetch_size > 0) {
         return state->limit_hint > 0 ? state->limit_hint : state->table->fetch_size;
     }
+    if (state->set.numbers.count > 0 && state->expected > 0) {
+        return state->set.numbers.count;
+    }
     return state->expected > PAGE_ENTRIES_FIRST ? state->expected : 0;
 }
 
@@ -400,6 +417,7 @@ static struct cairn_scan *open_range(struct scan_state *state, const struct key_
         .consistency = snapshot != NULL ? CAIRN_SNAPSHOT : CAIRN_LINEARIZABLE,
         .snapshot = snapshot,
     };
+    struct cairn_scan *scan;
 
     if (range->is_sparse && !state->is_reverse &&
         table_key_shape(state->table, state->sparse_shape)) {
@@ -424,7 +442,11 @@ static struct cairn_scan *open_range(struct scan_state *state, const struct key_
         options.to_size = prefix_successor(bound, CAIRN_KEY_BYTES_MAX);
         options.to = bound;
     }
-    return connection_scan_query(state->connection, &options, query);
+    scan = connection_scan_query(state->connection, &options, query);
+    if (state->set.numbers.count > 0) {
+        cairn_scan_only_numbers(scan, &state->set.numbers);
+    }
+    return scan;
 }
 
 static const struct key_range *nth_range(struct scan_state *state, int n)

@@ -84,6 +84,12 @@ static void explain_keys(struct scan_state *state, ExplainState *es, bool is_kno
                         : count == 0 ? "none"
                                      : text.data,
                         es);
+    if (is_known && set->numbers.count > 0) {
+        ExplainPropertyText("Key Numbers",
+                            psprintf(INT64_FORMAT " to " INT64_FORMAT, (int64)set->numbers.first,
+                                     (int64)set->numbers.first + (set->numbers.count - 1)),
+                            es);
+    }
 }
 
 void scan_explain(ForeignScanState *node, ExplainState *es)

@@ -19,7 +19,8 @@
  *                        There, dates such as "10000-01-01" or "0044-03-15 BC" may match,
  *                        although ordinary dates do not.
  *   integers             Numbers of equal length sort like their text: one range for each
- *                        number of digits, or single keys if there are few.
+ *                        number of digits, or single keys if there are few. For somewhat more, one
+ *                        range with `numbers`, whose keys the nodes form.
  *   text                 Only the fixed prefix of a pattern narrows the range.
  *
  * I1: Every key that can match is in the set. The set may contain others. The planner decides for
@@ -43,9 +44,10 @@
 
 /* Each range costs a request, so more ranges than this are merged into one that covers them all. */
 enum { RANGES_MAX = 256 };
-/* A range of at most this many integers is read as single keys. The second limit applies if a scan
- * would mostly find longer numbers, as it finds 10010 between 1001 and 2000. */
+/* A range of at most this many integers is read as single keys, or else as numbered keys. The second
+ * limits apply if a scan would mostly find longer numbers, as it finds 10010 between 1001 and 2000. */
 enum { SPAN_KEYS_MAX = 128, CROWDED_SPAN_KEYS_MAX = CAIRN_TENTATIVE_KEYS_MAX };
+enum { SPAN_NUMBERS_MAX = 2048, CROWDED_SPAN_NUMBERS_MAX = CAIRN_NUMBERS_MAX };
 
 struct prefixes {
     StringInfoData *items;
@@ -481,20 +483,59 @@ static struct values values_of(const struct key_argument *argument)
     return values;
 }
 
+static bool is_span(const struct column *column, const struct bounds *bounds)
+{
+    return segment_type_is_integer(column->type) && bounds->low != NULL && bounds->high != NULL;
+}
+
+/* The column is assumed to count from 1 to about `rows`. */
+static bool is_crowded(int64 low, int64 high, int rows)
+{
+    return low >= 0 && high <= rows / 10;
+}
+
+/* Makes the empty set one range of numbered keys. Returns false if the bounds do not suit that. */
+static bool add_numbers(struct key_set *set, const StringInfoData *prefix,
+                        const struct bounds *bounds, int rows)
+{
+    int64 low = integer_of(bounds->low), high = integer_of(bounds->high);
+    uint64 distance = (uint64)high - (uint64)low;
+    uint64 count_max = is_crowded(low, high, rows) ? CROWDED_SPAN_NUMBERS_MAX : SPAN_NUMBERS_MAX;
+
+    if (low > high || distance < SPAN_KEYS_MAX || distance >= count_max ||
+        prefix->len > CAIRN_NUMBERS_PREFIX_BYTES_MAX) {
+        return false;
+    }
+    CHECK(set->key_count == 0 && set->range_count == 0);
+    add_integers(set, prefix, low, high);
+    for (struct key_range *all = set->ranges; set->range_count > 1; set->range_count--) {
+        const struct key_range *last = &set->ranges[set->range_count - 1];
+
+        if (key_compare(last->from.data, last->from.len, all->from.data, all->from.len) < 0) {
+            all->from = last->from;
+        }
+        if (key_compare(last->to.data, last->to.len, all->to.data, all->to.len) > 0) {
+            all->to = last->to;
+        }
+    }
+    set->numbers = (struct cairn_numbers){ prefix->data, prefix->len, low, (uint32)distance + 1 };
+    return true;
+}
+
 /* Lists the integers between the bounds if there are few, because looking up their keys is cheaper
- * than a scan. Returns false otherwise. The column is assumed to count from 1 to about `rows`. */
+ * than a scan. Returns false otherwise. */
 static bool integers_of_span(const struct column *column, const struct bounds *bounds, int rows,
                              struct values *out)
 {
     int64 low, high;
     uint64 keys_max;
 
-    if (!segment_type_is_integer(column->type) || bounds->low == NULL || bounds->high == NULL) {
+    if (!is_span(column, bounds)) {
         return false;
     }
     low = integer_of(bounds->low);
     high = integer_of(bounds->high);
-    keys_max = low >= 0 && high <= rows / 10 ? CROWDED_SPAN_KEYS_MAX : SPAN_KEYS_MAX;
+    keys_max = is_crowded(low, high, rows) ? CROWDED_SPAN_KEYS_MAX : SPAN_KEYS_MAX;
     if (low <= high && (uint64)high - (uint64)low >= keys_max) {
         return false;
     }
@@ -542,8 +583,8 @@ static void extend_prefixes(struct prefixes *begin, enum table_format format,
     *begin = (struct prefixes){ next, count };
 }
 
-static void add_branch(const struct table *table, int rows, const struct key_argument *arguments,
-                       int count, struct key_set *set)
+static void add_branch(const struct table *table, int rows, bool may_number,
+                       const struct key_argument *arguments, int count, struct key_set *set)
 {
     StringInfoData prefix;
     struct prefixes begin = { &prefix, 1 };
@@ -559,6 +600,7 @@ static void add_branch(const struct table *table, int rows, const struct key_arg
         const struct column *described = table_column(table, table->key_attnums[column]);
         struct bounds bounds = bounds_of(arguments, count, column);
         bool is_last = column == table->key_count - 1;
+        int column_rows = column == 0 ? rows : 0;
         struct values values;
 
         if (equality != NULL) {
@@ -566,8 +608,11 @@ static void add_branch(const struct table *table, int rows, const struct key_arg
         } else if (table->format == FORMAT_RAW) {
             add_raw(table, arguments, count, set);
             return;
+        } else if (may_number && is_last && begin.count == 1 && is_span(described, &bounds) &&
+                   add_numbers(set, begin.items, &bounds, column_rows)) {
+            return;
         } else if (!is_last || begin.count > 1 ||
-                   !integers_of_span(described, &bounds, column == 0 ? rows : 0, &values)) {
+                   !integers_of_span(described, &bounds, column_rows, &values)) {
             for (int i = 0; i < begin.count; i++) {
                 column_ranges(set, described, &begin.items[i], &bounds);
             }
@@ -695,17 +740,17 @@ static void check_order(const struct key_set *set)
 void key_set_make(const struct table *table, const struct key_argument *arguments, int count,
                   struct key_set *out)
 {
-    key_set_make_sized(table, 0, arguments, count, out);
+    key_set_make_sized(table, 0, false, arguments, count, out);
 }
 
-void key_set_make_sized(const struct table *table, int rows, const struct key_argument *arguments,
-                        int count, struct key_set *out)
+void key_set_make_sized(const struct table *table, int rows, bool may_number,
+                        const struct key_argument *arguments, int count, struct key_set *out)
 {
     int from = 0;
 
     *out = (struct key_set){ 0 };
     if (count == 0) {
-        add_branch(table, rows, arguments, 0, out);
+        add_branch(table, rows, false, arguments, 0, out);
     }
     while (from < count) {
         int to = from;
@@ -713,7 +758,7 @@ void key_set_make_sized(const struct table *table, int rows, const struct key_ar
         while (to < count && arguments[to].branch == arguments[from].branch) {
             to++;
         }
-        add_branch(table, rows, arguments + from, to - from, out);
+        add_branch(table, rows, may_number && to - from == count, arguments + from, to - from, out);
         from = to;
     }
     if (out->range_count > 0) {

@@ -11,6 +11,8 @@
 #include "pgext/cairn_fdw.h"
 #include "pgext/table/option.h"
 
+#include "client/scan/scan_numbers.h"
+
 enum clause_kind {
     CLAUSE_EQ,
     CLAUSE_ANY,
@@ -48,13 +50,16 @@ struct key_set {
     struct key_item *keys;
     int range_count, range_capacity;
     struct key_range *ranges;
+    /* Unless its count is 0, there is one range, and only these keys of it can match. */
+    struct cairn_numbers numbers;
 };
 /* Computes the set that the arguments select. A branch is one arm of an OR, and its arguments must
  * be adjacent. */
 extern void key_set_make(const struct table *table, const struct key_argument *arguments, int count,
                          struct key_set *out);
-/* The same for a table of about `rows` rows, which can make single keys the cheaper choice. */
-extern void key_set_make_sized(const struct table *table, int rows,
+/* The same for a table of about `rows` rows, which can make single keys the cheaper choice. Only
+ * with `may_number` can the set have `numbers`. */
+extern void key_set_make_sized(const struct table *table, int rows, bool may_number,
                                const struct key_argument *arguments, int count, struct key_set *out);
 /* key_set_add appends the keys of `other`, and shares their bytes with it. key_set_unite sorts the
  * keys and removes duplicates. */

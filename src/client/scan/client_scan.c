@@ -4,10 +4,12 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/level.h"
 #include "client/client_cursor.h"
 #include "client/core_private.h"
 #include "client/cursor.h"
 #include "client/scan/client_query.h"
+#include "client/scan/scan_numbers.h"
 #include "client/scan/scan_query.h"
 #include "client/scan/stream.h"
 #include "client/trouble.h"
@@ -102,6 +104,27 @@ void client_scan_only(struct cairn_scan *scan, bool (*wants)(void *arg, size_t p
     core_scan_only(scan->scan, wants, arg);
     if (scan->rest) {
         core_scan_only(scan->rest, wants, arg);
+    }
+}
+
+_Static_assert((int)CAIRN_NUMBERS_MAX == (int)LIMIT_SCAN_NUMBERS &&
+                   CAIRN_NUMBERS_PREFIX_BYTES_MAX + KEY_NUMBER_BYTES_MAX == LIMIT_KEY_BYTES,
+               "scan_numbers.h states the limits");
+
+int cairn_scan_numbers_check(struct cairn *cairn)
+{
+    int status = client_wait_for_topology(cairn, 0);
+    return status == 0 && cairn->core->topology->feature_level < LEVEL_0_4 ? ERR_UNSUPPORTED
+                                                                           : status;
+}
+
+void cairn_scan_only_numbers(struct cairn_scan *scan, const struct cairn_numbers *numbers)
+{
+    struct key_numbers keys = { span_of(numbers->prefix, numbers->prefix_size), numbers->first,
+                                numbers->count };
+    stream_only_numbers(scan->scan, &keys);
+    if (scan->rest) {
+        stream_only_numbers(scan->rest, &keys);
     }
 }
 

@@ -130,6 +130,8 @@ struct core_scan {
     size_t fold_from;
     struct scan_query *query; /* NULL without a query */
     bool is_unordered;
+    struct key_numbers numbers; /* the keys of the range that it reads */
+    uint8_t numbers_prefix[LIMIT_KEY_BYTES];
 };
 
 static void source_timer_fired(struct core *core, struct timer *timer);
@@ -661,6 +663,8 @@ static void source_send(struct core *core, struct question *question, uint64_t r
     if ((int)scan->consistency == CORE_TENTATIVE) {
         tentative_ask_page(core, scan->max_staleness_ms, question->link->node_id, &request);
     }
+    Cairn__V1__KeyNumbers numbers = tentative_numbers_message(&scan->numbers);
+    request.numbers = numbers.count > 0 ? &numbers : NULL;
     request.groups = source->groups;
     request.n_groups = source_asked_groups(source);
     if (scan->query) {
@@ -811,7 +815,7 @@ static void note_tentative(const struct source *source, const Cairn__V1__ScanRes
     const struct buf *from = is_partial && scan->is_reverse ? &source->to : &scan->from;
     const struct buf *to = is_partial && !scan->is_reverse ? &source->from : &scan->to;
     tentative_note_page(scan->cursor.core, scan->max_staleness_ms, response, group_count,
-                        buf_span(from), buf_span(to));
+                        buf_span(from), buf_span(to), &scan->numbers);
 }
 
 static int source_take_page(struct core *core, struct source *source, const struct frame *frame)
@@ -1247,6 +1251,19 @@ void core_scan_only(struct core_scan *scan, bool (*wants)(void *arg, size_t part
     CHECK(!scan->is_built && !scan->query);
     scan->wants = wants;
     scan->wants_arg = arg;
+}
+
+void stream_only_numbers(struct core_scan *scan, const struct key_numbers *numbers)
+{
+    CHECK(!scan->is_built && !scan->shape && !scan->is_folded);
+    CHECK(numbers->count > 0 && key_numbers_are_valid(numbers));
+    struct buf prefix = { scan->numbers_prefix, 0, sizeof scan->numbers_prefix };
+    buf_append_span(&prefix, numbers->prefix);
+    scan->numbers = (struct key_numbers){ buf_span(&prefix), numbers->first, numbers->count };
+    scan->is_unordered = false; /* a node lists the keys of all its partitions in one pass */
+    if (scan->query) {
+        scan->query->is_gathering = false;
+    }
 }
 
 void core_scan_fold(struct core_scan *scan, size_t prefix_size)

@@ -28,7 +28,8 @@ struct tentative_key {
 };
 
 struct tentative_range {
-    struct span from, to; /* an empty `to` is open */
+    struct span from, to;       /* an empty `to` is open */
+    struct key_numbers numbers; /* which of its keys were read */
 };
 
 struct tentative {
@@ -203,11 +204,13 @@ static bool ends_before(struct span to, struct span key)
 }
 
 /* The pages of one scan overlap, so they make one range. */
-static void note_range(struct tentative *tentative, struct span from, struct span to)
+static void note_range(struct tentative *tentative, struct span from, struct span to,
+                       const struct key_numbers *numbers)
 {
     for (size_t i = 0; i < tentative->range_count; i++) {
         struct tentative_range *range = &tentative->ranges[i];
-        if (ends_before(range->to, from) || ends_before(to, range->from)) {
+        if (ends_before(range->to, from) || ends_before(to, range->from) ||
+            !key_numbers_equal(&range->numbers, numbers)) {
             continue;
         }
         if (span_compare(from, range->from) < 0) {
@@ -222,13 +225,16 @@ static void note_range(struct tentative *tentative, struct span from, struct spa
         tentative->is_void = true;
         return;
     }
-    tentative->ranges[tentative->range_count++] =
-        (struct tentative_range){ copy(tentative, from), copy(tentative, to) };
+    tentative->ranges[tentative->range_count++] = (struct tentative_range){
+        .from = copy(tentative, from),
+        .to = copy(tentative, to),
+        .numbers = { copy(tentative, numbers->prefix), numbers->first, numbers->count },
+    };
 }
 
 void tentative_note_page(struct core *core, uint64_t snapshot,
                          const Cairn__V1__ScanResponse *response, size_t group_count,
-                         struct span from, struct span to)
+                         struct span from, struct span to, const struct key_numbers *numbers)
 {
     struct tentative *tentative = find_sound(core, snapshot);
     if (!tentative) {
@@ -243,7 +249,7 @@ void tentative_note_page(struct core *core, uint64_t snapshot,
         note_position(tentative, route_find_group(core, (uint32_t)response->read_at[i]),
                       response->read_at[i + 1] + 1);
     }
-    note_range(tentative, from, to);
+    note_range(tentative, from, to, numbers);
 }
 
 /* --- Validating */
@@ -279,6 +285,15 @@ static void on_answer(void *arg, struct cairn_result *result)
 static ProtobufCBinaryData bytes_of(struct span span)
 {
     return (ProtobufCBinaryData){ span.size, (uint8_t *)span.data };
+}
+
+Cairn__V1__KeyNumbers tentative_numbers_message(const struct key_numbers *numbers)
+{
+    Cairn__V1__KeyNumbers message = CAIRN__V1__KEY_NUMBERS__INIT;
+    message.prefix = bytes_of(numbers->prefix);
+    message.first = numbers->first;
+    message.count = numbers->count;
+    return message;
 }
 
 static int compare_groups(const void *left, const void *right)
@@ -336,10 +351,13 @@ static bool ask_all(struct tentative *tentative)
 {
     const struct topology *topology = tentative->core->topology;
     ProtobufCBinaryData bounds[2 * LIMIT_VALIDATE_RANGES];
+    Cairn__V1__KeyNumbers numbers[LIMIT_VALIDATE_RANGES];
+    Cairn__V1__KeyNumbers *number_list[LIMIT_VALIDATE_RANGES];
     Cairn__V1__ValidateRequest request = CAIRN__V1__VALIDATE_REQUEST__INIT;
     request.read_at = try_alloc(tentative, 2 * topology->partition_count * sizeof(uint64_t));
     request.keys = try_alloc(tentative, tentative->key_count * sizeof *request.keys);
     request.bounds = bounds;
+    request.numbers = number_list;
     tentative->calls = try_alloc(tentative, topology->node_count * sizeof *tentative->calls);
     if (!request.read_at || !request.keys || !tentative->calls) {
         return false;
@@ -347,6 +365,9 @@ static bool ask_all(struct tentative *tentative)
     for (size_t i = 0; i < tentative->range_count; i++) {
         bounds[request.n_bounds++] = bytes_of(tentative->ranges[i].from);
         bounds[request.n_bounds++] = bytes_of(tentative->ranges[i].to);
+        numbers[i] = tentative_numbers_message(&tentative->ranges[i].numbers);
+        number_list[i] = &numbers[i];
+        request.n_numbers = numbers[i].count > 0 ? tentative->range_count : request.n_numbers;
     }
     for (size_t node = 0; node < topology->node_count; node++) {
         fill_request(tentative, node, &request);

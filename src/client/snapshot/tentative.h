@@ -16,16 +16,20 @@
 #define CLIENT_TENTATIVE_H
 
 #include "client/core_private.h"
+#include "query/key_numbers.h"
 
 /* Completes the request for a page that goes to this node. */
 void tentative_ask_page(const struct core *core, uint64_t snapshot, uint64_t node_id,
                         Cairn__V1__ScanRequest *request);
 /* Records an answered get. `position` is the log index plus 1, or 0 if the node has reported none. */
 void tentative_note_get(struct core *core, const struct operation *operation, uint64_t position);
-/* Records a page of a scan of `group_count` partitions, which have now been read in [from, to). */
+/* Records a page of a scan of `group_count` partitions, whose `numbers` have now been read in
+ * [from, to). */
 void tentative_note_page(struct core *core, uint64_t snapshot,
                          const Cairn__V1__ScanResponse *response, size_t group_count,
-                         struct span from, struct span to);
+                         struct span from, struct span to, const struct key_numbers *numbers);
+/* Returns the numbers as scans and validations send them. The message borrows the prefix. */
+Cairn__V1__KeyNumbers tentative_numbers_message(const struct key_numbers *numbers);
 /* Learns the hints of a ValidateResponse. Returns 0 or ERR_PROTOCOL. */
 int tentative_read_answer(struct core *core, const struct frame *frame);
 /* Frees the snapshots that are still open. */

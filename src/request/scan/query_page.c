@@ -105,6 +105,11 @@ void query_page_note_lookup(struct query_page *page, size_t steps, size_t droppe
     }
 }
 
+void query_page_unbound_work(struct query_page *page)
+{
+    page->work_max = SIZE_MAX;
+}
+
 void query_page_note_cursor(struct query_page *page)
 {
     page->work += CURSOR_WORK;

@@ -22,8 +22,11 @@ bool query_page_is_full(const struct query_page *page);
 bool query_page_has_room(const struct query_page *page);
 /* See query_top_bound. */
 struct span query_page_top_bound(const struct query_page *page);
-/* Counts the work of a lookup in an index, and the records that it has read and dropped. */
+/* Counts the work of a lookup in an index, and the records that it has read and dropped. If
+ * a lookup has served, the page is not a short one. */
 void query_page_note_lookup(struct query_page *page, size_t steps, size_t dropped, bool has_served);
+/* Lets the page end only for lack of room. For entries whose number is bounded otherwise. */
+void query_page_unbound_work(struct query_page *page);
 /* Counts the work of opening one more cursor. */
 void query_page_note_cursor(struct query_page *page);
 /* Passes over a key that does not exist in the state that is read. */

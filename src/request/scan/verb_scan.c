@@ -22,20 +22,31 @@
  * A folded scan (scan_page.h) moves each cursor past a subdirectory once the page has a key of it.
  * Its cost therefore depends on the number of subdirectories, and not on what they contain.
  *
- * A query (query_page.h) runs on the merged entries, so it is never forwarded. If the client needs
- * no order and all parts are here, they are read one after another instead. If all parts are here,
- * an index may supply the entries (index_page.h).
+ * A query (query_page.h) runs on the merged entries, or on those that an index supplies
+ * (index_page.h). If the client needs no order and all parts are here, they are read one after
+ * another instead.
+ *
+ * If some parts are elsewhere, a query runs twice. First each node, this one included, makes a page
+ * *for the merge* from its own parts and indexes. Then the query runs on the merged pages. It ends
+ * where the first of them ends, and the rest of the others is read again for the next page. So a page
+ * for the merge has no partial aggregates. It leaves out a record because of better ones only if all
+ * pages read the same state: otherwise the next page might no longer find those.
+ *
+ * A scan of numbered keys has one source for all parts here, which looks the keys up
+ * (number_cursor.h). It uses no index, and waits only for transactions that write those keys.
  *
  * A scan of the past takes the linearizable way, but waits only as past_read.h says. Its cursors and
  * forwarded pages also have the keys that were absent at its time, with version 0. They count toward
  * the end of a page, so that many newer keys do not hold up the loop, and the client never gets
  * them. */
 #include "base/check.h"
+#include "base/level.h"
 #include "base/merge.h"
 #include "base/name.h"
 #include "request/scan/count_page.h"
 #include "request/history/past_read.h"
 #include "request/scan/index_page.h"
+#include "request/scan/number_cursor.h"
 #include "request/scan/query_page.h"
 #include "request/scan/scan_origins.h"
 #include "request/replica_terms.h"
@@ -63,6 +74,7 @@ struct scan_part {
 /* One stream of the merge: a cursor here, or a page from elsewhere. */
 struct scan_source {
     struct store_cursor *cursor;
+    struct number_cursor *numbers; /* instead of a cursor */
     struct store_replica *replica; /* a cursor's */
     bool keys_only;         /* a cursor: record is not filled in */
     const uint32_t *groups; /* a page's partitions */
@@ -70,6 +82,7 @@ struct scan_source {
     Cairn__V1__ScanResponse *response;
     struct span page, rest; /* all of it, and what is behind the head */
     bool page_has_more;
+    struct span page_end; /* if a query has made it and it has more: the last key examined */
     /* The head: what comes next. */
     struct span key;
     struct record record;         /* a cursor's */
@@ -87,6 +100,7 @@ struct scan {
     struct query_program *program; /* NULL without a query */
     struct index_page *index;      /* of the page that is being made; NULL: no index suits it */
     struct span last_absent;       /* the last key that this page of the past has passed over */
+    struct key_numbers numbers;    /* the keys of the range that are read */
 };
 
 static void scan_dispatch(struct request *request);
@@ -176,6 +190,19 @@ static int take_query(struct request *request, struct err *err)
     return status == ERR_UNSUPPORTED ? 0 : status;
 }
 
+static int take_numbers(struct scan *scan, struct err *err)
+{
+    const Cairn__V1__KeyNumbers *sent = scan->asked->numbers;
+    scan->numbers = (struct key_numbers){ span_of(sent->prefix.data, sent->prefix.len), sent->first,
+                                          sent->count };
+    if (!key_numbers_are_valid(&scan->numbers)) {
+        return err_set(err, ERR_BAD_REQUEST, "the scan's numbered keys are too many or too long");
+    }
+    return scan->asked->folds || scan->asked->shape[0]
+               ? err_set(err, ERR_BAD_REQUEST, "a scan of numbered keys cannot fold or count them")
+               : 0;
+}
+
 static void scan_start(struct request *request, const struct frame *frame)
 {
     request_set_kind(request, MEM_SCAN);
@@ -212,7 +239,8 @@ static void scan_start(struct request *request, const struct frame *frame)
     request->scan->asked = asked;
     request_name_key(request, span_of(asked->from.data, asked->from.len));
     struct err err;
-    if (asked->query.len > 0 && take_query(request, &err) != 0) {
+    if ((asked->query.len > 0 && take_query(request, &err) != 0) ||
+        (asked->numbers && take_numbers(request->scan, &err) != 0)) {
         request_fail(request, err.code, err.text);
         return;
     }
@@ -332,9 +360,14 @@ static bool forward_parts(struct request *request, struct peer_link *link, size_
     message.client_confirms = false;
     message.known_terms = 0;
     if (message.query.len > 0) {
-        message.query.len = message.top_bound.len = message.first_from.len = 0;
+        message.for_merge =
+            scan->program && request->host->groups->topology->feature_level >= LEVEL_0_4;
+        message.first_from.len = 0;
         message.unordered = false;
-        message.page_bytes = LIMIT_QUERY_PAGE_WORK / 2; /* no more would be examined */
+        message.page_bytes = LIMIT_QUERY_PAGE_WORK / 2; /* bounds the work of the merge */
+    }
+    if (!message.for_merge) {
+        message.query.len = message.top_bound.len = 0;
     }
     message.groups = request_try_alloc(request, scan->part_count * sizeof *message.groups);
     message.n_groups = 0;
@@ -435,6 +468,23 @@ static uint8_t wanted_flags(const Cairn__V1__ScanRequest *asked)
                               : SCAN_PAGE_META | SCAN_PAGE_VALUE;
 }
 
+/* Notes how far the source's page reaches. Returns false if the scan could not go on from there. */
+static bool set_page_end(const struct scan *scan, struct scan_source *source, bool has_more)
+{
+    struct span resume = span_of(source->response->resume.data, source->response->resume.len);
+    bool is_forward = !scan->asked->reverse;
+    source->page_has_more = has_more;
+    if (!has_more || !source->response->is_queried) {
+        return !has_more || source->page.size > 0;
+    }
+    if (resume.size <= is_forward || resume.size - is_forward > LIMIT_KEY_BYTES ||
+        (is_forward && resume.data[resume.size - 1] != 0)) {
+        return false;
+    }
+    source->page_end = span_of(resume.data, resume.size - is_forward);
+    return true;
+}
+
 /* False: malformed, or there is no memory for it (request->arena.has_refused). */
 static bool take_page(struct request *request, struct scan_source *source,
                       const struct frame *frame)
@@ -453,9 +503,9 @@ static bool take_page(struct request *request, struct scan_source *source,
         if ((entry.flags & ~SCAN_PAGE_OPTIONAL) != wanted) {
             return false;
         }
+        source->response->examined += !source->response->is_queried;
     }
-    source->page_has_more = frame->flags & FRAME_MORE;
-    if (rest.size != 0 || (source->page_has_more && frame->payload.size == 0)) {
+    if (rest.size != 0 || source->response->partials.len > 0) {
         return false;
     }
     uint8_t *page = arena_try_alloc(&request->arena, frame->payload.size);
@@ -466,7 +516,7 @@ static bool take_page(struct request *request, struct scan_source *source,
         memcpy(page, frame->payload.data, frame->payload.size);
     }
     source->page = source->rest = span_of(page, frame->payload.size);
-    return true;
+    return set_page_end(request->scan, source, frame->flags & FRAME_MORE);
 }
 
 static void scan_forward_answered(struct forward *forward, const struct frame *frame)
@@ -520,19 +570,34 @@ static void rewind_pages(struct scan *scan)
 {
     for (size_t i = 0; i < scan->page_count; i++) {
         scan->pages[i]->rest = scan->pages[i]->page;
+        scan->pages[i]->key = span_of(NULL, 0);
     }
+}
+
+/* Whether the head is `record`, and not `entry`. */
+static bool has_record(const struct scan_source *source)
+{
+    return source->cursor || source->numbers;
 }
 
 /* Sets the head to what comes next. 1, 0 at the end, or an error. */
 static int advance(struct scan_source *source, struct err *err)
 {
+    if (source->numbers) {
+        return number_cursor_next(source->numbers, &source->key, &source->record, err);
+    }
     if (source->cursor) {
         return store_cursor_next(source->cursor, &source->key,
                                  source->keys_only ? NULL : &source->record, err);
     }
-    bool has_entry = scan_page_next(&source->rest, &source->entry);
+    if (!scan_page_next(&source->rest, &source->entry)) {
+        if (source->page_end.size == 0 || span_equal(source->key, source->page_end)) {
+            return 0;
+        }
+        source->entry = (struct scan_page_entry){ .key = source->page_end }; /* see is_absent */
+    }
     source->key = source->entry.key;
-    return has_entry;
+    return 1;
 }
 
 /* The sources, and the order among them. */
@@ -652,9 +717,39 @@ static int skip_subdirectory(struct request *request, struct scan_source *source
     return status < 0 ? status : advance(source, err);
 }
 
-static int open_sources(struct request *request, struct merging *merging, struct err *err)
+static int open_numbers(struct request *request, struct merging *merging, struct err *err)
 {
     struct scan *scan = request->scan;
+    struct store_snapshot *snapshot =
+        is_of_snapshot(scan) ? snapshot_local(request, scan->asked->max_staleness_ms) : NULL;
+    struct scan_source *source = request_try_alloc(request, sizeof *source);
+    struct number_cursor *numbers =
+        source ? number_cursor_new(request, scan->asked, &scan->numbers, snapshot) : NULL;
+    if (!numbers) {
+        return err_set(err, ERR_NO_MEMORY, "no memory for a scan");
+    }
+    for (size_t i = 0; i < scan->part_count; i++) {
+        const struct scan_part *part = &scan->parts[i];
+        if (part->state != PART_READABLE) {
+            continue;
+        }
+        if (is_of_snapshot(scan) && !snapshot) {
+            return err_set(err, ERR_SNAPSHOT_LOST, "%s", err_info(ERR_SNAPSHOT_LOST)->text);
+        }
+        number_cursor_add(numbers, part->group, replica_store(find_here(request, part->group)));
+    }
+    source->numbers = numbers;
+    int status = add_source(merging, source, err);
+    return status < 0 ? status : 0;
+}
+
+/* Adds the sources of the parts that are read here. */
+static int open_parts(struct request *request, struct merging *merging, struct err *err)
+{
+    struct scan *scan = request->scan;
+    if (scan->numbers.count > 0) {
+        return open_numbers(request, merging, err);
+    }
     for (size_t i = 0; i < scan->part_count; i++) {
         if (scan->parts[i].state == PART_READABLE) {
             struct replica *replica = find_here(request, scan->parts[i].group);
@@ -665,23 +760,31 @@ static int open_sources(struct request *request, struct merging *merging, struct
             }
         }
     }
+    return 0;
+}
+
+static void add_pages(const struct scan *scan, struct merging *merging)
+{
     for (size_t i = 0; i < scan->page_count; i++) {
-        add_source(merging, scan->pages[i], err);
+        add_source(merging, scan->pages[i], NULL);
     }
+}
+
+static void begin_merge(const struct scan *scan, struct merging *merging)
+{
     size_t count = merging->count > 0 ? merging->count : 1;
     merge_init(&merging->merge, merging->room, count, scan->asked->reverse);
     for (size_t i = 0; i < merging->count; i++) {
         merge_enter(&merging->merge, (uint32_t)i, merging->sources[i]->key);
     }
     merge_begin(&merging->merge);
-    return 0;
 }
 
 /* With more than the key; the attributes are set if the flags say so. */
 static void make_entry(const struct scan_source *source, uint8_t wanted, bool knows_large,
                        struct scan_page_entry *entry)
 {
-    if (!source->cursor) {
+    if (!has_record(source)) {
         *entry = source->entry;
         entry->attributes.form = knows_large ? entry->attributes.form : FORM_INLINE;
         return;
@@ -738,14 +841,14 @@ static void filling_init(struct filling *filling, struct request *request, struc
 static bool is_reference(const struct scan_source *source)
 {
     const struct attributes *attributes =
-        source->cursor ? &source->record.attributes : &source->entry.attributes;
+        has_record(source) ? &source->record.attributes : &source->entry.attributes;
     return attributes->form != FORM_INLINE;
 }
 
 static bool is_name(const struct scan_source *source)
 {
-    return attributes_are_name(source->cursor ? &source->record.attributes
-                                              : &source->entry.attributes);
+    return attributes_are_name(has_record(source) ? &source->record.attributes
+                                                  : &source->entry.attributes);
 }
 
 /* Room for an entry and, by what those before it took, for all that may follow: so a page is moved
@@ -808,9 +911,11 @@ static int filling_add(struct filling *filling, const struct scan_source *source
     return 1;
 }
 
+/* Whether the head is a key without a record. */
 static bool is_absent(const struct scan *scan, const struct scan_source *source)
 {
-    return is_of_past(scan) && (source->cursor ? source->record.version : source->entry.version) == 0;
+    return (is_of_past(scan) || scan->program) &&
+           (has_record(source) ? source->record.version : source->entry.version) == 0;
 }
 
 /* A cursor verifies each value, even if the page gets only its metadata. Opening the sources has
@@ -848,7 +953,7 @@ static int fill_page(struct request *request, struct merging *merging, struct bu
             status = ++absent_count < PAGE_ABSENT_MAX;
         } else {
             status = filling_add(&filling, first, err);
-            verified_bytes += first->cursor && !first->keys_only ? first->record.value.size : 0;
+            verified_bytes += has_record(first) && !first->keys_only ? first->record.value.size : 0;
             if (filling.folds && is_absent(scan, first)) {
                 filling.subdirectory_size = 0; /* an absent key proves no subdirectory */
             }
@@ -948,8 +1053,10 @@ static int merge_page(struct request *request, struct buf *page, struct err *err
     if (!merging) {
         return err_set(err, ERR_NO_MEMORY, "no memory for a scan");
     }
-    int status = open_sources(request, merging, err);
+    int status = open_parts(request, merging, err);
     if (status == 0) {
+        add_pages(request->scan, merging);
+        begin_merge(request->scan, merging);
         status = fill_page(request, merging, page, err);
     }
     close_sources(merging);
@@ -1011,27 +1118,25 @@ static int query_indexed(struct request *request, size_t first, size_t count, st
     struct scan *scan = request->scan;
     struct store_replica **replicas =
         scan->index && count > 0 ? request_try_alloc(request, count * sizeof *replicas) : NULL;
-    for (size_t i = 0; replicas && i < count; i++) {
-        replicas[i] = replica_store(find_here(request, scan->parts[first + i].group));
+    size_t here = 0;
+    for (size_t i = first; replicas && i < first + count; i++) {
+        if (scan->parts[i].state == PART_READABLE) {
+            replicas[here++] = replica_store(find_here(request, scan->parts[i].group));
+        }
     }
-    return replicas ? index_page_feed(scan->index, replicas, count, from, err) : ERR_NOT_FOUND;
+    return here > 0 ? index_page_feed(scan->index, replicas, here, from, err) : ERR_NOT_FOUND;
 }
 
-/* Examines the merged entries. Returns 1 if more are left, 0 if not, or an error. */
-static int query_merged(struct request *request, struct merging *merging, struct query_page *query,
-                        struct err *err)
+/* Examines the merged entries of the sources. Returns 1 if more are left, 0 if not, or an error. */
+static int query_sources(const struct scan *scan, struct merging *merging, struct query_page *query,
+                         struct err *err)
 {
-    const struct scan *scan = request->scan;
-    struct span from = span_of(scan->asked->from.data, scan->asked->from.len);
-    int status = query_indexed(request, 0, scan->part_count, from, err);
+    int status = 0;
     uint32_t at;
-    if (status != ERR_NOT_FOUND) {
-        return status;
-    }
-    status = open_sources(request, merging, err);
+    begin_merge(scan, merging);
     while (status == 0 && (at = merge_first(&merging->merge)) != MERGE_NONE) {
         struct scan_source *first = merging->sources[at];
-        status = query_head(request->scan, query, first, err);
+        status = query_head(scan, query, first, err);
         if (status == 1) {
             merge_next(&merging->merge, first->key);
             status = query_page_is_full(query);
@@ -1042,6 +1147,20 @@ static int query_merged(struct request *request, struct merging *merging, struct
         }
     }
     return status;
+}
+
+/* Examines the parts here in key order. Returns as query_sources does. */
+static int query_merged(struct request *request, struct merging *merging, struct query_page *query,
+                        struct err *err)
+{
+    const struct scan *scan = request->scan;
+    struct span from = span_of(scan->asked->from.data, scan->asked->from.len);
+    int status = query_indexed(request, 0, scan->part_count, from, err);
+    if (status != ERR_NOT_FOUND) {
+        return status;
+    }
+    status = open_parts(request, merging, err);
+    return status < 0 ? status : query_sources(scan, merging, query, err);
 }
 
 /* Examines one part from `begin` on. Returns 1 if it stopped within it, 0 if not, or an error. */
@@ -1084,29 +1203,62 @@ static int query_unordered(struct request *request, struct merging *merging,
     return 0;
 }
 
-static struct index_page *begin_index(struct request *request, struct query_page *query)
+static struct index_page *begin_index(struct request *request, const struct query_program *program,
+                                      struct query_page *query)
 {
     const struct scan *scan = request->scan;
     struct store_snapshot *snapshot =
         is_of_snapshot(scan) ? snapshot_local(request, scan->asked->max_staleness_ms) : NULL;
-    return scan->page_count > 0 || is_of_past(scan) || (is_of_snapshot(scan) && !snapshot)
+    return scan->numbers.count > 0 || is_of_past(scan) || (is_of_snapshot(scan) && !snapshot)
                ? NULL
-               : index_page_begin(request, scan->asked, scan->program, snapshot, query);
+               : index_page_begin(request, scan->asked, program, snapshot, query);
 }
 
-/* The page of a scan with a query. Returns as merge_page does. */
+static bool reads_one_state(const struct scan *scan)
+{
+    return is_of_snapshot(scan) || is_of_past(scan) ||
+           scan->asked->consistency == CAIRN__V1__CONSISTENCY__TENTATIVE;
+}
+
+/* Returns the program that makes a page for the merge, or NULL if there is no memory. */
+static const struct query_program *program_for_merge(struct request *request)
+{
+    const struct scan *scan = request->scan;
+    if (!query_program_aggregates(scan->program) &&
+        (scan->program->top == 0 || reads_one_state(scan))) {
+        return scan->program;
+    }
+    struct query_program *filter = arena_try_alloc(&request->arena, sizeof *filter);
+    if (filter) {
+        *filter = *scan->program;
+        filter->group_count = filter->aggregate_count = filter->order_count = filter->top = 0;
+        filter->projects = false;
+    }
+    return filter;
+}
+
+/* The page of a query on the parts here. Returns as merge_page does. */
 static int query_parts(struct request *request, struct buf *page, Cairn__V1__ScanResponse *response,
                        struct err *err)
 {
     struct scan *scan = request->scan;
-    bool is_unordered = scan->asked->unordered && scan->page_count == 0 && scan->next.size == 0;
-    struct merging *merging = merging_new(request);
-    struct query_page *query = query_page_begin(request, scan->asked, scan->program,
-                                                is_unordered ? 0 : scan->part_count, page);
-    if (!merging || !query) {
+    bool is_for_merge = scan->asked->for_merge || scan->page_count > 0;
+    bool is_numbered = scan->numbers.count > 0;
+    bool is_unordered =
+        scan->asked->unordered && !is_for_merge && !is_numbered && scan->next.size == 0;
+    size_t cursor_count = 0;
+    for (size_t i = 0; !is_unordered && !is_numbered && i < scan->part_count; i++) {
+        cursor_count += scan->parts[i].state == PART_READABLE;
+    }
+    const struct query_program *program = is_for_merge ? program_for_merge(request) : scan->program;
+    struct merging *merging = program ? merging_new(request) : NULL;
+    struct query_page *query =
+        merging ? query_page_begin(request, scan->asked, program, cursor_count, page) : NULL;
+    if (!query) {
         return err_set(err, ERR_NO_MEMORY, "no memory for a scan");
     }
-    scan->index = begin_index(request, query);
+    query_page_note_lookup(query, 0, 0, is_numbered);
+    scan->index = begin_index(request, reads_one_state(scan) ? scan->program : program, query);
     int status = is_unordered
                      ? query_unordered(request, merging, query, &response->groups_done, err)
                      : query_merged(request, merging, query, err);
@@ -1115,6 +1267,48 @@ static int query_parts(struct request *request, struct buf *page, Cairn__V1__Sca
     close_sources(merging);
     response->is_unordered = is_unordered;
     return is_unordered && status == 1 ? 0 : status;
+}
+
+/* Runs the query on the fetched pages and on `own`. Returns as merge_page does. */
+static int query_pages(struct request *request, struct scan_source *own, struct buf *page,
+                       Cairn__V1__ScanResponse *response, struct err *err)
+{
+    const struct scan *scan = request->scan;
+    const struct query_program *program =
+        scan->asked->for_merge ? program_for_merge(request) : scan->program;
+    struct merging *merging = program ? merging_new(request) : NULL;
+    struct query_page *query =
+        merging ? query_page_begin(request, scan->asked, program, 0, page) : NULL;
+    if (!query) {
+        return err_set(err, ERR_NO_MEMORY, "no memory for a scan");
+    }
+    query_page_unbound_work(query);
+    add_source(merging, own, err);
+    add_pages(scan, merging);
+    int status = query_page_end(query, query_sources(scan, merging, query, err), response, err);
+    response->examined = 0;
+    for (size_t i = 0; i <= scan->page_count; i++) {
+        const Cairn__V1__ScanResponse *part = (i > 0 ? scan->pages[i - 1] : own)->response;
+        response->examined += part->examined;
+        response->index = part->index != 0 ? part->index : response->index;
+    }
+    return status;
+}
+
+/* The page of a query of which some parts were fetched. Returns as merge_page does. */
+static int query_forwarded(struct request *request, struct buf *page,
+                           Cairn__V1__ScanResponse *response, struct err *err)
+{
+    Cairn__V1__ScanResponse own_response = CAIRN__V1__SCAN_RESPONSE__INIT;
+    struct buf own_page = { 0 };
+    int status = query_parts(request, &own_page, &own_response, err);
+    if (status >= 0) {
+        struct scan_source own = { .response = &own_response, .rest = buf_span(&own_page) };
+        CHECK(set_page_end(request->scan, &own, status == 1));
+        status = query_pages(request, &own, page, response, err);
+    }
+    buf_fini(&own_page);
+    return status;
 }
 
 /* A page of the past that has no entry says where the next one starts. Returns 1 or an error. */
@@ -1138,7 +1332,8 @@ static int make_page(struct request *request, struct buf *page, Cairn__V1__ScanR
         return err_set(err, ERR_NO_MEMORY, "no memory for a page of scan results");
     }
     if (request->scan->program) {
-        return query_parts(request, page, response, err);
+        return request->scan->page_count > 0 ? query_forwarded(request, page, response, err)
+                                             : query_parts(request, page, response, err);
     }
     int status = is_countable(request) ? count_parts(request, page, response, err) : ERR_LIMIT;
     if (status != ERR_LIMIT) {
@@ -1203,9 +1398,9 @@ static bool pass_locks(struct request *request)
         }
         bool waits_for_ends = !(part->is_alone && is_stale_part(part));
         if (part->state != PART_READABLE ||
-            (!store_range_is_locked(replica_store(replica), from, to, index) &&
-             !(waits_for_ends &&
-               store_range_is_due(replica_store(replica), from, to, request->started_us)))) {
+            (!store_numbers_are_locked(replica_store(replica), from, to, &scan->numbers, index) &&
+             !(waits_for_ends && store_numbers_are_due(replica_store(replica), from, to,
+                                                       &scan->numbers, request->started_us)))) {
             continue;
         }
         is_free = false;
@@ -1242,9 +1437,11 @@ static bool report_terms(struct request *request, Cairn__V1__ScanResponse *respo
 /* Whether a change of the key could change the page. `ctx` is the request. */
 static bool page_covers(void *ctx, struct span key)
 {
-    const Cairn__V1__ScanRequest *asked = ((const struct request *)ctx)->scan->asked;
+    const struct scan *scan = ((const struct request *)ctx)->scan;
+    const Cairn__V1__ScanRequest *asked = scan->asked;
     return span_compare(key, span_of(asked->from.data, asked->from.len)) >= 0 &&
-           (asked->to.len == 0 || span_compare(key, span_of(asked->to.data, asked->to.len)) < 0);
+           (asked->to.len == 0 || span_compare(key, span_of(asked->to.data, asked->to.len)) < 0) &&
+           key_numbers_have(&scan->numbers, key);
 }
 
 /* Reports where the parts were read. */

@@ -3,8 +3,9 @@
  * client's side, and docs/internals/validated-reads.md the proof.
  *
  * The request names partitions, the log index at which each was read, and the keys and ranges that
- * were read. Each replica here first gets leave for a linearizable read. The reads of its partition
- * are current if then all of this holds for their keys:
+ * were read. Of a range, only the numbered keys may have been read (query/key_numbers.h). Each
+ * replica here first gets leave for a linearizable read. The reads of its partition are current if
+ * then all of this holds for their keys:
  *
  *   V1  No entry above the index has changed one. If the ring of recent changes (store/changes.h)
  *       does not reach back that far, they count as changed.
@@ -16,6 +17,7 @@
  * ERR_ABORTED, and the client takes a read snapshot. The answer would reveal writes, so it is also
  * ERR_ABORTED unless the user may read all of the keys and ranges. */
 #include "cluster/rights.h"
+#include "query/key_numbers.h"
 #include "request/files/tickets.h"
 #include "request/request_private.h"
 #include "store/changes.h"
@@ -44,6 +46,14 @@ struct validation {
 static struct span span_of_bytes(ProtobufCBinaryData bytes)
 {
     return span_of(bytes.data, bytes.len);
+}
+
+/* Returns the keys that were read of the range that begins at bounds[at]. */
+static struct key_numbers numbers_at(const Cairn__V1__ValidateRequest *asked, size_t at)
+{
+    const Cairn__V1__KeyNumbers *sent = asked->n_numbers > 0 ? asked->numbers[at / 2] : NULL;
+    return sent ? (struct key_numbers){ span_of_bytes(sent->prefix), sent->first, sent->count }
+                : (struct key_numbers){ 0 };
 }
 
 /* Answers with a verdict, and with hints for the primaries that the client has looked for here. */
@@ -80,8 +90,9 @@ static bool was_read(void *ctx, struct span key)
     }
     for (size_t i = 0; i < asked->n_bounds; i += 2) {
         struct span to = span_of_bytes(asked->bounds[i + 1]);
+        struct key_numbers numbers = numbers_at(asked, i);
         if (span_compare(key, span_of_bytes(asked->bounds[i])) >= 0 &&
-            (to.size == 0 || span_compare(key, to) < 0)) {
+            (to.size == 0 || span_compare(key, to) < 0) && key_numbers_have(&numbers, key)) {
             return true;
         }
     }
@@ -98,8 +109,10 @@ static bool is_locked(const struct validation_part *part, const struct store_rep
 {
     const Cairn__V1__ValidateRequest *asked = part->request->validation->asked;
     for (size_t i = 0; i < asked->n_bounds; i += 2) {
-        if (store_range_is_locked(store, span_of_bytes(asked->bounds[i]),
-                                  span_of_bytes(asked->bounds[i + 1]), part->read.index)) {
+        struct key_numbers numbers = numbers_at(asked, i);
+        if (store_numbers_are_locked(store, span_of_bytes(asked->bounds[i]),
+                                     span_of_bytes(asked->bounds[i + 1]), &numbers,
+                                     part->read.index)) {
             return true;
         }
     }
@@ -117,8 +130,9 @@ static bool has_expired(const struct validation_part *part, const struct store_r
     const Cairn__V1__ValidateRequest *asked = part->request->validation->asked;
     uint64_t by_us = part->request->started_us;
     for (size_t i = 0; i < asked->n_bounds; i += 2) {
-        if (store_range_is_due(store, span_of_bytes(asked->bounds[i]),
-                               span_of_bytes(asked->bounds[i + 1]), by_us)) {
+        struct key_numbers numbers = numbers_at(asked, i);
+        if (store_numbers_are_due(store, span_of_bytes(asked->bounds[i]),
+                                  span_of_bytes(asked->bounds[i + 1]), &numbers, by_us)) {
             return true;
         }
     }
@@ -162,7 +176,8 @@ static bool is_well_formed(const Cairn__V1__ValidateRequest *asked)
     bool is_sound = asked->n_read_at > 0 && asked->n_read_at % 2 == 0 &&
                     asked->n_read_at / 2 <= LIMIT_PARTITIONS_MAX &&
                     asked->n_keys <= LIMIT_VALIDATE_KEYS && asked->n_bounds % 2 == 0 &&
-                    asked->n_bounds / 2 <= LIMIT_VALIDATE_RANGES;
+                    asked->n_bounds / 2 <= LIMIT_VALIDATE_RANGES &&
+                    (asked->n_numbers == 0 || asked->n_numbers == asked->n_bounds / 2);
     for (size_t i = 0; is_sound && i < asked->n_read_at; i += 2) {
         uint64_t previous = i > 0 ? asked->read_at[i - 2] : 0;
         is_sound = asked->read_at[i] > previous && asked->read_at[i] <= UINT32_MAX;
@@ -171,7 +186,8 @@ static bool is_well_formed(const Cairn__V1__ValidateRequest *asked)
         is_sound = asked->keys[i].len > 0 && asked->keys[i].len <= LIMIT_KEY_BYTES;
     }
     for (size_t i = 0; is_sound && i < asked->n_bounds; i++) {
-        is_sound = asked->bounds[i].len <= LIMIT_KEY_BYTES + 1;
+        struct key_numbers numbers = numbers_at(asked, i);
+        is_sound = asked->bounds[i].len <= LIMIT_KEY_BYTES + 1 && key_numbers_are_valid(&numbers);
     }
     return is_sound;
 }

@@ -32,6 +32,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/hlc.h"
+#include "query/key_numbers.h"
 
 enum {
     HEAD_BYTES = 25,
@@ -390,6 +391,7 @@ bool store_is_due(const struct store_replica *replica, struct span key, uint64_t
 
 struct range {
     struct span from, to;
+    const struct key_numbers *numbers;
     bool has_met;
 };
 
@@ -398,14 +400,21 @@ static bool check_range(void *ctx, const struct expiry *expiry)
     struct range *range = ctx;
     struct span key = expiry_key(expiry);
     range->has_met = !expiry->is_gone && span_compare(key, range->from) >= 0 &&
-                     (range->to.size == 0 || span_compare(key, range->to) < 0);
+                     (range->to.size == 0 || span_compare(key, range->to) < 0) &&
+                     key_numbers_have(range->numbers, key);
     return !range->has_met;
 }
 
 bool store_range_is_due(const struct store_replica *replica, struct span from, struct span to,
                         uint64_t by_us)
 {
-    struct range range = { from, to, false };
+    return store_numbers_are_due(replica, from, to, &(struct key_numbers){ 0 }, by_us);
+}
+
+bool store_numbers_are_due(const struct store_replica *replica, struct span from, struct span to,
+                           const struct key_numbers *numbers, uint64_t by_us)
+{
+    struct range range = { from, to, numbers, false };
     if (!replica->store->is_expiry_withheld) {
         expiry_table_visit(replica->expiries, by_us, check_range, &range);
     }

@@ -38,6 +38,7 @@
 #include "base/level.h"
 #include "base/name.h"
 #include "base/reference.h"
+#include "query/key_numbers.h"
 #include "store/files/store_notes.h"
 #include "store/txn/store_range.h"
 #include "store/txn/store_txn_result.h"
@@ -768,13 +769,19 @@ bool store_is_locked(const struct store_replica *replica, struct span key, bool 
 bool store_range_is_locked(const struct store_replica *replica, struct span from, struct span to,
                            uint64_t index)
 {
+    return store_numbers_are_locked(replica, from, to, &(struct key_numbers){ 0 }, index);
+}
+
+bool store_numbers_are_locked(const struct store_replica *replica, struct span from, struct span to,
+                              const struct key_numbers *numbers, uint64_t index)
+{
     if (!replica->has_locks) {
         return false;
     }
     LIST_FOR(link, &replica->txns->prepared)
     {
         const struct txn_prepared *prepared = container_of(link, struct txn_prepared, link);
-        if (prepared->index <= index && txn_prepared_writes(prepared, from, to)) {
+        if (prepared->index <= index && txn_prepared_writes_numbers(prepared, from, to, numbers)) {
             return true;
         }
     }

@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/file_id.h"
 #include "base/hash.h"
+#include "query/key_numbers.h"
 
 enum node_kind { NODE_LOCK, NODE_PREPARED, NODE_DECISION, NODE_STAGED, NODE_LARGE };
 
@@ -175,13 +176,20 @@ struct txn_prepared *txn_prepared_new(struct mem_gate *gate, const struct txn_id
 
 bool txn_prepared_writes(const struct txn_prepared *prepared, struct span from, struct span to)
 {
+    return txn_prepared_writes_numbers(prepared, from, to, &(struct key_numbers){ 0 });
+}
+
+bool txn_prepared_writes_numbers(const struct txn_prepared *prepared, struct span from,
+                                 struct span to, const struct key_numbers *numbers)
+{
     if (prepared->least_written.size == 0 || span_compare(prepared->greatest_written, from) < 0 ||
         (to.size > 0 && span_compare(prepared->least_written, to) >= 0)) {
         return false; /* a scan of another table need not look at each key of a bulk load */
     }
     for (size_t i = 0; i < prepared->lock_count; i++) {
         const struct txn_lock *lock = &prepared->locks[i];
-        if (lock->is_write && range_contains(from, to, lock->key)) {
+        if (lock->is_write && range_contains(from, to, lock->key) &&
+            key_numbers_have(numbers, lock->key)) {
             return true;
         }
     }

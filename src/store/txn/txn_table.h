@@ -130,6 +130,10 @@ struct txn_decision *txn_decision_new(struct mem_gate *gate, const struct txn_id
 
 /* Whether the part will write a key in [from, to). An empty bound means unbounded. */
 bool txn_prepared_writes(const struct txn_prepared *prepared, struct span from, struct span to);
+/* The same for those keys of the range that are among `numbers`. */
+struct key_numbers;
+bool txn_prepared_writes_numbers(const struct txn_prepared *prepared, struct span from,
+                                 struct span to, const struct key_numbers *numbers);
 
 /* The add functions take ownership of the entry, and the remove functions free it. */
 void txn_table_add(struct txn_table *table, struct txn_prepared *prepared);
