@@ -16,6 +16,7 @@
 #include "pgext/row/segment.h"
 
 #include "client/scan/scan_numbers.h"
+#include "client/snapshot/client_tentative.h"
 
 #include "access/xact.h"
 #include "common/hashfn.h"
@@ -246,6 +247,9 @@ static void connection_start(struct connection *connection)
     connection->claimed_id = InvalidOid;
     acquire_descriptors(server->servername);
     status = cairn_open(&options, &connection->handle, problem);
+    if (status == 0) {
+        cairn_check_lease_reads(connection->handle); /* I1 and I2 of scan/row_lock.c */
+    }
     if (status == 0 && connection->options.tls.ca != NULL) {
         status = cairn_use_tls(connection->handle, &connection->options.tls, problem);
         if (status < 0) {

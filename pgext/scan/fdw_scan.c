@@ -170,11 +170,18 @@ static void find_table(ForeignScanState *node, struct scan_state *state)
     table_close(relation, NoLock);
 }
 
-/* Does the statement do nothing but change the one row that this scan reads by its key? */
+/* Does the statement do nothing but change the one row that this scan reads by its key? A BEFORE
+ * trigger could skip an outdated row, which COMMIT would then not check. */
 static bool is_of_change_alone(ForeignScanState *node, const struct scan_state *state)
 {
     Plan *top = node->ss.ps.state->es_plannedstmt->planTree;
+    Relation relation = node->ss.ss_currentRelation;
+    const TriggerDesc *triggers = relation != NULL ? relation->trigdesc : NULL;
 
+    if (triggers != NULL &&
+        (triggers->trig_update_before_row || triggers->trig_delete_before_row)) {
+        return false;
+    }
     return state->handle != 0 && state->strategy == STRATEGY_POINT &&
            node->ss.ps.plan->qual == NIL && IsA(top, ModifyTable) &&
            outerPlan(top) == node->ss.ps.plan && !IsolationUsesXactSnapshot();
