@@ -9,6 +9,7 @@
 use strict;
 use warnings;
 use Test::More;
+use Time::HiRes qw(sleep time);
 use Cairn::Cluster qw(run_command wait_until bin);
 use Cairn::Timing qw(timing_ok);
 
@@ -16,7 +17,7 @@ my $kills = $ENV{KILLS} // 12;
 my $keys = 2048;    # 16 a partition: that one has none of them is out of the question
 my $program = ($ENV{BUILD} // 'build') . '/t/failover';
 my $cluster = Cairn::Cluster->new(nodes => 3);
-my @times;
+my ($started, @times) = (time);
 
 sub quantile {
     my ($part) = @_;
@@ -27,6 +28,7 @@ sub quantile {
 
 for my $round (1 .. $kills) {
     $cluster->wait_settled;
+    sleep 0.1 while time < $started + 0.7;    # until then, a node that has started votes for nobody
     my $victim = 1 + $round % 3;
     my ($exit, $out, $err) = run_command([$program, $cluster->endpoints, "n$victim", $cluster->pid($victim), $keys], timeout => 100);
     if ($exit ne '0' || $out !~ /last_ms (\d+)/) {
@@ -37,6 +39,8 @@ for my $round (1 .. $kills) {
     diag "kill $round n$victim $out" if $ENV{KILLS};
     $cluster->reap($victim);
     $cluster->start($victim);
+    $cluster->wait_back($victim);
+    $started = time;
 }
 is(scalar(@times), $kills, "$kills kills, and after each every partition took writes again");
 my ($p50, $p90, $p99, $max) = map { quantile($_) } 0.5, 0.9, 0.99, 1;
@@ -44,7 +48,7 @@ my $line = sprintf 'without a primary after kill -9: kills=%d p50=%d ms p90=%d m
 if ($ENV{KILLS}) {
     cmp_ok($p99, '<=', 1000, $line);
 } else {
-    timing_ok($p50, '<=', 1000, $line);
+    timing_ok($p50, '<=', 69, $line);    # a tenth of what an election timeout costs
     timing_ok($max, '<=', 3000, 'none is far off');
 }
 diag $line;
