@@ -297,7 +297,7 @@ static struct replica *find_here(const struct request *request, uint32_t group)
 }
 
 /* Whether the replica here may answer (or has just rightly answered) for the part by itself. */
-static bool may_read_alone(const struct scan_part *part, const struct replica *replica)
+static bool may_read_alone(const struct scan_part *part, struct replica *replica)
 {
     struct scan *scan = part->request->scan;
     if (is_of_snapshot(scan)) {
@@ -309,7 +309,9 @@ static bool may_read_alone(const struct scan_part *part, const struct replica *r
         return replica_may_read_unconfirmed(replica);
     }
     if (!is_stale_part(part)) {
-        return replica_has_lease(replica);
+        return scan->asked->consistency == CAIRN__V1__CONSISTENCY__TENTATIVE
+                   ? replica_seems_current(replica)
+                   : replica_use_lease(replica);
     }
     uint64_t staleness_ms = replica_staleness_ms(replica);
     uint64_t most_ms = scan->asked->max_staleness_ms;
