@@ -88,6 +88,15 @@ sub check_entries {
     return;
 }
 
+# A restore gives the inodes of hard links new numbers, so each is named after its first key here.
+sub contents {
+    my ($cluster) = @_;
+    my $state = state_of($cluster);
+    my %first;
+    $state->{$_}{link} &&= $first{ $state->{$_}{link} } //= $_ for sort keys %$state;
+    return $state;
+}
+
 my %states;
 for my $partitions (1, 4) {
     subtest "$partitions partitions on five nodes" => sub {
@@ -106,21 +115,21 @@ for my $partitions (1, 4) {
         check_limits($cluster, int((1 << 30) / $partitions / 6e6));
         check_interfaces($cluster, $http[ $other - 1 ]);
         must($cluster, 'backup', "$scratch/$partitions");
-        $states{$partitions} = state_of($cluster);
+        $states{$partitions} = contents($cluster);
         $cluster->destroy;
     };
 }
 
 my $many = cluster(128, standalone => 1);
 must($many, 'restore', "$scratch/1");
-is_deeply(state_of($many), $states{1}, 'a backup of one partition is restored into 128');
+is_deeply(contents($many), $states{1}, 'a backup of one partition is restored into 128');
 must($many, 'backup', "$scratch/128");
 $states{128} = $states{1};
 for my $partitions (4, 128) {
     my $standby  = cluster(1, standalone => 1);
     my $follower = Cairn::Standby->start($standby, 'restore', "$scratch/$partitions", '--follow');
     $follower->wait_applied(1);
-    is_deeply(state_of($standby), $states{$partitions}, "one partition is a standby of $partitions");
+    is_deeply(contents($standby), $states{$partitions}, "one partition is a standby of $partitions");
     $follower->stop('TERM');
 }
 

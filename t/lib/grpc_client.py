@@ -134,8 +134,9 @@ check("no token", refused("/cairn.v1.Watch/Watch", service.WatchFilter(since="x"
 # Node information and health.
 check("Node/Info", ask("/cairn.v1.Node/Info", service.InfoRequest(), service.InfoResponse).name, "n1")
 check("Node/Health", *settled(lambda: ask("/cairn.v1.Node/Health", service.HealthRequest(), service.HealthResponse), service.HealthResponse(ready=True)))
+partitions = int(os.environ.get("CAIRN_TEST_PARTITIONS") or 128)
 summary = lambda cluster: (len(cluster.nodes), cluster.partitions, sum(n.primaries for n in cluster.nodes), [n.error for n in cluster.nodes])
-check("Cluster/Status", *settled(lambda: summary(ask("/cairn.v1.Cluster/Status", service.ClusterStatusRequest(), service.ClusterStatus)), (3, 128, 128, ["", "", ""])))
+check("Cluster/Status", *settled(lambda: summary(ask("/cairn.v1.Cluster/Status", service.ClusterStatusRequest(), service.ClusterStatus)), (3, partitions, partitions, ["", "", ""])))
 check("health", *settled(lambda: ask("/grpc.health.v1.Health/Check", health.HealthCheckRequest(service="cairn.v1.KV"), health.HealthCheckResponse).status, 1))
 check("health of nothing", refused("/grpc.health.v1.Health/Check", health.HealthCheckRequest(service="x"), health.HealthCheckResponse).code(), grpc.StatusCode.NOT_FOUND)
 
