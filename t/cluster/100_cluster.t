@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows how clusters begin, end and begin again: standalone, options from the environment alone, data that stays over restarts, primaries
 # that return to their preferred nodes, and starts that are refused: another cluster's data, a node that lost its disk, a folder in
-# use, an address that is not loopback.
+# use, an address that is not loopback. The three nodes show how 16 primaries are spread, so they ignore CAIRN_TEST_PARTITIONS.
 #
 # Tier: check, sanitized
 use strict;

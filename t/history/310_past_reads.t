@@ -30,7 +30,7 @@ $cluster->destroy;
 my $old = "$build/released/c341629/build/bin";
 SKIP: {
     skip 'c341629 is not built, because the git history is missing', 1 if !-x "$old/cairnd";
-    my $before = Cairn::Cluster->new(nodes => 1, start => 0);
+    my $before = Cairn::Cluster->new(nodes => 1, start => 0, keeps_partitions => 'released nodes need 16');
     $before->program(1, "$old/cairnd");
     $before->start(1);
     $before->wait_ready;
