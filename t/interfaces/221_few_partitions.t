@@ -111,7 +111,11 @@ for my $partitions (1, 4) {
         my ($first) = grep { $_->{group} == 1 } @{ json_of($cluster, qw(partition list)) };
         my %holds = map { $_->{node} => 1 } @{ $first->{replicas} };
         my ($other) = grep { !$holds{"n$_"} } $cluster->nodes;
-        check_entries($cluster) if $partitions == 1;
+        if ($partitions == 1) {
+            check_entries($cluster);
+            like((run_command([ $ranges, $cluster->endpoints ], input => "fill n/ 400001 0\n"))[1],
+                qr/^a limit.*400,000 keys per partition/, 'a part that takes too long is refused');
+        }
         check_limits($cluster, int((1 << 30) / $partitions / 6e6));
         check_interfaces($cluster, $http[ $other - 1 ]);
         must($cluster, 'backup', "$scratch/$partitions");

@@ -18,6 +18,9 @@ enum {
     FLYING_MAX = 32,
     PLACES = FLYING_MAX + 1, /* stage_add starts below FLYING_MAX and sends at most two pieces */
     PIECES_MAX = 1024,       /* per part; the nodes accept no more */
+    /* Per part, with few partitions. A node applies a part in one step of about 1.5 µs per item. A
+     * step that far exceeds the election timeout makes one primary after another lose its role. */
+    FEW_ITEMS_MAX = 400 * 1000,
 };
 /* Room for 256 MiB of values and the keys and headers of about 100,000 items. */
 #define STAGE_BYTES_MAX (320ull << 20)
@@ -241,7 +244,9 @@ static int add(struct stage *stage, const struct batch_item *item)
     stage->moving = item->attributes.form == FORM_MOVED ? part : NULL;
     bool is_cut =
         !ends_move && part->items.size > 0 && part->items.size + size > stage->core->piece_bytes;
-    int status = stage->bytes + size > STAGE_BYTES_MAX ? ERR_LIMIT : is_cut ? cut(stage, part) : 0;
+    bool is_full = stage->bytes + size > STAGE_BYTES_MAX ||
+                   (stage->part_count - 1 < LIMIT_PARTITIONS_BASE && part->count == FEW_ITEMS_MAX);
+    int status = is_full ? ERR_LIMIT : is_cut ? cut(stage, part) : 0;
     if (status) {
         return status;
     }

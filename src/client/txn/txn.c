@@ -143,7 +143,8 @@ void cairn_outcome_free(struct cairn_outcome *outcome)
 static const char *name_limit(int status)
 {
     if (status == ERR_LIMIT) {
-        return "a transaction has at most 320 MiB in all, which leaves room for 256 MiB of values";
+        return "a transaction has at most 320 MiB in all, which leaves room for 256 MiB of values, "
+               "and at most 400,000 keys per partition if there are fewer than 16 partitions";
     }
     return status == ERR_VALUE_TOO_LARGE ? "8 MiB for a value in a condition or a load" : NULL;
 }
@@ -565,6 +566,9 @@ static void fill_stage(void *arg)
     }
     if (status == 0 && !stage_name(txn->stage, &txn->named)) {
         status = ERR_NO_MEMORY;
+    }
+    if (status == ERR_LIMIT) {
+        core_set_error(txn->core, status, name_limit(status));
     }
     if (status != 0) {
         finish(txn, status);
