@@ -257,8 +257,8 @@ static void the_sweep_removes_orphans_and_nothing_else(void **state)
 static void the_files_of_a_dropped_replica_are_removed(void **state)
 {
     struct fixture *fixture = *state;
-    for (char name = 'a'; name < 'z'; name++) {
-        put_chunk(fixture, name, 'x', CHUNK);
+    for (int name = 'a'; name < 'z'; name++) {
+        put_chunk(fixture, (char)name, 'x', CHUNK);
     }
     fixture_flush(fixture);
     assert_true(store_replica_drop(fixture->replica));
