@@ -35,7 +35,8 @@ sub start_reader {
         for (; time < $until; $calls += 100) {
             stat "$directory/still" or POSIX::_exit(1) for 1 .. 100;
         }
-        syswrite STDOUT, (time - $began) / $calls;
+        my $seconds = (time - $began) / ($calls || POSIX::_exit(1));
+        POSIX::write(1, "$seconds", length $seconds);
         POSIX::_exit(0);
     }
     return sub {
