@@ -460,6 +460,9 @@ static bool fill(struct core_cache *cache, struct cairn_kept *entry, struct cach
     } else if (is_valid && flags & CAIRN_KEEP_ABSENT && !name->leases[CACHE_LEASE_SUPPRESS_ADDS]) {
         name->exists = 0;
     }
+    if (name->open[STAMP_SELF] > 0) {
+        leases_hurry(&cache->leases); /* until the change is closed, each use costs a read */
+    }
     if (!is_valid && below != 0 && is_wanted(name, CACHE_LEASE_NAME)) {
         widen(cache, name);
     }

@@ -33,6 +33,7 @@ enum {
     BACKOFF_MAX_US = 60 * 1000 * 1000,
     PROBES = 16, /* round trips that are measured without a pause */
     MEASURE_US = 10 * 1000 * 1000,
+    HURRY_US = 5 * 1000, /* between two questions whether recalls are settled */
 };
 
 /* By default, no lease is taken if one recall would exceed the budget. */
@@ -317,6 +318,7 @@ static void renewal_send(struct core *core, struct question *question, uint64_t 
                       core->now_us > grantor->measured_us + MEASURE_US;
     request.wants_groups = wants_groups(grantor->leases) && grantor->is_near;
     grantor->is_measuring = request.at_once;
+    request.at_once |= grantor->is_hurried;
     request.ends = grantor->leases->is_ending;
     struct frame frame = {
         .type = FRAME_REQUEST, .verb = VERB_PROMISE, .request_id = request_id, .deadline_ms = 1000
@@ -352,6 +354,21 @@ static void renew(struct grantor *grantor)
     } else {
         timer_set(core, &grantor->timer, core->now_us + CACHE_LEASE_WAIT_US + SLACK_US);
         question_ask(core, &grantor->renewal, link);
+    }
+}
+
+/* A renewal that is answered at once is never replaced, or a slow node would never be heard. */
+void leases_hurry(struct leases *leases)
+{
+    GRANTORS_FOR(leases)
+    {
+        bool is_waiting = grantor->dropped == grantor->heard && !grantor->is_measuring &&
+                          grantor->sent_us >= grantor->retry_us && !leases->is_ending;
+        if (grantor->unsettled.size > 0 && is_waiting && !grantor->is_hurried &&
+            leases->core->now_us > grantor->sent_us + grantor->round_trip_us + HURRY_US) {
+            grantor->is_hurried = true;
+            renew(grantor);
+        }
     }
 }
 
@@ -459,6 +476,7 @@ static int renewal_answered(struct core *core, struct question *question, const 
     struct grantor *grantor = container_of(question, struct grantor, renewal);
     struct leases *leases = grantor->leases;
     uint64_t id = grantor->id;
+    grantor->is_hurried = false;
     follow_topology(leases);
     if (grantor->id != id || leases->is_ending) {
         return 0;

@@ -51,6 +51,7 @@ struct grantor {
     uint32_t probes;           /* round trips that were too long */
     bool is_near;              /* one was short enough */
     bool is_measuring;         /* the renewal in flight is answered at once */
+    bool is_hurried;           /* it is too, but measures nothing (leases_hurry) */
     bool is_refusing;
     struct buf groups;    /* as in the last PromiseResponse, if it had the epoch of `leases` */
     struct buf unsettled; /* unsettled recalls: a u64 number and an item each */
@@ -103,6 +104,9 @@ void leases_break(struct leases *leases);
  * confirm it later. */
 bool leases_end_drops(struct leases *leases);
 void leases_confirm(struct leases *leases, uint64_t drop_id);
+/* Asks now which recalls are settled. A node reports that only with its next answer, which can take
+ * CACHE_LEASE_WAIT_US. */
+void leases_hurry(struct leases *leases);
 /* Runs the timer, and so events->reviewed, in the next step. */
 void leases_wake(struct leases *leases);
 

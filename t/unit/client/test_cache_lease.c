@@ -17,6 +17,7 @@ static struct nodes {
     uint8_t last_kind, grant;
     uint64_t exempt_from;
     int drops, own_drops, outdates;
+    int hurried; /* renewals that were to be answered at once */
     bool is_slow;
     uint64_t ticket;
 } nodes;
@@ -32,6 +33,7 @@ static void answer_promise(uint64_t link, int node, const struct frame *frame)
     Cairn__V1__PromiseResponse response = CAIRN__V1__PROMISE_RESPONSE__INIT;
     struct buf recalls = { 0 };
     nodes.dropped[node] = asked->dropped;
+    nodes.hurried += asked->at_once;
     response.reign = nodes.reign[node];
     response.spare = 1;
     if (nodes.recall[node].kind != 0) {
@@ -373,6 +375,35 @@ static void a_contended_lease_is_returned_for_ever_longer(void **state)
     }
 }
 
+static void hits_keep_a_contended_lease(void **state)
+{
+    core_cache_tune(cache, 1, 100);
+    assert_true(fill(&kept, "a/b", 0));
+    core_cache_note_hits(cache, span_of_string("a/b"), 100, fake->now_us);
+    for (int i = 0; i < 8; i++) {
+        recall(0, CACHE_LEASE_ADDS, "a/hot");
+    }
+    assert_true(left_us(&kept) > 0);
+    pass(8000);
+    for (int i = 0; i < 8 && left_us(&kept) > 0; i++) {
+        recall(0, CACHE_LEASE_ADDS, "a/hot");
+    }
+    assert_null(kept.name);
+}
+
+static void a_read_of_a_recalled_name_asks_whether_it_is_settled(void **state)
+{
+    recall(0, CACHE_LEASE_ADDS, "a/b");
+    int hurried = nodes.hurried;
+    pass(50);
+    assert_int_equal(nodes.hurried, hurried);
+    for (int i = 0; i < 20 && nodes.hurried == hurried; i++) {
+        assert_false(fill(&kept, "a/b", 0));
+        pass(3);
+    }
+    assert_int_equal(nodes.hurried, hurried + 1);
+}
+
 static void a_contended_tree_leaves_older_entries_alone(void **state)
 {
     core_cache_tune(cache, 1, 100);
@@ -507,6 +538,8 @@ int main(void)
         TEST(a_prefix_recalls_a_tree),
         TEST(a_marker_is_covered_by_its_own_directory),
         TEST(a_contended_lease_is_returned_for_ever_longer),
+        TEST(hits_keep_a_contended_lease),
+        TEST(a_read_of_a_recalled_name_asks_whether_it_is_settled),
         TEST(a_contended_tree_leaves_older_entries_alone),
         TEST(a_tree_is_returned_after_many_slow_recalls_of_uncached_names),
         TEST(a_refused_tree_falls_back_to_its_directory),
