@@ -179,6 +179,7 @@ fill('granted', 'f');
 my $token = $cluster->folder . '/ann';
 for ([qw(root --admin --save), "$token.root"], [qw(ann --read granted/ --save), $token]) {
     ($cluster->cairn(qw(user add), @$_))[0] eq '0' or die "cannot add the user $_->[0]";
+    $ENV{CAIRN_TOKEN_FILE} = "$token.root";
 }
 remount("timeout=30s,credentials=$token");
 stat $mount->path('granted/f') for 1 .. 20;
