@@ -147,7 +147,7 @@ $cluster->stop($_) for $cluster->nodes;
 subtest 'a cluster of the released build' => sub {
     my $released = abs_path($ENV{BUILD} // 'build') . '/released/98c23db/build/bin/cairnd';
     plan skip_all => "$released isn't built (no history)" if !-x $released;
-    my $old = Cairn::Cluster->new(standalone => 1, start => 0);
+    my $old = Cairn::Cluster->new(standalone => 1, start => 0, keeps_partitions => 'released nodes need 16');
     $old->program(1, $released);
     $old->start(1);
     $old->wait_ready;
