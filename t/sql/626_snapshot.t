@@ -143,7 +143,7 @@ subtest 'a node dies that holds a part of the snapshot' => sub {
     my $session = $postgres->session;
     $session->ask('BEGIN ISOLATION LEVEL REPEATABLE READ');
     like($session->ask('SELECT count(*) FROM ac'), qr/^\d+$/, 'it is read from');
-    $cluster->kill9(2);
+    $cluster->kill9($cluster->primary_of('ac/1'));
     my $began = time;
     like($session->ask('SELECT count(*) FROM ac'), qr/ERROR:  40001/, 'the transaction is to be repeated');
     timing_ok(time - $began, '<', 4, 'which is said soon');
