@@ -220,10 +220,10 @@ int ctl_status(struct ctl *ctl)
     if (node) {
         print_node_counters(status);
     } else {
-        printf("cluster %s (%s), epoch %lld, %zu partitions, %lld replicas each\n",
+        size_t partitions = json_array_size(json_object_get(status, "partitions")) - 1;
+        printf("cluster %s (%s), epoch %lld, %zu partition%s, %lld replicas each\n",
                cluster_text(status, "cluster_name"), cluster_text(status, "cluster_id"),
-               cluster_number(status, "epoch"),
-               json_array_size(json_object_get(status, "partitions")) - 1,
+               cluster_number(status, "epoch"), partitions, partitions == 1 ? "" : "s",
                cluster_number(status, "replicas"));
         print_nodes(status);
         print_remarks(status);

@@ -72,8 +72,9 @@ static void print_health(enum health health, const json_t *troubles, const json_
                          const json_t *cluster)
 {
     size_t nodes = json_array_size(json_object_get(cluster, "members"));
-    printf("%s: %zu node%s, %zu partitions\n", health_name(health), nodes, nodes == 1 ? "" : "s",
-           json_array_size(json_object_get(cluster, "partitions")) - 1);
+    size_t partitions = json_array_size(json_object_get(cluster, "partitions")) - 1;
+    printf("%s: %zu node%s, %zu partition%s\n", health_name(health), nodes, nodes == 1 ? "" : "s",
+           partitions, partitions == 1 ? "" : "s");
     json_t *standby = standby_lag_describe(cluster);
     if (standby) {
         printf("%s\n", cluster_text(standby, "text"));
