@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Counts the round trips of an indexed lookup on 128 partitions, by EXPLAIN and by the nodes'
-# counters. It takes one while its table is unchanged, and is validated after a write. Below feature
-# level 15 it is always validated.
+# counters. It takes one while its table is unchanged, and is validated after a write. A range of
+# integers is treated alike. Below feature level 15 every scan is validated.
 #
 # Tier: gate
 use strict;
@@ -55,6 +55,11 @@ is_deeply(counters(), { %$before, index_scans => $before->{index_scans} + 6 * 3 
 
 $postgres->value('INSERT INTO u VALUES (1, 70), (2, 70)');
 is(round_trips(), 1, 'a write to another table changes nothing');
+
+$postgres->value('INSERT INTO t VALUES (1000, 1)');
+$before = counters();
+is($session->ask('SELECT sum(v) FROM t WHERE id BETWEEN 100 AND 299'), "399000\n", 'a range');
+is_deeply(counters(), $before, 'needs no validation after a write to a longer key');
 
 $postgres->value('UPDATE t SET v = 80 WHERE id = 7');
 is(join(' ', map { round_trips() } 1 .. 2), '2 1', 'a write to the table costs one validation');
