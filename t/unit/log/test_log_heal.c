@@ -354,7 +354,7 @@ static void damage_run(uint64_t seed, uint64_t *holes, uint64_t *suspects, uint6
 static void test_damage_is_told_exactly(void **state)
 {
     const char *seeds = getenv("LOG_DAMAGE_SEEDS"), *only = getenv("LOG_DAMAGE_SEED");
-    uint64_t first = 1, count = seeds ? strtoull(seeds, NULL, 10) : ROUNDS;
+    uint64_t first = 1, count = seeds ? strtoull(seeds, NULL, 10) : 5 * ROUNDS;
     uint64_t holes = 0, suspects = 0, harmless = 0;
     if (only) {
         first = strtoull(only, NULL, 10);
