@@ -90,6 +90,15 @@ static void read_record(struct operation *operation, size_t room)
     store_limit_reads(host->store, room);
     operation->status = read_store(operation, replica, &err);
     store_limit_reads(host->store, SIZE_MAX);
+    if (operation->status == ERR_IO && operation->space == CAIRN__V1__SPACE__CHUNKS &&
+        !replica_is_primary(replica)) {
+        /* The chunk files went with the data directory. Such a node hands its primaries over. */
+        operation->is_alone = false;
+        operation->is_led_only = true;
+        operation->request->unfinished++;
+        kv_ask_again(operation);
+        return;
+    }
     operation->has_record = operation->status == 0;
     operation->was_read_here = true;
     operation->state = OPERATION_DONE;
