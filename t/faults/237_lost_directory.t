@@ -15,6 +15,17 @@ sub losses { my ($cluster, $n) = @_; return scalar(() = $cluster->log_text($n) =
 sub puts { my ($cluster, @key) = @_; return ($cluster->cairn('--timeout', '2s', 'put', @key))[0] eq '0'; }
 sub fill { my ($cluster, $prefix) = @_; return $cluster->cairn('mput', { input => join '', map {"$prefix$_\tv$_\n"} 1 .. 50 }); }
 
+# Stores a value that sorts before the keys of `fill`, and waits until it is only in chunk files.
+sub put_large {
+    my ($cluster) = @_;
+    my $value = join '', map { chr($_) x (1 << 20) } 1 .. 9;
+    is(($cluster->cairn('put', 'big', { input => $value }))[0], 0, 'a large value is stored');
+    for my $n ($cluster->nodes) {
+        wait_until("n$n to flush", sub { decode_json($cluster->node_status($n))->{counters}{store_chunk_file_bytes} >= 9 << 20 });
+    }
+    return $value;
+}
+
 sub leads_nothing {
     my ($cluster, $n) = @_;
     my ($exit, $out) = $cluster->cairn('--timeout', '2s', 'partition', 'list', '-o', 'json');
@@ -23,10 +34,14 @@ sub leads_nothing {
 
 # Restores a backup of the cluster into $target, and returns the keys that arrived.
 sub keys_in_backup {
-    my ($cluster, $target) = @_;
+    my ($cluster, $target, $lost) = @_;
     my $backup = $cluster->folder . '/backup';
     my ($exit, undef, $err) = $cluster->cairn('backup', $backup);
-    is($exit, 0, 'a backup succeeds') or diag $err;
+    if ($lost) {
+        like("$exit $err", qr/^1 .*left out: $lost:.*has all other keys/s, 'a backup names what it lacks, and fails');
+    } else {
+        is($exit, 0, 'a backup succeeds') or diag $err;
+    }
     ($exit, undef, $err) = $target->cairn('restore', $backup);
     is($exit, 0, 'and can be restored') or diag $err;
     return scalar(() = ($target->cairn('ls', 'k/'))[1] =~ /^k/mg);
@@ -80,10 +95,13 @@ subtest 'one node' => sub {
 };
 
 subtest 'one node of three, then a second' => sub {
-    my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
+    my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16 --flush-idle-ms 100)]);
     $cluster->wait_settled;
+    my $large = put_large($cluster);
     remove_tree($cluster->folder(1));
     wait_until('n1 to lead nothing', sub { losses($cluster, 1) && leads_nothing($cluster, 1) });
+    is(scalar(grep { ($cluster->cairn(qw(--timeout 30s get big)))[1] ne $large } 1 .. 8), 0,
+        'the large value is read, whichever replica a client prefers');
     is((fill($cluster, 'k/'))[0], 0, 'the others take writes');
     my ($exit, $out) = $cluster->cairn('health');
     like("$exit $out", qr/^1 .*n1.*data directory lost/s, 'the cluster is degraded');
@@ -96,16 +114,17 @@ subtest 'one node of three, then a second' => sub {
 
 subtest 'all three nodes' => sub {
     # On a busy machine, a short election timeout could depose primaries that cannot be re-elected.
-    my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16 --election-timeout-ms 2000)]);
+    my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16 --election-timeout-ms 2000 --flush-idle-ms 100)]);
     $cluster->wait_settled;
     fill($cluster, 'k/');
+    put_large($cluster);
     remove_tree(map { $cluster->folder($_) } 1 .. 3);
     wait_until('all to notice', sub { 3 == grep { losses($cluster, $_) } 1 .. 3 });
     ok(!puts($cluster, 'refused', 'x'), 'writes are refused');
     my ($exit, $out) = $cluster->cairn('health');
     like("$exit $out", qr/^5 .*16 of 16 partitions have too few intact data directories/s, 'the cluster is down');
     sleep 1;    # until the logs are suspended
-    is(keys_in_backup($cluster, Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)])), 50, 'with all keys');
+    is(keys_in_backup($cluster, Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]), 'big'), 50, 'with all other keys');
 };
 
 done_testing;

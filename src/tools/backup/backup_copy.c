@@ -304,10 +304,16 @@ static int note_broken(struct copying *copying, struct span key, const struct ca
 {
     const struct backup_copy *copy = &copying->copy;
     enum reference_fault fault;
-    if (!references_are_suspect(copy->cairn)) {
+    bool may_be_lost = copy->unreadable && meta->attributes.form != 0;
+    if (!references_are_suspect(copy->cairn) && !may_be_lost) {
         return 0;
     }
     int status = references_probe_record(copy->cairn, key, meta, copy->snapshot, &fault);
+    if (status == ERR_IO && may_be_lost) {
+        ++*copy->unreadable;
+        fault = FAULT_CHUNKS;
+        status = 0;
+    }
     if (status != 0 || fault == FAULT_NONE) {
         return status;
     }

@@ -29,6 +29,9 @@ struct backup_copy {
     bool has_exclusions; /* a history rule may hide keys in `snapshot`; they are not deleted */
     bool has_named_broken; /* an earlier cycle has printed the keys that are left out */
     bool keeps_holes;      /* the cluster is at LEVEL_0_4, so holes need not be stored */
+    /* Set if the nodes cannot write, perhaps because they have lost their data directories. Then
+     * the large values that they cannot read are left out, and counted here. */
+    uint64_t *unreadable;
     struct layer_writer *writer;
     /* Its keys, bytes and version_max are updated. They must start at 0 for copy_by_scan, and as
      * those of the base for copy_by_list. */

@@ -167,6 +167,7 @@ static int add_keys(struct cycle *cycle)
     if (status < 0) {
         return status;
     }
+    bool is_rescue = cycle->named[NEW].time == 0; /* needs_read_snapshot */
     const struct backup_copy copy = { .cairn = ctl_open(cycle->source->ctl),
                                       .snapshot = cycle->source->ctl->snapshot,
                                       .before = cycle->before,
@@ -174,6 +175,7 @@ static int add_keys(struct cycle *cycle)
                                                           cycle->last->end.has_broken,
                                       .keeps_holes = cycle->source->feature_level >= LEVEL_0_4,
                                       .has_exclusions = result->end.lacks_keys,
+                                      .unreadable = is_rescue ? &result->unreadable : NULL,
                                       .writer = &cycle->writer,
                                       .end = &result->end,
                                       .progress = &progress,

@@ -28,6 +28,7 @@ struct cycle_result {
     uint32_t number;
     struct layer_end end;
     uint64_t file_bytes; /* the size of the layer's files; 0 if none was committed */
+    uint64_t unreadable; /* large values that were left out; see struct backup_copy */
     bool is_scanned;     /* the cycle has read the metadata of all keys */
     bool lacks_fences;   /* the cluster could not list them */
     bool is_local;       /* the error is not the cluster's, but usually the directory's */

@@ -220,6 +220,12 @@ static int take_backup(struct run *run)
     if (status != 0) {
         return fail_run(run, status);
     }
+    if (run->last.unreadable > 0) {
+        return ctl_fail(ERR_IO,
+                        "the nodes cannot read the large values named above, because they have "
+                        "lost their data directories; backup %u has all other keys",
+                        run->last.number);
+    }
     report(run, run->troubles); /* now, because pruning may take long */
     struct err err = { 0 };
     if (run->keep != 0 && prune(run, false, &err) != 0) {
