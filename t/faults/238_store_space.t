@@ -54,7 +54,8 @@ subtest 'a fragmented follower keeps up' => sub {
     $cluster->start(3, qw(--map-bytes 32MiB));
     $cluster->wait_ready;
     fragment($cluster);
-    is(($cluster->cairn('put', 'large', { input => $large }))[0], 0, 'the other nodes have room');
+    my $inline = join '', map { "large$_\t" . 'y' x (1 << 20) . "\n" } 1 .. 18;    # chunks would be files
+    is(($cluster->cairn('mput', { input => $inline }))[0], 0, 'the other nodes have room');
     wait_until('n3 to store it', sub { counter($cluster, 3, 'store_used_bytes') > 23 << 20 && !counter($cluster, 3, 'store_full') });
     like($cluster->log_text(3), qr/event=store_map_grown/, 'n3 has enlarged its map');
 };

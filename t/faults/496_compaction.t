@@ -44,7 +44,7 @@ sub output { open my $file, '<', $cluster->folder . "/$_[0]" or return ''; local
 sub cairn_command { return (bin('cairn'), '--endpoints', $cluster->endpoints, '--timeout', '60s', @_); }
 sub cairn  { return run_command([ cairn_command(@_) ], timeout => $patience); }
 sub metric { my ($n, $name) = @_; return eval { decode_json($cluster->node_status($n))->{counters}{$name} } // -1; }
-sub files  { my ($n) = @_; return join ' ', map { s{.*/}{}r } glob $cluster->folder($n) . '/store/*'; }
+sub files  { my ($n) = @_; return join ' ', map { s{.*/}{}r } grep {-f} glob $cluster->folder($n) . '/store/*'; }
 sub file_bytes { return -s $cluster->folder($_[0]) . '/store/data.mdb'; }
 sub post   { return eval { decode_json((run_command([ 'curl', '-s', "127.0.0.1:$http/v1/$_[0]", '-d', $_[1] ]))[1]) } // {}; }
 

@@ -19,13 +19,16 @@ sub counter {
     return ($status->{nodes} ? $status->{nodes}[0] : $status)->{counters}{$name} // 0;
 }
 
-# Returns the offsets of the text in a node's store.
+# Returns the chunk files of a node's store that contain the text, each with its offset.
 sub places {
     my ($n, $text) = @_;
-    open my $file, '<:raw', $cluster->folder($n) . '/store/data.mdb' or return;
-    local $/;
-    my ($content, $at, @places) = (scalar(<$file>), -1);
-    push @places, $at while ($at = index $content, $text, $at + 1) >= 0;
+    my @places;
+    for my $path (glob $cluster->folder($n) . '/store/chunks/*/*') {
+        open my $file, '<:raw', $path or next;
+        local $/;
+        my $at = index scalar(<$file>), $text;
+        push @places, [$path, $at] if $at >= 0;
+    }
     return @places;
 }
 
@@ -40,12 +43,12 @@ is(($cluster->cairn('put', 'large', '--file', $path))[0], 0, 'a large value is s
 wait_until('n3 to have it on disk', sub { scalar places(3, $mark) });
 
 is($cluster->stop(3), 0, 'n3 stops');
-open $file, '+<:raw', $cluster->folder(3) . '/store/data.mdb' or die "$!";
 for my $place (places(3, $mark)) {
-    sysseek $file, $place + 3, 0;
+    open $file, '+<:raw', $place->[0] or die "$!";
+    sysseek $file, $place->[1] + 3, 0;
     syswrite $file, 'X';
+    close $file;
 }
-close $file;
 is(scalar places(3, $mark), 0, 'some bytes rot');
 $cluster->start(3);
 $cluster->wait_ready;

@@ -93,6 +93,15 @@ my @formats = (
                 'all bytes');
         },
     },
+    {   name  => 'chunk files',    # from level 15, for the large value above
+        write => sub {
+            my @paths = map { ("$_/log/*.chunk", "$_/store/chunks/*/*") }
+                map { $cluster->folder($_) } $cluster->nodes;
+            my @files = glob "@paths";
+            is(@files > 0, $_[0] eq 'forward', 'there are chunk files only at level 15');
+        },
+        check => sub { is(counters_of($cluster, 1)->{chunk_files_refused} // 0, 0, 'none refused') },
+    },
     {   name          => 'writes in place',    # from level 15, the log holds them as patches
         is_in_backups => 1,
         write         => sub {
