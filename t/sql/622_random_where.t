@@ -48,6 +48,7 @@ my %tables = (
     u    => ['uuid'],
     b    => ['bytea'],
     ti   => ['text', 'int'],
+    bi   => ['boolean', 'int'],
     id   => ['int', 'date'],
     uti  => ['uuid', 'timestamptz', 'int'],
     bit  => ['boolean', 'int', 'text'],
@@ -84,6 +85,15 @@ sub condition {
         return '(' . join(', ', map { $_->[0] } @columns) . ') IN (' . join(', ', map { '(' . join(', ', map { literal($_->[1]) } @columns) . ')' } 1 .. 1 + rand 3) . ')';
     }
     return '(' . join(' AND ', map { condition($table, $depth - 1) } 1 .. 2 + rand 2) . ')';
+}
+
+# Fixes all key columns but the last, and bounds that by about as many integers as the nodes look up.
+sub numbers {
+    my @columns = columns($_[0]);
+    my $last = pop @columns;
+    my $low = pick(int(rand 300) - 200, $values{int}->());
+    return join ' AND ', (map { "$_->[0] = " . literal($_->[1]) } @columns),
+        "$last->[0] BETWEEN $low AND " . ($low + pick(127, 128, 129, 1000, 2047, 2048, 8191));
 }
 
 # Create both tables with the same rows.
@@ -126,6 +136,7 @@ sub compare {
 sub query {
     my $table = pick(sort keys %tables);
     my $where = condition($table, 2);
+    $where = numbers($table) . pick('', " AND $where") if $tables{$table}[-1] eq 'int' && rand() < 0.4;
     my @columns = map { $_->[0] } columns($table);
     my $direction = pick('', ' DESC');
     my $order = join ', ', map { "$_$direction" } @columns;
@@ -143,6 +154,7 @@ my $writes = "BEGIN;\n";
 for (1 .. 60) {
     my $table = pick(sort keys %tables);
     my $where = condition($table, 1);
+    $where = numbers($table) . " AND $where" if $tables{$table}[-1] eq 'int' && rand() < 0.4;
     my $insert = join ', ', map { literal($_->[1]) } columns($table);
     my $kind = rand;
     for my $side ('n', 'f') {

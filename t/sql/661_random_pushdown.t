@@ -205,6 +205,8 @@ sub document_query {
 # Returns the statement, in which TABLE stands for the table, and whether its order is defined.
 sub table_query {
     my $from = 'FROM TABLE' . (rand() < 0.75 ? ' WHERE ' . condition(2, \&atom) : '');
+    $from .= ($from =~ /WHERE/ ? ' AND' : ' WHERE') . " k = 'a' AND id BETWEEN <<" . pick(-90, 5, 50) . '>> AND <<200>>'
+        if rand() < 0.15;    # the nodes look these keys up
     my $list = join ', ', some(3, \&column);
     my $draw = rand;
     return ("SELECT $list $from" . pick('', ' LIMIT 5'), 0) if $draw < 0.1;

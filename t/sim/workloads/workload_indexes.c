@@ -5,14 +5,22 @@
  * own writes may have outdated, or a tentative one, which counts only if it is validated. At the
  * end it reads the present, and counts only if a second scan shows that nothing has changed.
  *
+ * Some comparisons read only numbered keys. With a tentative snapshot the scan does so too, so that
+ * only those keys are validated. Before some queries the client is misled about the primaries, so
+ * that nodes forward them.
+ *
  *   X1  A query has the result that its caller computes from the scan.
  *
  * world/world_indexes.c checks the stored indexes themselves. */
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "base/level.h"
+#include "client/core_private.h"
 #include "client/scan/scan_query.h"
+#include "client/scan/stream.h"
 #include "proto/client.pb-c.h"
 #include "sim/checkers/index_model.h"
 #include "sim/workloads/workload_module.h"
@@ -34,6 +42,7 @@ struct indexes_session {
     bool is_comparing;
     struct arena arena;
     struct span packed[QUERIES];
+    struct key_numbers numbers;
     struct model_result expected[QUERIES], found[QUERIES];
     uint32_t at, indexed; /* the next query; those that used an index */
     uint64_t digests[2];  /* of the scan before the queries, and after them */
@@ -204,12 +213,24 @@ static void add_entry(struct model_result *result, const struct cairn_entry *ent
                      entry->meta.attributes.form != CAIRN_LARGE);
 }
 
+/* It prints the numbers instead of parsing the key, as the product does. */
+static bool is_numbered(const struct key_numbers *numbers, const struct cairn_entry *entry)
+{
+    char text[MODEL_KEY_BYTES];
+    snprintf(text, sizeof text, "%.*s", (int)entry->key_size, (const char *)entry->key);
+    long number = strtol(text + sizeof MODEL_PREFIX - 1, NULL, 10);
+    snprintf(text, sizeof text, MODEL_PREFIX "%ld", number);
+    return number >= numbers->first && number < numbers->first + numbers->count &&
+           span_equal(span_of_string(text), span_of(entry->key, entry->key_size));
+}
+
 static void on_scanned(struct session *session, const struct cairn_entry *entry)
 {
     struct indexes_session *own = session->own;
     own->digests[own->at > 0] +=
         hash_key(entry->meta.version, span_of(entry->key, entry->key_size));
-    for (size_t i = 0; own->at == 0 && i < QUERIES; i++) {
+    bool is_read = own->numbers.count == 0 || is_numbered(&own->numbers, entry);
+    for (size_t i = 0; own->at == 0 && is_read && i < QUERIES; i++) {
         add_entry(&own->expected[i], entry);
     }
 }
@@ -247,6 +268,19 @@ static void on_scanned_again(struct session *session, int status)
     judge_comparison(session, own->digests[0] == own->digests[1] ? status : ERR_ABORTED);
 }
 
+/* Makes the client believe that one node has the primaries of about half of the partitions. */
+static void mislead(struct session *session)
+{
+    struct core *core = session->caller->core;
+    struct random *random = &session->part->random;
+    uint64_t node_id = core->topology->nodes[random_below(random, core->topology->node_count)].id;
+    for (size_t i = 1; i < core->topology->partition_count; i++) {
+        if (random_percent(random, 50)) {
+            route_learn_primary(core, core->topology->partitions[i].group, node_id);
+        }
+    }
+}
+
 /* The scan or a query has ended. */
 static void go_on(struct session *session, int status)
 {
@@ -258,9 +292,20 @@ static void go_on(struct session *session, int status)
         options.reverse = random_percent(random, 15);
         options.page_entries =
             random_percent(random, 40) ? (uint32_t)random_between(random, 1, 4) : 0;
-        session_query(session, &options, own->packed[own->at++],
-                      (enum cairn_query_order)random_below(random, CAIRN_GATHERED + 1), on_found,
-                      go_on);
+        if (random_percent(random, 25) && session->caller->core->topology) {
+            mislead(session);
+        }
+        struct span packed = own->packed[own->at++];
+        if (own->numbers.count > 0 && random_percent(random, 25)) {
+            session_scan(session, &options, on_found, go_on);
+        } else {
+            session_query(session, &options, packed,
+                          (enum cairn_query_order)random_below(random, CAIRN_GATHERED + 1),
+                          on_found, go_on);
+        }
+        if (own->numbers.count > 0) {
+            stream_only_numbers(session->scan, &own->numbers);
+        }
     } else if (status != 0 || own->reading == READ_SNAPSHOT ||
                (own->reading == READ_TENTATIVE && session_close_if_exact(session))) {
         judge_comparison(session, status);
@@ -288,8 +333,18 @@ static void compare(struct session *session)
     own->is_comparing = true;
     own->at = own->indexed = 0;
     own->digests[0] = own->digests[1] = 0;
+    const struct topology *topology = session->caller->core->topology;
+    own->numbers = (struct key_numbers){ span_of_string(MODEL_PREFIX), 0, 0 };
+    if (random_percent(random, own->reading == READ_TENTATIVE ? 50 : 20) && topology &&
+        topology->feature_level >= LEVEL_0_4) {
+        own->numbers.first = (int64_t)random_below(random, part->ids) - 20;
+        own->numbers.count = (uint32_t)random_between(random, 1, part->ids);
+    }
     struct cairn_scan_options options = scan_options(session);
     session_scan(session, &options, on_scanned, go_on);
+    if (own->numbers.count > 0 && own->reading == READ_TENTATIVE) {
+        stream_only_numbers(session->scan, &own->numbers);
+    }
 }
 
 static void hear_outdated(struct session *session, const struct cairn_result *results, size_t count)
