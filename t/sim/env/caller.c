@@ -326,3 +326,8 @@ void caller_fini(struct caller *caller)
 {
     env_sim_free(caller->env);
 }
+
+void caller_believe_primary(struct caller *caller, uint32_t group, uint64_t node_id)
+{
+    route_learn_primary(caller->core, group, node_id);
+}

@@ -18,7 +18,6 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/level.h"
-#include "client/core_private.h"
 #include "client/scan/scan_query.h"
 #include "client/scan/stream.h"
 #include "proto/client.pb-c.h"
@@ -271,12 +270,12 @@ static void on_scanned_again(struct session *session, int status)
 /* Makes the client believe that one node has the primaries of about half of the partitions. */
 static void mislead(struct session *session)
 {
-    struct core *core = session->caller->core;
+    const struct topology *topology = core_topology(session->caller->core);
     struct random *random = &session->part->random;
-    uint64_t node_id = core->topology->nodes[random_below(random, core->topology->node_count)].id;
-    for (size_t i = 1; i < core->topology->partition_count; i++) {
+    uint64_t node_id = topology->nodes[random_below(random, topology->node_count)].id;
+    for (size_t i = 1; i < topology->partition_count; i++) {
         if (random_percent(random, 50)) {
-            route_learn_primary(core, core->topology->partitions[i].group, node_id);
+            caller_believe_primary(session->caller, topology->partitions[i].group, node_id);
         }
     }
 }
@@ -292,7 +291,7 @@ static void go_on(struct session *session, int status)
         options.reverse = random_percent(random, 15);
         options.page_entries =
             random_percent(random, 40) ? (uint32_t)random_between(random, 1, 4) : 0;
-        if (random_percent(random, 25) && session->caller->core->topology) {
+        if (random_percent(random, 25) && core_topology(session->caller->core)) {
             mislead(session);
         }
         struct span packed = own->packed[own->at++];
@@ -333,7 +332,7 @@ static void compare(struct session *session)
     own->is_comparing = true;
     own->at = own->indexed = 0;
     own->digests[0] = own->digests[1] = 0;
-    const struct topology *topology = session->caller->core->topology;
+    const struct topology *topology = core_topology(session->caller->core);
     own->numbers = (struct key_numbers){ span_of_string(MODEL_PREFIX), 0, 0 };
     if (random_percent(random, own->reading == READ_TENTATIVE ? 50 : 20) && topology &&
         topology->feature_level >= LEVEL_0_4) {
