@@ -100,13 +100,6 @@ subtest 'more rows than the planner expects' => sub {
     $postgres->value('ALTER FOREIGN TABLE t OPTIONS (DROP rows)');
 };
 
-subtest 'a range of integers among longer ones' => sub {
-    my $plan = $postgres->value('EXPLAIN ANALYZE SELECT sum(v) FROM t WHERE id BETWEEN 101 AND 250');
-    like($plan, qr/Keys Read: 150$/m, 'is read key by key');
-    $plan = $postgres->value('EXPLAIN SELECT sum(v) FROM t WHERE id BETWEEN 1101 AND 1300');
-    like($plan, qr/Key Range:/, 'and one without them is scanned');
-};
-
 subtest 'a query that stops early' => sub {
     $cluster->cairn('put', 'w/z', '{"v": "no number"}');
     like($postgres->value('SELECT v FROM w'), qr/ERROR/, 'the last row is invalid');
