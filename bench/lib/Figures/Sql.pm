@@ -147,8 +147,6 @@ sub measure {
     my @queries = (
         { name => 'join on ' . number($rows / 10) . ' keys',
             query => 'SELECT count(*), sum(v) FROM wanted JOIN items_KIND USING (id)' },
-        { name => 'range of 1,000 keys',
-            query => 'SELECT sum(v) FROM items_KIND WHERE id BETWEEN 1001 AND 2000' },
         # OFFSET 0 keeps postgres_fdw from aggregating on the remote side.
         { name => 'full scan',
             query => 'SELECT sum(v), max(pad) FROM (SELECT * FROM items_KIND OFFSET 0) t' },
