@@ -40,7 +40,7 @@ for my $case ([ '0.3.0', "$bin{'17da73e4'}/cairnd" ], [ 'a cap', undef, qw(--fea
     $cluster->program(2, $program);
     $cluster->start(2, @cap);
     $cluster->start(1, qw(--partitions 8));    # the founder
-    is($cluster->reap(1, 60), 1, "no such cluster is formed with $name");
+    is(scalar eval { $cluster->reap(1, 60) }, 1, "no such cluster is formed with $name");
     like($cluster->log_text(1), qr/need feature level 15, but n2 supports only 14/,
         'the founder says why');
 }
