@@ -22,7 +22,7 @@ my $next     = "$build/t/cairnd-next";
 my $known    = known_level();
 my $coming   = $known + 1;
 # Each release: its version and feature level, and how it refuses the data of a higher level.
-my @releases = ([ '98c23db', '0.1.0', 1, qr/store of format 3, this build knows 2/ ],
+my @releases = ([ '98c23db', '0.1.0', 1, qr/store of format 4, this build knows 2/ ],
                 [ 'c341629', '0.1.0', 12, qr/the cluster uses feature level $known, and this version of Cairn knows up to 12/ ],
                 [ '030688dd', '0.2.0', 13, qr/the cluster uses feature level $known, but this version of Cairn supports only up to 13/ ],
                 [ '17da73e4', '0.3.0', 14, qr/the cluster uses feature level $known, but this version of Cairn supports only up to 14/ ]);
