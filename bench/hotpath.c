@@ -522,6 +522,10 @@ static void run_all(struct cluster *cluster)
         { "follow", CAIRN_PUT, 0, 1000, 1, 256, 0, 1 },
     };
     for (size_t i = 0; i < sizeof phases / sizeof *phases; i++) {
+        if (phases[i].consistency == CAIRN_LEASE) { /* the primaries first need their leases */
+            run_phase(cluster,
+                      &(struct phase){ "leases", CAIRN_GET, CAIRN_LEASE, 1500, 1, 0, -1, NONE });
+        }
         run_phase(cluster, &phases[i]);
         dump(phases[i].name, phases[i].operations);
     }
