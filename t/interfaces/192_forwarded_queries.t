@@ -58,7 +58,7 @@ for (
 }
 
 for my $query ('SELECT w, count(*), sum(v) FROM TABLE GROUP BY w ORDER BY w',
-    'SELECT id FROM TABLE WHERE w = 3 ORDER BY id', 'SELECT id FROM TABLE WHERE w = 9 AND id > 5990',
+    'SELECT id FROM TABLE WHERE w = 3 ORDER BY id', 'SELECT id FROM TABLE WHERE w = 9 AND id > 5700',
     'SELECT id FROM TABLE ORDER BY w DESC, id LIMIT 20', 'SELECT id FROM TABLE WHERE v > 3000 ORDER BY id') {
     is(sql($query =~ s/TABLE/t/r), sql($query =~ s/TABLE/here/r), "in several pages: $query");
 }
