@@ -62,12 +62,11 @@ static bool is_plain_file(const struct name *name, const struct inode *inode)
  * which one that is. A rename that is under way has passed its barrier. */
 static bool is_plain_directory(const struct inode *directory)
 {
-    for (const struct inode *at = directory; at != NULL; at = at->parent) {
-        if (at->is_moving) {
-            return false;
-        }
+    bool is_plain = directory->parent == NULL || directory->has_meta;
+    for (const struct inode *at = directory; at != NULL && is_plain; at = at->parent) {
+        is_plain = !at->is_moving;
     }
-    return directory->parent == NULL || directory->has_meta;
+    return is_plain;
 }
 
 static bool may_defer(struct op *op, const struct name *name, const struct inode *inode)
@@ -155,8 +154,7 @@ static bool is_reached(const struct inode *file, struct span path, enum reach re
     }
     const char *rest = file->path + path.size;
     if (reach == REACH_ENTRIES) {
-        return rest[0] != '\0' &&
-               mapping_parent_size(file->path, file->path_size) == path.size;
+        return rest[0] != '\0' && mapping_parent_size(file->path, file->path_size) == path.size;
     }
     return rest[0] == '\0' || (reach == REACH_TREE && (path.size == 0 || rest[0] == '/'));
 }

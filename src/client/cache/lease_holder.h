@@ -48,10 +48,10 @@ struct grantor {
     uint64_t awaited, drop_id; /* `dropped` becomes `awaited` when `drop_id` is confirmed */
     uint32_t dispensable;      /* how many nodes a lease can do without */
     uint64_t round_trip_us, measured_us; /* an estimate, and when it was last updated; or 0 */
-    uint32_t probes;           /* round trips that were too long */
-    bool is_near;              /* one was short enough */
-    bool is_measuring;         /* the renewal in flight is answered at once */
-    bool is_hurried;           /* it is too, but measures nothing (leases_hurry) */
+    uint32_t probes;                     /* round trips that were too long */
+    bool is_near;                        /* one was short enough */
+    bool is_measuring;                   /* the renewal in flight is answered at once */
+    bool is_hurried;                     /* it is too, but measures nothing (leases_hurry) */
     bool is_refusing;
     struct buf groups;    /* as in the last PromiseResponse, if it had the epoch of `leases` */
     struct buf unsettled; /* unsettled recalls: a u64 number and an item each */
