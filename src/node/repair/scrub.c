@@ -25,6 +25,7 @@ struct scrub {
     uint32_t hurried; /* to be looked at next; UINT32_MAX: none */
     uint64_t next_us; /* when the next replica's turn comes */
     uint64_t opened_us, step_us;
+    size_t step_bytes;
     uint64_t sweep_us; /* when all chunk files are next searched for orphans */
 };
 
@@ -141,6 +142,8 @@ static void begin(struct scrub *scrub)
     replica_mark(replica);
     scrub->group = replica_group(replica);
     scrub->opened_us = scrub->step_us = now_us;
+    scrub->step_bytes =
+        limit_scaled(SCRUB_STEP_BYTES, store_partition_count(replica_store(replica)));
     if (store_scrub_open(replica_store(replica), &scrub->open, &err) != 0) {
         scrub->open = NULL; /* empty, or damaged already: then it is being repaired */
     }
@@ -165,7 +168,6 @@ void scrub_tick(struct scrub *scrub)
     }
     if (scrub->open && !scrub->is_stepping && now_us >= scrub->step_us) {
         scrub->is_stepping = true;
-        size_t partitions = scrub->node->groups.topology->partition_count - 1;
-        store_scrub_step(scrub->open, limit_scaled(SCRUB_STEP_BYTES, partitions), on_step, scrub);
+        store_scrub_step(scrub->open, scrub->step_bytes, on_step, scrub);
     }
 }

@@ -39,7 +39,7 @@ static void a_slow_scrub_is_completed(void **state)
     fixture_init(&fixture);
     fixture_open(&fixture);
     memset(text, 'x', sizeof text - 1);
-    for (int i = 0; i < 60; i++) {
+    for (int i = 0; i < 600; i++) { /* a single partition reads 16 MiB in a step */
         snprintf(key, sizeof key, "key-%d", i);
         fixture_put(&fixture, key, text);
     }
