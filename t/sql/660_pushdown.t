@@ -63,10 +63,12 @@ sub keys_where {
 subtest 'the nodes do the work' => sub {
     my ($plan, @counts) = plan_of('SELECT id FROM t WHERE n = 5');
     like($plan, qr/Node Filter: \(n = 5\)\s+Node Members: n\n/, 'EXPLAIN shows the filter and the members');
-    is("@counts", "$ROWS 20", 'only matches are sent');
+    # While a primary moves, a node forwards, and some rows are examined twice.
+    cmp_ok($counts[0], '>=', $ROWS, 'all rows are examined');
+    is($counts[1], 20, 'only matches are sent');
     ($plan, @counts) = plan_of('SELECT g, sum(n) FROM t WHERE n < 500 GROUP BY g');
     like($plan, qr/rows=7 loops.*Foreign Table: t\n.*Node Group Key: g\s+Node Aggregates: sum\(n\)/s, 'groups are merged in the client');
-    is("@counts", "$ROWS 0", 'and no row is sent');
+    is($counts[1], 0, 'and no row is sent');
     ($plan, @counts) = plan_of('SELECT * FROM t ORDER BY n DESC, id LIMIT 5');
     like($plan, qr/Node Top Rows By: n DESC, id/, 'the order is pushed');
     cmp_ok($counts[1], '<', 200, 'few candidates are sent');
