@@ -339,9 +339,10 @@ static inline int fake_dir_list(struct env *env, const char *path,
 {
     struct fake_env *fake = fake_of(env);
     size_t prefix = strlen(path);
-    qsort(fake->names.items, fake->names.count, sizeof fake->names.items[0], fake_compare);
-    for (size_t i = 0; i < fake->names.count; i++) {
-        const char *name = fake->names.items[i].path;
+    struct fake_names names = fake->names; /* `each` may remove files */
+    qsort(names.items, names.count, sizeof names.items[0], fake_compare);
+    for (size_t i = 0; i < names.count; i++) {
+        const char *name = names.items[i].path;
         if (strncmp(name, path, prefix) == 0 && name[prefix] == '/') {
             each(ctx, name + prefix + 1);
         }
