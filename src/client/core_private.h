@@ -803,7 +803,7 @@ struct core {
     struct list asks, asks_done;
     struct list looks, looks_done;
     bool reads_stale; /* see client_read_stale */
-    bool checks_lease_reads; /* see tentative_check_lease_reads */
+    bool checks_lease_reads; /* see cairn_check_lease_reads */
     bool separates_links; /* see file_access_separate_links */
     uint64_t look_pause_us, look_again_us; /* none is tried before */
     struct read_quorum *quorum;            /* NULL: no node has reported its terms */
