@@ -9,7 +9,7 @@ use warnings;
 use Test::More;
 use Fcntl qw(O_APPEND O_CREAT O_EXCL O_TRUNC O_WRONLY);
 use POSIX qw(EDQUOT strerror);
-use Cairn::Cluster qw(bin run_command wait_until);
+use Cairn::Cluster qw(wait_until);
 use Cairn::Mount qw(error_of read_bytes write_bytes xattr);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
@@ -89,13 +89,14 @@ subtest '-o stale' => sub {
     my $three = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
     my $mount = Cairn::Mount->new(source => $three->endpoints, options => 'stale,timeout=2s');
     wait_until('a log', sub { write_bytes($mount->path('log'), 'old') eq '1' });
-    my @get = (bin('cairn'), '--endpoints', $three->address(1), qw(get log --consistency stale));
-    wait_until('the surviving node to have it', sub { (run_command(\@get))[1] eq 'old' });
+    $three->wait_caught_up(1);
     my $log = open_and_write($mount, 'log', O_APPEND, '');
     $three->pause($_) for 2, 3;
     syswrite $log, ';new' or die "write: $!";
     is(error_of(sub { close $log }), 'EIO', 'a close fails');
-    ok(wait_until('a read', sub { read_bytes($mount->path('log')) eq 'old;new' }), 'the file can be read');
+    my $read;
+    eval { wait_until('a read', sub { ($read = read_bytes($mount->path('log'))) eq 'old;new' }) };
+    is($read, 'old;new', 'the file can be read') or diag $mount->log_text;
     $three->resume($_) for 2, 3;
     ok(wait_until('the store', sub { ($three->cairn(qw(get log)))[1] eq 'old;new' }), 'the file is stored later');
     $mount->unmount;
