@@ -7,7 +7,7 @@ use utf8;
 use JSON::PP qw(decode_json);
 use Bench::Process qw(settle);
 use Cairn::Cluster qw(wait_until);
-use Figures::Common qw(balanced_cairn output_of previous_cairn progress);
+use Figures::Common qw(balanced_cairn median output_of previous_cairn progress);
 use Figures::Results qw(number paragraph table);
 
 my @COLUMNS = ('p50, ms', 'p99, ms', 'p99.9, ms', 'Longest, ms');
@@ -45,28 +45,50 @@ sub is_moving {
     return scalar grep { $_->{group} && @{ $_->{replicas} } != 3 } @$list;
 }
 
+# Returns the latencies of a calm period, and those of the period of moves that follows it.
+sub calm_and_moving {
+    my ($run, $system, $measure, @flags) = @_;
+    settle([$system], scratch => $run->{scratch}, at_most => 8, quiet => 1);
+    my @calm = $measure->();
+    output_of($run, @{ $system->{cairn} }, qw(node drain --no-wait), @flags, 'n4');
+    my @moving = $measure->();
+    my $has_lasted = is_moving($run, $system);
+    wait_until('the moves to end', sub { !is_moving($run, $system) }, 120);
+    return { calm => \@calm, moving => \@moving, has_lasted => $has_lasted };
+}
+
+sub median_columns {
+    my @rounds = @_;
+    return map { my $column = $_; number(median(map { $_->[$column] } @rounds)) } keys @COLUMNS;
+}
+
+sub rows_of_moves {
+    my ($name, @rounds) = @_;
+    my @ratios = sort { $a <=> $b } map { $_->{moving}[1] / $_->{calm}[1] } @rounds;
+    my $lasted = grep { $_->{has_lasted} } @rounds;
+    return (['calm', '', median_columns(map { $_->{calm} } @rounds), '', ''],
+        [$name, "$lasted of " . @rounds, median_columns(map { $_->{moving} } @rounds),
+            number(median(@ratios)), join '–', map { number($_) } @ratios[ 0, -1 ]]);
+}
+
 sub moves {
     my ($run) = @_;
-    my ($rate, $seconds) = (2000, $run->{smoke} ? 1 : 6);
+    my ($rate, $seconds) = (2000, $run->{smoke} ? 1 : 5);
     my $values = { keys => $run->{smoke} ? 1000 : 100_000, size => 1000 };
     my $system = balanced_cairn($run, 'Cairn', nodes => 4);
     $system->{preload}->(@$values{qw(keys size)});
-    my @rows;
-    for (['n4 is drained'], ['n4 is filled', '--undo']) {
-        my ($name, @flags) = @$_;
-        settle([$system], scratch => $run->{scratch}, at_most => 4, quiet => 1);
-        my @calm = put_latencies($system, $values, $seconds, $rate);
-        output_of($run, @{ $system->{cairn} }, qw(node drain --no-wait), @flags, 'n4');
-        my @ms = put_latencies($system, $values, $seconds, $rate);
-        push @rows, ['calm', '', (map { number($_) } @calm), ''],
-            [$name, is_moving($run, $system) ? 'yes' : 'no', map { number($_) } @ms, $ms[1] / $calm[1]];
-        wait_until('the moves to end', sub { !is_moving($run, $system) }, 120);
+    my $measure = sub { put_latencies($system, $values, $seconds, $rate) };
+    my (@drains, @fills);
+    for (1 .. $run->{rounds}) {
+        push @drains, calm_and_moving($run, $system, $measure);
+        push @fills,  calm_and_moving($run, $system, $measure, '--undo');
     }
     kill KILL => @{ $system->{pids} };
     return paragraph('Four nodes with', number($values->{keys}), 'values of',
         number($values->{size}), 'bytes take', number($rate),
-        "puts a second. Each period lasts $seconds s.")
-        . table(2, ['Period', 'Moves lasted to its end', @COLUMNS, 'p99 ÷ calm'], @rows);
+        "puts a second. Each period lasts $seconds s. Medians of $run->{rounds} rounds.")
+        . table(2, ['Period', 'Moves lasted to its end', @COLUMNS, 'p99 ÷ calm', 'Range of rounds'],
+            rows_of_moves('n4 is drained', @drains), rows_of_moves('n4 is filled', @fills));
 }
 
 1;
