@@ -13,7 +13,8 @@
  *
  * An owner may be about to leave, so the check waits for it. That wait is short, because the caller
  * may have the kernel's lock on a directory. Like a request for a lock, the check ends the sessions
- * of dead hosts. */
+ * of dead hosts. It refuses early only after a heartbeat that is newer than the call. So all calls
+ * after an owner's death have the same result, and `rm -r` leaves no part of a database. */
 #include "owners.h"
 
 #include <errno.h>
@@ -191,7 +192,8 @@ static int judge(const struct owner_query *query, const struct lock *lock)
     if (verdict == RIVAL_GONE) {
         return 0;
     }
-    if (waited_us < (verdict == RIVAL_ALIVE ? HELD_WAIT_US : DOUBT_WAIT_US)) {
+    bool is_alive = rivals_has_beaten(&locks->rivals, lock->session, query->check->since_us);
+    if (waited_us < (is_alive ? HELD_WAIT_US : DOUBT_WAIT_US)) {
         return EAGAIN;
     }
     locks_log_holder(locks, lock,

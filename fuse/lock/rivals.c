@@ -38,6 +38,9 @@ struct rival {
     uint64_t version;   /* of its last heartbeat; 0: not read yet */
     uint64_t stored_us; /* when that was stored, by the nodes' clock */
     uint64_t seen_us;   /* when this mount first saw it */
+    uint64_t asked_us;  /* when the last request was sent */
+    uint64_t newest_us; /* `version` was still the newest after this time */
+    uint64_t beaten_us; /* it was stored after this time; 0: unknown */
     uint64_t silent_us; /* for how long the cluster has answered with it since */
     uint64_t looked_us; /* when the last answer came */
     uint64_t wanted_us; /* when the verdict was last of interest */
@@ -96,6 +99,12 @@ enum rival_verdict rivals_verdict(const struct rivals *rivals, uint64_t session)
                                                                                   : rival->verdict;
 }
 
+bool rivals_has_beaten(const struct rivals *rivals, uint64_t session, uint64_t since_us)
+{
+    const struct rival *rival = find(rivals, session);
+    return rival != NULL && rival->beaten_us >= since_us;
+}
+
 /* --- Asking */
 
 static void ask(struct rival *rival, struct cairn_request request, cairn_done done)
@@ -106,6 +115,7 @@ static void ask(struct rival *rival, struct cairn_request request, cairn_done do
     request = lock_record_request(key, request);
     request.timeout_ms = (uint32_t)(overdue_us(rival) / 1000);
     rival->is_asking = true;
+    rival->asked_us = clock_now_us();
     rival->rivals->in_flight++;
     int status = cairn_submit(own->cairn, &request, done, rival, NULL);
     CHECK(status == 0);
@@ -161,10 +171,12 @@ static void looked(void *arg, struct cairn_result *result)
         rival->version = result->meta.version;
         rival->stored_us = result->meta.time_us;
         rival->seen_us = now_us;
+        rival->beaten_us = rival->newest_us;
         rival->silent_us = 0;
     } else {
         rival->silent_us += gap_us < 2 * look_period_us(rival) ? gap_us : 2 * look_period_us(rival);
     }
+    rival->newest_us = rival->asked_us;
     enum rival_verdict verdict =
         has_just_beaten ? RIVAL_ALIVE : judge(rival, session_nodes_now_us(own));
     bool may_delete = file_access_judges_sessions(own->cairn)

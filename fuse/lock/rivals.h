@@ -24,6 +24,9 @@ void rivals_init(struct rivals *rivals, const struct session *own,
 void rivals_fini(struct rivals *rivals);
 
 enum rival_verdict rivals_verdict(const struct rivals *rivals, uint64_t session);
+/* Whether the session has certainly stored a heartbeat after this monotonic time. RIVAL_ALIVE does
+ * not prove that, because it lasts for some seconds after a host's death. */
+bool rivals_has_beaten(const struct rivals *rivals, uint64_t session, uint64_t since_us);
 /* Reads the session's heartbeat, unless that was done lately. */
 void rivals_watch(struct rivals *rivals, uint64_t session);
 /* The same for a session whose lock a request wants. If it is dead, it is ended. Call this again
