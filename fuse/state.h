@@ -34,9 +34,10 @@ struct mount {
     struct notify *notify; /* this and the next two are NULL without `-o notify` */
     void (*note_own)(struct mount *mount, const struct own_change *change);
     bool (*begin_move)(struct mount *mount, const struct knode *directory, pid_t thread);
-    struct list revocations; /* inode/revoke.c: in progress, with their waiters, oldest first */
-    struct locks *locks;     /* NULL: nobody has locked anything yet */
-    struct list ownerships;  /* shm/ownership.c */
+    struct list revocations;   /* inode/revoke.c: in progress, with their waiters, oldest first */
+    struct locks *locks;       /* NULL: nobody has locked anything yet */
+    struct list ownerships;    /* shm/ownership.c */
+    uint16_t ownership_serial; /* lock/link_tag.c */
     struct mapping mapping;
     struct inode_table inodes;
     struct knode_table knodes;
@@ -57,12 +58,12 @@ struct mount {
     /* Operations not answered yet. */
     struct op *ops;
     struct op_queue rename_waiters; /* names/dir_name.c */
-    uint64_t tick_us; /* monotonic: when mount_tick has something to do; UINT64_MAX: never */
+    uint64_t tick_us;    /* monotonic: when mount_tick has something to do; UINT64_MAX: never */
     uint32_t timeout_ms; /* TIMEOUT_NEVER with `-o hard` */
     bool is_read_only;
     bool has_refused_standby_lock; /* the log has said why */
-    bool counts_links; /* ops/attr.c */
-    bool is_inplace;   /* truncating opens get no draft (file/description.c) */
+    bool counts_links;             /* ops/attr.c */
+    bool is_inplace;               /* truncating opens get no draft (file/description.c) */
     /* Callers that waited for nothing lately. */
     struct in_vain {
         pid_t thread;
@@ -71,8 +72,8 @@ struct mount {
     unsigned in_vain_next;
     uint64_t silent_us, failed_us; /* when the cluster fell silent (0: it answers), and the last
                                       operation that it failed */
-    uint64_t resumed_us; /* when the process ran again after it was stopped; or 0 */
-    struct list dir_times; /* names/dir_time.c */
+    uint64_t resumed_us;           /* when the process ran again after it was stopped; or 0 */
+    struct list dir_times;         /* names/dir_time.c */
     struct op_queue dir_time_waiters;
     struct outage outage;
     /* statfs.c */

@@ -8,7 +8,7 @@
  * chunks that have changed.
  *
  * Bytes are not stored in a file that another mount owns (lock/owners.c). A writer with a lock has
- * the program's own protocol to rely on, and does not pay for that check.
+ * the program's own protocol to rely on, so it looks only for SQLite's locks, which ignore its own.
  *
  * A new file is put if absent, with the ids of its ancestors. rmdir leaves no note that would
  * refuse the put, so the directory is verified afterwards, under a lease from the cache. If it is
@@ -306,6 +306,7 @@ static void check_owners(struct data *data);
 static void owners_checked(void *arg, int error)
 {
     struct data *data = arg;
+    data->task->endless_us = 0;
     if (error == ETXTBSY && !data->task->was_replaced) {
         data_abandon(data, "in-use");
     }
@@ -319,18 +320,27 @@ static void owners_checked(void *arg, int error)
     }
 }
 
+static bool is_locked_here(const struct data *data)
+{
+    return data->ownerships > 0 || lockers_object(data->inode) != NULL;
+}
+
+/* A lock must outlast the store (holder.c, H1), so under one the check has no deadline either. */
 static void check_owners(struct data *data)
 {
-    owner_check_start(&data->task->owners, holder_locks(data->mount), data->mount->timeout_ms,
-                      owners_checked, data);
+    bool is_endless = is_locked_here(data);
+    data->task->endless_us = is_endless ? clock_now_us() : 0;
+    owner_check_start(&data->task->owners, holder_locks(data->mount),
+                      is_endless ? TIMEOUT_NEVER : data->mount->timeout_ms, owners_checked, data);
 }
 
 static bool needs_owner_check(struct data *data)
 {
     struct task *task = data->task;
     if (!task->is_unowned && data_is_dirty(data) && data->changes.kind != DATA_CLEAN &&
-        !data->is_created && data->ownerships == 0 && lockers_object(data->inode) == NULL) {
-        owner_check_add_inode(&task->owners, data->mount, data->inode, OWNER_OF_ANY);
+        !data->is_created && data->databases == 0 && !owner_is_exclusive_here(data->inode)) {
+        owner_check_add_inode(&task->owners, data->mount, data->inode,
+                              is_locked_here(data) ? OWNER_FOR_LOCKED_STORE : OWNER_FOR_STORE);
     }
     return task->owners.count > 0;
 }

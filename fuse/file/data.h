@@ -105,15 +105,15 @@ struct data {
     uint64_t stored_serial; /* turns before this one are over */
     uint64_t backlog_bytes;
 
-    struct creator creator; /* of a new file or a replacement */
-    bool is_created;        /* not in the cluster yet */
-    bool is_exclusive;      /* with is_created: the name must be free */
-    bool is_new;            /* created here, and no other client's version was loaded since */
-    bool is_late;           /* created here, but another client was first */
-    bool is_local;          /* has no name any more: nothing is read or stored */
-    bool is_kept;           /* local only while its removal is in flight; commits wait for that */
-    bool is_tmpfile;        /* local until it is linked */
-    bool is_conflicted;     /* the changes are dropped when the task ends... */
+    struct creator creator;  /* of a new file or a replacement */
+    bool is_created;         /* not in the cluster yet */
+    bool is_exclusive;       /* with is_created: the name must be free */
+    bool is_new;             /* created here, and no other client's version was loaded since */
+    bool is_late;            /* created here, but another client was first */
+    bool is_local;           /* has no name any more: nothing is read or stored */
+    bool is_kept;            /* local only while its removal is in flight; commits wait for that */
+    bool is_tmpfile;         /* local until it is linked */
+    bool is_conflicted;      /* the changes are dropped when the task ends... */
     const char *drop_reason; /* ...and saved for this reason; NULL if they were superseded */
     bool owns_xattrs; /* its record is deleted, and its extended attributes go at the last close */
     int lost_error;   /* why a new file has become local; close returns it */
@@ -122,11 +122,12 @@ struct data {
 
     /* shm/ownership.c */
     uint32_t ownerships; /* that keep other mounts from owning it */
+    uint32_t databases;  /* those of SQLite, and of data files (shm/region.c, R7) */
     bool is_overwritten; /* since the last began, its bytes have given way to another client's */
 
     /* writeback.c */
-    bool is_covered;     /* with is_created: its close need not wait */
-    bool must_be_first;  /* with is_created: it is lost if another client has taken the name */
+    bool is_covered;    /* with is_created: its close need not wait */
+    bool must_be_first; /* with is_created: it is lost if another client has taken the name */
 
     /* Private: task.h. */
     struct waiter *waiters;
@@ -252,7 +253,7 @@ struct data_write {
     uint64_t offset;
     const void *bytes;
     size_t size;
-    size_t done;     /* bytes written so far */
+    size_t done;                 /* bytes written so far */
     bool is_old_page;            /* pages.c, P7 */
     bool is_blocked, is_waiting; /* private */
 };

@@ -238,6 +238,40 @@ bool dentry_is_timed(const struct dentry *dentry)
     return dentry->timed_until_us != 0 && clock_now_us() < dentry->timed_until_us;
 }
 
+static size_t add_name(struct known_name names[KNOWN_NAMES_MAX], size_t count,
+                       struct known_name name)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (names[i].directory == name.directory && strcmp(names[i].text, name.text) == 0) {
+            return count;
+        }
+    }
+    names[count] = name;
+    return count + 1;
+}
+
+size_t knode_list_names(const struct mount *mount, const struct inode *inode,
+                        struct known_name names[KNOWN_NAMES_MAX])
+{
+    size_t count = 0;
+    if (inode->parent != mount->inodes.linked) {
+        names[0] = (struct known_name){ inode->parent, inode->name };
+        return inode->parent != NULL ? 1 : 0;
+    }
+    LIST_FOR(link, &inode->knodes)
+    {
+        LIST_FOR(name, &KNODE(link)->dentries)
+        {
+            const struct knode *parent = knode_find(mount, DENTRY(name)->parent);
+            if (parent != NULL && count < KNOWN_NAMES_MAX) {
+                count = add_name(names, count,
+                                 (struct known_name){ parent->inode, DENTRY(name)->name });
+            }
+        }
+    }
+    return count;
+}
+
 char *knode_find_path(const struct mount *mount, const struct inode *inode)
 {
     if (inode->parent != mount->inodes.linked) {

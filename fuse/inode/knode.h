@@ -108,6 +108,18 @@ bool knode_is_in_place(const struct mount *mount, const struct knode *knode);
  * none of its own, so one of the names that the kernel knows stands in. */
 char *knode_find_path(const struct mount *mount, const struct inode *inode);
 
+enum { KNOWN_NAMES_MAX = 8 };
+
+struct known_name {
+    const struct inode *directory;
+    const char *text;
+};
+
+/* Fills in the file's name, or some of the hard links that the kernel knows, and returns their
+ * number. They are valid until the next wait. */
+size_t knode_list_names(const struct mount *mount, const struct inode *inode,
+                        struct known_name names[KNOWN_NAMES_MAX]);
+
 /* The first of the name's dentries, or NULL. */
 struct dentry *dentry_first(const struct mount *mount, uint64_t parent, const char *name);
 /* The name's dentry for one knode, or NULL. */

@@ -1,11 +1,16 @@
 /* While a mount owns a file, no other mount removes, renames, replaces or changes it. It *owns*
  *
- * - a region, while it has a lock in the region's table (shm/region.c), and
- * - an SQLite database NAME with NAME-wal and NAME-shm, while it has SQLite's exclusive lock on
- *   NAME. That is the mount's own lock (shm/database.c), or a process's.
+ * - a region, while it has a write lock in the file's region table (shm/region.c),
+ * - the bytes of a log, while it has a read lock there (shm/database.c, D7), and
+ * - an SQLite database NAME with its *companions*, such as NAME-wal and NAME-journal, while it has
+ *   SQLite's reserved or exclusive lock on NAME. That is the mount's own lock, or a process's.
  *
- * Both locks give their file a number. So a file without one needs no request, unless its name has
- * one of those endings.
+ * Each lock gives its file a number. So a file without one needs no request, unless it has a
+ * companion's name. A hard link with another name leads only to the file's own locks. A journal has
+ * none unless it had hard links at its sync, so it cannot get the first one during a transaction.
+ *
+ * A link may be removed or renamed if the lock shows that the owner uses another (link_tag.c). So
+ * may the companions of such a link, unless that would end a file that is itself owned.
  *
  * The caller reads the record first, and makes its write conditional on that version. So if a mount
  * becomes the owner after the check, either its first store of the file or the caller's write
@@ -29,6 +34,7 @@
 #include "fuse/inode/knode.h"
 #include "fuse/inode/meta.h"
 #include "fuse/op/errors.h"
+#include "fuse/sys/host.h"
 #include "object.h"
 
 enum {
@@ -36,12 +42,13 @@ enum {
     HELD_WAIT_US = 2000 * 1000,
     DOUBT_WAIT_US = 20 * 1000 * 1000, /* long enough to end the session of a dead host */
     IN_FLIGHT_MAX = 32,               /* a directory can have thousands of numbered files */
-    SUFFIX_BYTES = sizeof "-wal" - 1,
 };
 
 /* The read of one lock table. */
 struct owner_query {
     struct owner_check *check;
+    enum owner_scope scope;
+    struct link_tags link; /* of a name that may go unless the owner uses it */
     bool is_region;
     bool is_free;     /* the answer; it is not asked again */
     uint64_t file_id; /* of a region */
@@ -63,16 +70,34 @@ void owner_region_place(struct cairn *cairn, uint64_t file_id, uint32_t number,
     internal_key_of_place(span_of_string(name), out->table);
 }
 
-static bool is_exclusive_lock(const struct lock *lock)
+/* The pending byte alone is only a claim. */
+static bool is_sqlite_lock(const struct lock *lock, enum owner_scope scope)
 {
-    return lock->is_write && lock->first >= PENDING_BYTE && lock->last == SHARED_LAST;
+    return lock->is_write && lock->first >= PENDING_BYTE &&
+           (lock->last == SHARED_LAST ||
+            (lock->last == RESERVED_BYTE && (scope & OWNER_BY_RESERVED)));
+}
+
+/* Whether this mount has a lock beside which no other can have one of SQLite's that counts. */
+static bool is_excluded_here(const struct inode *inode, enum owner_scope scope)
+{
+    const struct lock_object *object = inode != NULL ? lockers_object(inode) : NULL;
+    const struct lock exclusive = { .first = SHARED_FIRST, .last = SHARED_LAST, .is_write = true };
+    for (size_t i = 0; object != NULL && i < object->grants.table.count; i++) {
+        const struct lock *lock = &object->grants.table.locks[i];
+        if (scope & OWNER_BY_RESERVED ? is_sqlite_lock(lock, scope)
+                                      : lock_excludes(lock, &exclusive)) {
+            return !(scope & OWNER_BY_SELF);
+        }
+    }
+    return false;
 }
 
 bool owner_is_exclusive_here(const struct inode *inode)
 {
     const struct lock_object *object = inode != NULL ? lockers_object(inode) : NULL;
     for (size_t i = 0; object != NULL && i < object->grants.table.count; i++) {
-        if (is_exclusive_lock(&object->grants.table.locks[i])) {
+        if (is_sqlite_lock(&object->grants.table.locks[i], OWNER_BY_EXCLUSIVE)) {
             return true;
         }
     }
@@ -81,13 +106,6 @@ bool owner_is_exclusive_here(const struct inode *inode)
 
 /* --- The files */
 
-static bool has_sqlite_suffix(struct span name)
-{
-    const uint8_t *end = name.size > SUFFIX_BYTES ? name.data + name.size - SUFFIX_BYTES : NULL;
-    return end != NULL &&
-           (memcmp(end, "-wal", SUFFIX_BYTES) == 0 || memcmp(end, "-shm", SUFFIX_BYTES) == 0);
-}
-
 static uint32_t number_of(const struct cairn_meta *meta)
 {
     return meta_is_name(meta) || key_is_marker(meta) ? 0 : xattr_id(meta);
@@ -95,7 +113,7 @@ static uint32_t number_of(const struct cairn_meta *meta)
 
 bool owner_is_possible(struct span key, const struct cairn_meta *meta)
 {
-    return number_of(meta) != 0 || has_sqlite_suffix(key);
+    return number_of(meta) != 0 || link_tag_companion_size(key) != 0;
 }
 
 static void add_query(struct owner_check *self, struct owner_query query, const char *path)
@@ -108,33 +126,53 @@ static void add_query(struct owner_check *self, struct owner_query query, const 
     self->queries[self->count++] = query;
 }
 
-/* The database of a log or an index. SQLite removes those two under its exclusive lock. */
-static void add_database(struct owner_check *self, struct mount *mount, struct span key,
-                         const char *path)
+/* A companion's database. Returns false if this mount's lock on it makes all requests needless. */
+static bool add_database(struct owner_check *self, struct mount *mount, struct span key,
+                         const char *path, enum owner_scope scope)
 {
     struct span name = span_of_string(path);
-    if (has_sqlite_suffix(name) && owner_is_exclusive_here(inode_find_path(
-                                       &mount->inodes, path, name.size - SUFFIX_BYTES, false))) {
-        return;
+    size_t suffix_size = link_tag_companion_size(key);
+    if (link_tag_companion_size(name) == suffix_size &&
+        is_excluded_here(inode_find_path(&mount->inodes, path, name.size - suffix_size, false),
+                         scope)) {
+        return false;
     }
-    struct owner_query query = { .key = mem_alloc(key.size), .key_size = key.size - SUFFIX_BYTES };
+    struct owner_query query = { .scope = scope,
+                                 .key = mem_alloc(key.size),
+                                 .key_size = key.size - suffix_size };
     memcpy(query.key, key.data, key.size);
     add_query(self, query, path);
+    return true;
 }
 
-void owner_check_add(struct owner_check *self, struct mount *mount, struct span key,
+static void add_file(struct owner_check *self, struct mount *mount, struct span key,
                      const struct cairn_meta *meta, const char *path, enum owner_scope scope)
 {
-    struct owner_query query = { .number = number_of(meta) };
-    if (scope == OWNER_OF_ANY && has_sqlite_suffix(key)) {
-        add_database(self, mount, key, path);
-    } else if (scope == OWNER_OF_ANY && query.number != 0) {
+    struct owner_query query = { .scope = scope, .number = number_of(meta) };
+    if ((scope & OWNER_BY_SQLITE) && link_tag_companion_size(key) != 0 &&
+        !add_database(self, mount, key, path, scope)) {
+        return;
+    }
+    if ((scope & OWNER_BY_SQLITE) && query.number != 0) {
         add_query(self, query, path);
     }
-    if (query.number != 0) {
+    if ((scope & (OWNER_BY_REGION | OWNER_BY_LOG)) && query.number != 0) {
         query.is_region = true;
         query.file_id = cairn_file_id(key.data, key.size, meta);
         add_query(self, query, path);
+    }
+}
+
+void owner_check_add(struct owner_check *self, struct mount *mount, struct span key,
+                     const struct cairn_meta *meta, const char *path, struct owner_name name)
+{
+    size_t first = self->count;
+    add_file(self, mount, key, meta, path, OWNER_FOR_CHANGE);
+    for (size_t i = first; i < self->count; i++) {
+        bool is_of_database = self->queries[i].key != NULL;
+        if (name.has_other_links || is_of_database) {
+            self->queries[i].link = link_tags_of_key(key, name.directory);
+        }
     }
 }
 
@@ -144,7 +182,11 @@ void owner_check_add_name(struct owner_check *self, struct mount *mount, const s
     struct span key = span_of(found->target.key, found->target.key_size);
     if (found->kind == RESOLVE_FILE && owner_is_possible(key, name_record(name))) {
         char *path = mem_printf("%.*s", (int)found->path.size, found->path.text);
-        owner_check_add(self, mount, key, name_record(name), path, OWNER_OF_ANY);
+        struct owner_name link = {
+            .directory = name->directory->has_meta ? &name->directory->meta : NULL,
+            .has_other_links = name_is_link(name) && name->locate.linked.count > 1,
+        };
+        owner_check_add(self, mount, key, name_record(name), path, link);
         mem_free(path);
     }
 }
@@ -160,10 +202,23 @@ void owner_check_add_inode(struct owner_check *self, struct mount *mount, const 
         return;
     }
     char *path = knode_find_path(mount, inode);
+    if (!is_linked) {
+        scope &= ~OWNER_BY_LOG; /* its name leads to the database */
+    }
+    if (link_tag_companion_size(span_of_string(path)) == 0 && is_excluded_here(inode, scope)) {
+        scope &= ~OWNER_BY_SQLITE;
+    }
     if (mapping_path_to_key(&mount->mapping, path, strlen(path), &file) == 0) {
-        owner_check_add(self, mount, span_of(file.key, file.key_size), &inode->meta, path, scope);
+        add_file(self, mount, span_of(file.key, file.key_size), &inode->meta, path, scope);
     }
     mem_free(path);
+}
+
+void owner_check_add_link(struct owner_check *self, struct mount *mount, const struct inode *inode)
+{
+    if (link_tag_companion_size(span_of_string(inode->name)) == strlen("-journal")) {
+        owner_check_add_inode(self, mount, inode, OWNER_FOR_JOURNAL_LINK);
+    }
 }
 
 static void clear(struct owner_check *self)
@@ -178,13 +233,39 @@ static void clear(struct owner_check *self)
 
 /* --- Asking */
 
+static bool is_owners_lock(const struct owner_query *query, const struct lock *lock)
+{
+    if (link_tag_differs(lock, query->link)) {
+        return false;
+    }
+    if (!query->is_region) {
+        return is_sqlite_lock(lock, query->scope);
+    }
+    return (query->scope & (lock->is_write ? OWNER_BY_REGION : OWNER_BY_LOG)) != 0;
+}
+
+static int judge_own(const struct owner_query *query)
+{
+    if (!(query->scope & OWNER_BY_SELF)) {
+        return 0;
+    }
+    if (clock_now_us() < query->check->since_us + HELD_WAIT_US) {
+        return EAGAIN;
+    }
+    host_log(LOG_NOTICE, "journal not linked path=%s advice=\"link it after the transaction\"",
+             query->path);
+    return ETXTBSY;
+}
+
 /* Returns 0, EAGAIN or ETXTBSY. */
 static int judge(const struct owner_query *query, const struct lock *lock)
 {
     struct locks *locks = query->check->locks;
-    if (lock->session == locks->session.id || lock->session == LOCK_WAITER_SESSION ||
-        (!query->is_region && !is_exclusive_lock(lock))) {
+    if (lock->session == LOCK_WAITER_SESSION || !is_owners_lock(query, lock)) {
         return 0;
+    }
+    if (lock->session == locks->session.id) {
+        return judge_own(query);
     }
     enum rival_verdict verdict = rivals_verdict(&locks->rivals, lock->session);
     uint64_t waited_us = clock_now_us() - query->check->since_us;
@@ -197,8 +278,8 @@ static int judge(const struct owner_query *query, const struct lock *lock)
         return EAGAIN;
     }
     locks_log_holder(locks, lock,
-                     query->is_region ? "file is shared memory on another host"
-                                      : "database is in use on another host",
+                     query->is_region && lock->is_write ? "file is shared memory on another host"
+                                                        : "database is in use on another host",
                      query->path);
     return ETXTBSY;
 }

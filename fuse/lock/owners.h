@@ -4,18 +4,37 @@
 #define FUSE_OWNERS_H
 
 #include "fuse/names/dir_name.h"
+#include "link_tag.h"
 #include "locks.h"
 
 /* The bytes of a database that SQLite locks (https://sqlite.org/fileformat.html, section 1.4). */
 enum {
     PENDING_BYTE = 0x40000000,
+    RESERVED_BYTE = PENDING_BYTE + 1,
     SHARED_FIRST = PENDING_BYTE + 2,
     SHARED_LAST = SHARED_FIRST + 509,
 };
 
+/* The locks that count as a sign of an owner, and those that count for each kind of call. */
 enum owner_scope {
-    OWNER_OF_ANY,
-    OWNER_OF_REGION, /* SQLite opens its files for writing before it asks for a lock */
+    OWNER_BY_EXCLUSIVE = 1 << 0, /* SQLite's exclusive lock on the file's database */
+    OWNER_BY_RESERVED = 1 << 1,  /* also its reserved lock, under which it writes the journal */
+    OWNER_BY_REGION = 1 << 2,
+    OWNER_BY_LOG = 1 << 3,
+    OWNER_BY_SELF = 1 << 4, /* also if this mount has the lock */
+    OWNER_BY_SQLITE = OWNER_BY_EXCLUSIVE | OWNER_BY_RESERVED,
+
+    OWNER_FOR_CHANGE = OWNER_BY_SQLITE | OWNER_BY_REGION | OWNER_BY_LOG,
+    OWNER_FOR_O_RDWR = OWNER_BY_REGION, /* SQLite opens its files before it asks for a lock */
+    /* SQLite may close a journal after another host has begun the next transaction. */
+    OWNER_FOR_LOCKED_STORE = OWNER_BY_EXCLUSIVE | OWNER_BY_LOG,
+    OWNER_FOR_STORE = OWNER_FOR_LOCKED_STORE | OWNER_BY_REGION,
+    OWNER_FOR_JOURNAL_LINK = OWNER_BY_SQLITE | OWNER_BY_SELF,
+};
+
+struct owner_name {
+    const struct cairn_meta *directory; /* its marker, or NULL */
+    bool has_other_links;               /* the file outlives this name */
 };
 
 /* It starts as zeroes, and is empty again after each result except EAGAIN. */
@@ -33,7 +52,7 @@ struct owner_check {
     op_step step;
 };
 
-/* Where a mount locks a file that it has as a region (shm/region.c). */
+/* Where a mount locks its regions (shm/region.c) and its logs (shm/database.c). */
 void owner_region_place(struct cairn *cairn, uint64_t file_id, uint32_t number,
                         struct lock_place *out);
 /* Whether this mount has SQLite's exclusive lock on the inode, which may be NULL. */
@@ -41,13 +60,16 @@ bool owner_is_exclusive_here(const struct inode *inode);
 
 /* False for ordinary files, which need no check. */
 bool owner_is_possible(struct span key, const struct cairn_meta *meta);
-/* Adds the file with this key and record. `path` is its name in the mount, and is copied. */
+/* Adds a file whose name is to go. `path` is that name in the mount, and is copied. */
 void owner_check_add(struct owner_check *self, struct mount *mount, struct span key,
-                     const struct cairn_meta *meta, const char *path, enum owner_scope scope);
+                     const struct cairn_meta *meta, const char *path, struct owner_name name);
 /* The same for the file that was found under the name, if any. */
 void owner_check_add_name(struct owner_check *self, struct mount *mount, const struct name *name);
+/* Adds a file whose bytes are to change. */
 void owner_check_add_inode(struct owner_check *self, struct mount *mount, const struct inode *inode,
                            enum owner_scope scope);
+/* Adds a file that is about to get a hard link, if that would hide its owner. */
+void owner_check_add_link(struct owner_check *self, struct mount *mount, const struct inode *inode);
 
 /* `done` gets 0 if no other mount owns any of the files. ETXTBSY means that one does, and the log
  * then names it. After EAGAIN, start the check again a moment later. */

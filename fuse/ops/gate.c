@@ -194,7 +194,7 @@ static void admit_unowned(fuse_req_t request, const struct change *change, enum 
     const struct data *data = knode != NULL ? knode->inode->data : NULL;
     struct owner_check owners = { 0 };
     bool is_known =
-        data != NULL && (data->is_created || (data->ownerships > 0 && scope == OWNER_OF_REGION));
+        data != NULL && (data->is_created || (data->ownerships > 0 && scope == OWNER_FOR_O_RDWR));
     if (knode != NULL && !is_known) {
         owner_check_add_inode(&owners, mount, knode->inode, scope);
     }
@@ -212,7 +212,7 @@ void gate_setattr(fuse_req_t request, fuse_ino_t number, struct stat *stat, int 
 {
     struct change change = { CHANGE_SETATTR, number, file, stat, .flags = to_set };
     if ((to_set & FUSE_SET_ATTR_SIZE) && file == NULL) {
-        admit_unowned(request, &change, OWNER_OF_ANY);
+        admit_unowned(request, &change, OWNER_FOR_CHANGE);
     } else {
         admit(request, &change);
     }
@@ -225,7 +225,7 @@ void gate_open(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *fil
         ops_open(request, number, file);
     } else {
         admit_unowned(request, &(struct change){ CHANGE_OPEN, number, .file = file },
-                      flags == O_RDWR ? OWNER_OF_REGION : OWNER_OF_ANY);
+                      flags == O_RDWR ? OWNER_FOR_O_RDWR : OWNER_FOR_CHANGE);
     }
 }
 

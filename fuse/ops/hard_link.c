@@ -7,11 +7,13 @@
 #include <errno.h>
 
 #include "fuse/file/damage.h"
+#include "fuse/file/holder.h"
 #include "fuse/file/name_lock.h"
 #include "fuse/file/pages.h"
 #include "fuse/file/unlinks.h"
 #include "fuse/file/writeback.h"
 #include "fuse/inode/known.h"
+#include "fuse/lock/owners.h"
 #include "fuse/names/dir_time.h"
 #include "fuse/names/refresh.h"
 #include "fuse/op/errors.h"
@@ -31,6 +33,7 @@ struct link {
     struct file_pause pause;
     struct name name;
     struct name_lock lock;
+    struct owner_check owners;
 };
 
 static void link_finish(struct op *op)
@@ -181,6 +184,13 @@ static void link_enter(struct op *op, int error)
     }
 }
 
+static void link_unowned(struct op *op, int error)
+{
+    if (!op_failed(op, error)) {
+        op_check_writeback(op, link_enter);
+    }
+}
+
 void ops_link(fuse_req_t request, fuse_ino_t number, fuse_ino_t parent, const char *name)
 {
     struct knode *knode = mount_knode(request, number);
@@ -192,6 +202,7 @@ void ops_link(fuse_req_t request, fuse_ino_t number, fuse_ino_t parent, const ch
     self->file.inode = knode->inode;
     int error = name_init_locked(&self->name, &self->op, parent, name);
     if (!op_failed(&self->op, error == ENOENT ? EINVAL : error)) {
-        op_check_writeback(&self->op, link_enter);
+        owner_check_add_link(&self->owners, self->op.mount, knode->inode);
+        op_await_unowned(&self->op, &self->owners, holder_locks(self->op.mount), link_unowned);
     }
 }

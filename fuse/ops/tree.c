@@ -174,6 +174,23 @@ uint64_t tree_directory_id(const struct tree *tree)
     return 0;
 }
 
+static int compare_with_item(const void *key, const void *entry)
+{
+    const struct tree_item *item = *(struct tree_item *const *)entry;
+    return span_compare(*(const struct span *)key, span_of(item->bytes, item->key_size));
+}
+
+/* The stored marker of the key's directory, or NULL. */
+static const struct cairn_meta *find_directory(const struct tree *tree, struct span key)
+{
+    while (key.size > 0 && key.data[key.size - 1] != '/') {
+        key.size--;
+    }
+    struct tree_item **found =
+        bsearch(&key, tree->items, tree->count, sizeof(struct tree_item *), compare_with_item);
+    return found != NULL && (*found)->meta.version != 0 ? &(*found)->meta : NULL;
+}
+
 void tree_check_owners(const struct tree *tree, struct mount *mount,
                        const struct mapping_path *path, struct owner_check *check)
 {
@@ -184,7 +201,8 @@ void tree_check_owners(const struct tree *tree, struct mount *mount,
             char *file = mem_printf("%.*s%.*s", (int)path->size, path->text,
                                     (int)(key.size - tree->base.key_size),
                                     (const char *)key.data + tree->base.key_size);
-            owner_check_add(check, mount, key, &item->meta, file, OWNER_OF_ANY);
+            owner_check_add(check, mount, key, &item->meta, file,
+                            (struct owner_name){ .directory = find_directory(tree, key) });
             mem_free(file);
         }
     }

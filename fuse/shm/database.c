@@ -28,9 +28,12 @@
  * D6  A sync of the log succeeds only if both files were still in place, with the owner's bytes,
  *     after it had begun (ownership.c, M5). A write transaction begins only within 100 ms of such a
  *     verification. Under a cache lease that takes no request.
+ * D7  Before its first verification, the mount read-locks the log in the file's region table. Other
+ *     mounts find that lock through any hard link, and it makes their page faults fail (region.c).
  *
  * With locking_mode=EXCLUSIVE there may be no index. The first sync of the log then makes its
- * description a member in the stage BORROWING, which has no locks and serves only D6.
+ * description a member in the stage BORROWING, which serves only D6 and D7. The same goes for a
+ * rollback journal that has hard links. Other journals are found by their name, which costs nothing.
  *
  * SQLite itself orders the stores of the two files. Unless synchronous is OFF, it syncs the log
  * before a checkpoint, and NAME before it restarts or removes the log. */
@@ -40,6 +43,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "fsformat/xattr_list.h"
 #include "fuse/file/background.h"
 #include "fuse/file/backlog.h"
 #include "fuse/lock/owners.h"
@@ -125,7 +129,7 @@ void database_log_rival(const struct data *database, const struct lock *lock)
     mem_free(path);
 }
 
-/* --- Verifying the files (D6) */
+/* --- Verifying the files (D6, D7) */
 
 static bool are_paired(const struct inode *database, const struct inode *log,
                        const struct inode *linked)
@@ -171,9 +175,51 @@ static void verify_log(struct op *op, int error)
     }
 }
 
-static void verify(struct op *op)
+/* As for a region, the mount goes on where it can have no lock. */
+static void log_locked(struct op *op, int error)
 {
-    op_data(op, HELD(op)->ownership->database, DATA_REFRESH, verify_log);
+    struct ownership *self = HELD(op)->ownership;
+    if (error == EAGAIN) {
+        char *path = knode_find_path(op->mount, self->log->inode);
+        locks_log_holder(op->mount->locks, &HELD(op)->request.obstacle,
+                         "file is shared memory on another host", path);
+        mem_free(path);
+    }
+    if (error == EAGAIN || error == EIO || error == EINTR) {
+        op_fail(op, error);
+    } else {
+        self->has_locked_log = true;
+        op_data(op, self->database, DATA_REFRESH, verify_log);
+    }
+}
+
+static void lock_log(struct op *op, int error)
+{
+    struct held_call *self = HELD(op);
+    const struct inode *log = self->placing.inode;
+    struct lock shared = { .last = UINT64_MAX, .is_flock = true };
+    if (error != 0) {
+        log_locked(op, error);
+    } else {
+        owner_region_place(op->mount->cairn, log->id, xattr_id(&log->meta), &self->placing.place);
+        held_call_lock(op, self->ownership->on_log, &self->placing.place, shared, log_locked);
+    }
+}
+
+/* The caller has the turn. */
+static void verify(struct op *op, int error)
+{
+    struct held_call *self = HELD(op);
+    struct data *log = self->ownership->log;
+    if (error != 0) {
+        verified(op, error);
+    } else if (self->ownership->has_locked_log || log->is_local) {
+        op_data(op, self->ownership->database, DATA_REFRESH, verify_log);
+    } else {
+        self->placing.data = log;
+        self->placing.inode = log->inode;
+        op_find_lock_place(&self->placing, true, lock_log);
+    }
 }
 
 static bool is_verified(const struct ownership *self)
@@ -192,9 +238,18 @@ static void sync_log(struct op *op, int error)
     }
 }
 
+/* The lock changes the log's version, so the changes go first. */
+static void sync_first(struct op *op, int error)
+{
+    op_data(op, HELD(op)->ownership->log, DATA_COMMIT, verify);
+}
+
 static struct ownership *borrow(struct description *log)
 {
     struct data *database = find_sibling(log, "-wal", "");
+    if (database == NULL && log->data->inode->parent == log->data->mount->inodes.linked) {
+        database = find_sibling(log, "-journal", "");
+    }
     if (database == NULL || !owner_is_exclusive_here(database->inode) ||
         log->data->role != DATA_WORKING_COPY || ownership_find(database) != NULL) {
         return NULL;
@@ -216,6 +271,10 @@ void database_admit_sync(fuse_req_t request, struct shm_call *call)
         return;
     }
     struct op *op = &held_call_start(request, call, self)->placing.op;
+    if (!self->has_locked_log) {
+        held_call_await_turn(op, sync_first);
+        return;
+    }
     if (!data_is_current(self->database) && data_can_be_stored(self->log)) {
         background_start(self->log); /* the two requests overlap */
     }
@@ -303,7 +362,7 @@ static void owned(struct op *op, int error)
     struct ownership *self = HELD(op)->ownership;
     if (error == 0) {
         ownership_enter(self, STAGE_OWNING);
-        verify(op);
+        verify(op, 0);
     } else if (error != EAGAIN) {
         op_fail(op, error);
     } else if (self->stage == STAGE_READING) {
@@ -489,7 +548,7 @@ static void begin(struct op *op, int error)
         self->until_us = is_retry ? 0 : clock_now_us() + READERS_WAIT_US;
         own(op, 0);
     } else if (!is_verified(self->ownership) && is_for_writing(&self->call)) {
-        verify(op);
+        verify(op, 0);
     } else {
         held_call_resume(op);
     }

@@ -26,15 +26,20 @@
 #include "base/mem.h"
 #include "fuse/file/backlog.h"
 #include "fuse/file/pages.h"
+#include "fuse/lock/link_tag.h"
 
 #define OWNERSHIP(link_) container_of(link_, struct ownership, link)
 
 static void count_in_files(struct ownership *self, bool is_counted)
 {
     struct data *files[] = { self->memory, self->database, self->log };
+    if (is_counted && !self->is_counted) {
+        self->is_counted_as_database = self->database != NULL || self->is_data_file;
+    }
     for (size_t i = 0; i < sizeof files / sizeof files[0]; i++) {
         if (files[i] != NULL && is_counted != self->is_counted) {
             files[i]->ownerships += is_counted ? 1 : -1;
+            files[i]->databases += !self->is_counted_as_database ? 0 : is_counted ? 1 : -1;
             files[i]->is_overwritten &= !is_counted;
         }
     }
@@ -121,13 +126,14 @@ struct ownership *ownership_new(struct data *memory, struct data *database, stru
     struct mount *mount = memory->mount;
     struct ownership *self = mem_alloc(sizeof *self);
     *self = (struct ownership){ .mount = mount,
-                                .owner = LOCK_OWNER_MOUNT | ++mount->pool.last_serial,
+                                .owner = link_tag_make_owner(mount, memory->inode),
                                 .memory = data_ref(memory),
                                 .on_memory = holder_open_for_mount(memory, lose, self) };
     if (database != NULL) {
         self->database = data_ref(database);
         self->log = data_ref(log);
         self->on_database = holder_open_for_mount(database, lose, self);
+        self->on_log = holder_open_for_mount(log, lose, self);
     }
     list_init(&self->members);
     list_append(&mount->ownerships, &self->link);
@@ -148,6 +154,7 @@ void ownership_unref(struct ownership *self)
     CHECK(list_is_empty(&self->members) && !self->is_busy); /* M1 */
     count_in_files(self, false);
     if (self->on_database != NULL) {
+        holder_close_locker(self->on_log);
         holder_close_locker(self->on_database);
     }
     holder_close_locker(self->on_memory);

@@ -24,15 +24,17 @@ struct ownership {
     struct list members;
     uint64_t owner; /* of its locks */
     enum ownership_stage stage;
-    bool has_page_writes; /* region.c: mapped pages were written back in this stage */
-    bool is_data_file;    /* region.c: of LMDB or Berkeley DB; it need not be mapped */
-    bool is_lost;         /* final */
-    bool is_counted;      /* in the `ownerships` of its files */
-    bool is_busy;         /* a call is moving it to another stage */
+    bool has_page_writes;        /* region.c: mapped pages were written back in this stage */
+    bool is_data_file;           /* region.c: of LMDB or Berkeley DB; it need not be mapped */
+    bool has_locked_log;         /* database.c: D7 is done, or cannot be */
+    bool is_lost;                /* final */
+    bool is_counted;             /* in the `ownerships` of its files */
+    bool is_busy;                /* a call is moving it to another stage */
+    bool is_counted_as_database; /* also in their `databases` */
     struct op_queue waiters;
     struct data *memory;         /* the mapped file; in STAGE_BORROWING, the log */
-    struct data *database, *log; /* NULL for a region */
-    struct locker *on_memory, *on_database;
+    struct data *database, *log; /* NULL for a region; the log can be a journal */
+    struct locker *on_memory, *on_database, *on_log;
     uint64_t due_us; /* when `on_due` is called; 0: never */
     void (*on_due)(struct ownership *self);
     /* database.c: the last claim of another mount, and from when until when it was in the way. */

@@ -65,6 +65,17 @@ static bool has_berkeley_name(const char *name)
            strspn(name + prefix_size, "0123456789") == BERKELEY_NAME_BYTES - prefix_size;
 }
 
+static bool is_berkeley_file(const struct data *data)
+{
+    struct known_name names[KNOWN_NAMES_MAX];
+    for (size_t i = knode_list_names(data->mount, data->inode, names); i-- > 0;) {
+        if (has_berkeley_name(names[i].text)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* LMDB has lock.mdb beside data.mdb, or NAME-lock beside NAME. */
 static bool are_lmdb_names(const char *lock, const char *data)
 {
@@ -84,20 +95,35 @@ static bool has_process(const struct ownership *self, const struct description *
     return false;
 }
 
-/* R7. Berkeley DB's data files and logs can have any name. */
+/* Berkeley DB's data files and logs can have any name. */
+static bool is_data_file_of(const struct ownership *self, const struct description *description,
+                            struct known_name region, struct known_name file)
+{
+    return region.directory == file.directory &&
+           (has_berkeley_name(region.text)
+                ? !has_berkeley_name(file.text) && has_process(self, description) &&
+                      !lock_object_has_wide(lockers_object(description->data->inode))
+                : are_lmdb_names(region.text, file.text));
+}
+
+/* R7. Either file can have hard links. */
 static bool is_data_file(const struct description *description)
 {
-    const struct inode *file = description->data->inode;
-    LIST_FOR(link, &description->data->mount->ownerships)
+    const struct mount *mount = description->data->mount;
+    struct known_name files[KNOWN_NAMES_MAX], regions[KNOWN_NAMES_MAX];
+    LIST_FOR(link, &mount->ownerships)
     {
         const struct ownership *self = container_of(link, struct ownership, link);
-        const struct inode *region = self->memory->inode;
-        if (self->database == NULL && region->parent == file->parent &&
-            (has_berkeley_name(region->name)
-                 ? !has_berkeley_name(file->name) && has_process(self, description) &&
-                       !lock_object_has_wide(lockers_object(file))
-                 : are_lmdb_names(region->name, file->name))) {
-            return true;
+        if (self->database != NULL) {
+            continue;
+        }
+        size_t file_count = knode_list_names(mount, description->data->inode, files);
+        for (size_t i = knode_list_names(mount, self->memory->inode, regions); i-- > 0;) {
+            for (size_t j = 0; j < file_count; j++) {
+                if (is_data_file_of(self, description, regions[i], files[j])) {
+                    return true;
+                }
+            }
         }
     }
     return false;
@@ -162,8 +188,7 @@ static void probed(void *arg, int error)
 {
     struct ownership *self = arg;
     const struct lock_object *locks = lockers_object(self->memory->inode);
-    bool is_region =
-        self->has_page_writes || locks != NULL || has_berkeley_name(self->memory->inode->name);
+    bool is_region = self->has_page_writes || locks != NULL || is_berkeley_file(self->memory);
     LIST_FOR(link, &self->members)
     {
         is_region |= MEMBER(link)->description->has_late_changes;
