@@ -38,6 +38,7 @@
 #include "object.h"
 
 enum {
+    SQLITE_PAGE_BYTES_MIN = 512,
     POLL_US = 20 * 1000,
     HELD_WAIT_US = 2000 * 1000,
     DOUBT_WAIT_US = 20 * 1000 * 1000, /* long enough to end the session of a dead host */
@@ -202,10 +203,14 @@ void owner_check_add_inode(struct owner_check *self, struct mount *mount, const 
         return;
     }
     char *path = knode_find_path(mount, inode);
+    /* Programs that lock or map other files need not pay: a database consists of whole pages. */
+    bool is_needless = scope == OWNER_FOR_LOCKED_STORE &&
+                       (inode->meta.size == 0 || inode->meta.size % SQLITE_PAGE_BYTES_MIN != 0);
     if (!is_linked) {
         scope &= ~OWNER_BY_LOG; /* its name leads to the database */
     }
-    if (link_tag_companion_size(span_of_string(path)) == 0 && is_excluded_here(inode, scope)) {
+    if (link_tag_companion_size(span_of_string(path)) == 0 &&
+        (is_needless || is_excluded_here(inode, scope))) {
         scope &= ~OWNER_BY_SQLITE;
     }
     if (mapping_path_to_key(&mount->mapping, path, strlen(path), &file) == 0) {

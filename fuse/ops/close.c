@@ -101,7 +101,7 @@ static void sync_admitted(fuse_req_t request, struct shm_call *call)
     if (description_lock_is_lost(description)) {
         fuse_reply_err(request, EIO);
     } else {
-        commit(request, description, false); /* first, so that it needs no check for an owner */
+        commit(request, description, false); /* first, so that it still counts as the owner's */
         region_note_sync(description);
     }
 }
