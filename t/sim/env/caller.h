@@ -14,6 +14,7 @@ struct caller {
     struct env_task step;
     struct env_timer due;
     uint64_t stepped_us; /* the last step, by caller_now_us */
+    uint64_t backlog_us; /* when a link last held more unsent bytes than small requests leave */
     char only_address[48]; /* if not empty, connections to any other address fail */
 };
 

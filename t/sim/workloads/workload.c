@@ -2,7 +2,8 @@
  * holds for every call whatever its workload:
  *
  *   W1  a call is answered by its deadline and a little, not counting stops of its client; on
- *       slow links, the deadline counts from the client's last slow transfer (transport/bulk.c)
+ *       slow links, or behind a backlog, the deadline counts from the client's last slow transfer
+ *       (transport/bulk.c)
  *   W2  no answer is one that nothing here explains (damage, malformed, …)
  *   W3  when all is well again (calm), calls succeed, and soon; writes may wait for a long flush
  *   W4  a scan's keys come in strict order, once each, within its limit
@@ -272,9 +273,10 @@ static void end_call(struct session *session, const char *what, uint64_t calm_us
     if (took_us > workload->stats.longest_us) {
         workload->stats.longest_us = took_us;
     }
-    uint64_t idle_us = workload->config.has_slow_links
-                           ? core_bulk_idle_us(session->caller->core, caller_now_us(session->caller))
-                           : UINT64_MAX;
+    const struct caller *caller = session->caller;
+    bool was_slow = workload->config.has_slow_links || caller->backlog_us > session->asked_us;
+    uint64_t idle_us =
+        was_slow ? core_bulk_idle_us(caller->core, caller_now_us(session->caller)) : UINT64_MAX;
     if (took_us > session->bound_us && idle_us > session->bound_us) {
         part_fail(session->part, "%s answered after %lu ms, its deadline was %lu ms", what,
                   took_us / 1000, (session->bound_us - ANSWER_SLACK_US) / 1000);
