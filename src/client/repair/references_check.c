@@ -174,6 +174,7 @@ static int correct_count(struct check *check, const struct inode *inode, const c
 
 static int correct_some(struct check *check, const struct inode *inodes, size_t count)
 {
+    CHECK(count > 0 && count <= COUNTS_AT_ONCE);
     struct name_key keys[COUNTS_AT_ONCE];
     struct cairn_request gets[COUNTS_AT_ONCE];
     struct cairn_result stored[COUNTS_AT_ONCE];
