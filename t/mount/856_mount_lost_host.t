@@ -19,11 +19,22 @@ sub host_of { my ($node) = @_; return 'h' . $node % 3 }
 my $cluster = Cairn::Cluster->new(nodes => 9, args => [qw(--partitions 16)], start => 0, timeout => '60s');
 $cluster->start($_, '--host', host_of($_)) for $cluster->nodes;
 $cluster->wait_ready;
+
+sub partitions { return @{ decode_json(($cluster->cairn(qw(partition list -o json)))[1]) } }
 wait_until('each partition to be on all hosts', sub {
-    my $partitions = decode_json(($cluster->cairn(qw(partition list -o json)))[1]);
-    return !grep { uniq(map { host_of($_->{node} =~ s/^n//r) } @{ $_->{replicas} }) != 3 } @$partitions;
+    return !grep { $_->{moving} || uniq(map { host_of(s/^n//r) } @{ $_->{members} }) != 3 } partitions();
 }, 120);
 $cluster->wait_settled;
+
+# After a move that is called off, the topology has a new id for the member that stays.
+my ($stays) = grep { host_of($_) eq 'h1' } map {s/^n//r} @{ (partitions())[1]{members} };
+my @nodes = map {"n$_"} $stays, ($stays + 3) % 9;
+for ([qw(topology pause)], [qw(partition move 1), @nodes], [qw(partition move 1), reverse @nodes],
+    [qw(topology pause --undo)])
+{
+    my ($exit, undef, $errors) = $cluster->cairn(@$_);
+    $exit eq '0' or die "@$_: $errors";
+}
 
 my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=60s');
 my ($file) = make_tree($mount, 'tree', 1, 1);

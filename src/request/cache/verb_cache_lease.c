@@ -68,7 +68,9 @@ static uint32_t count_spare(const struct request *request)
 }
 
 /* Whether the replica is a member of its group, whose members are on exactly the nodes that the
- * topology names, with no change under way. */
+ * topology names, with no change under way. Replica ids are not compared: a member whose move was
+ * called off keeps its id, although the topology has a new one. A node has only one replica of a
+ * group, so the holder's count of nodes is a count of members. */
 static bool votes_as_planned(const struct replica *replica, const struct topology_partition *plan)
 {
     const struct raft *raft = replica_raft(replica);
@@ -78,8 +80,7 @@ static bool votes_as_planned(const struct replica *replica, const struct topolog
     for (int i = 0; i < members->count; i++) {
         is_member |= members->items[i].id == raft->config.self;
         for (int j = 0; j < plan->replica_count; j++) {
-            planned += members->items[i].id == plan->replicas[j].id &&
-                       members->items[i].node == plan->replicas[j].node_id;
+            planned += members->items[i].node == plan->replicas[j].node_id;
         }
     }
     return is_member && !raft->is_suspect && members->index <= raft->commit &&
