@@ -7,6 +7,7 @@
 #include "catalog/pg_language.h"
 #include "catalog/pg_proc.h"
 #include "nodes/nodeFuncs.h"
+#include "optimizer/optimizer.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
@@ -99,4 +100,44 @@ static bool varies(Node *node, void *arg)
 bool effects_is_fixed(Node *expression)
 {
     return !varies(expression, NULL);
+}
+
+static bool is_addition(Oid operator_id)
+{
+    const char *name = operator_id < FirstNormalObjectId ? get_opname(operator_id) : NULL;
+
+    return name != NULL && (strcmp(name, "+") == 0 || strcmp(name, "-") == 0);
+}
+
+static bool exceeds_addition(Node *node, void *arg)
+{
+    if (node == NULL || !contain_var_clause(node)) {
+        return false;
+    }
+    switch (nodeTag(node)) {
+    case T_List:
+    case T_TargetEntry:
+    case T_RelabelType:
+    case T_Var:
+        break;
+    case T_OpExpr:
+        if (!is_addition(((OpExpr *)node)->opno)) {
+            return true;
+        }
+        break;
+    case T_FuncExpr:
+        if (((FuncExpr *)node)->funcformat != COERCE_IMPLICIT_CAST ||
+            ((FuncExpr *)node)->funcid >= FirstNormalObjectId) {
+            return true;
+        }
+        break;
+    default:
+        return true;
+    }
+    return expression_tree_walker(node, exceeds_addition, NULL);
+}
+
+bool effects_only_adds(Node *expression)
+{
+    return !exceeds_addition(expression, NULL);
 }

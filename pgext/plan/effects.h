@@ -21,5 +21,8 @@ extern enum effects effects_of_statement(PlannerInfo *root);
 /* Returns true if the expression gives the same result for the same row whenever the transaction
  * evaluates it, and runs no code that a user has defined. */
 extern bool effects_is_fixed(Node *expression);
+/* Returns true if the expression only copies the row's columns, adds them or subtracts them. Their
+ * values then cannot cause an error other than an overflow, or any other effect. */
+extern bool effects_only_adds(Node *expression);
 
 #endif

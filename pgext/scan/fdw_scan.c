@@ -19,6 +19,7 @@
 #include "pgext/scan/scan_state.h"
 #include "pgext/cluster/as_of.h"
 #include "pgext/cluster/connection.h"
+#include "pgext/plan/effects.h"
 #include "pgext/plan/fdw_plan.h"
 #include "pgext/plan/index_plan.h"
 #include "pgext/row/key_filter.h"
@@ -170,21 +171,29 @@ static void find_table(ForeignScanState *node, struct scan_state *state)
     table_close(relation, NoLock);
 }
 
-/* Does the statement do nothing but change the one row that this scan reads by its key? A BEFORE
- * trigger could skip an outdated row, which COMMIT would then not check. */
+/* Returns true if a row's values decide whether the table shows it, or accepts a change of it. */
+static bool judges_rows(Relation relation, const struct table *table)
+{
+    const TupleConstr *constraints = RelationGetDescr(relation)->constr;
+
+    return relation->trigdesc != NULL || table->skips_values ||
+           (constraints != NULL &&
+            (constraints->num_check > 0 || constraints->has_generated_stored));
+}
+
+/* Does the statement do nothing but change the one row that this scan reads by its key? That row
+ * may then be outdated, because COMMIT checks its version. Nothing would check a row that was
+ * skipped, returned to the client, or refused with an error. */
 static bool is_of_change_alone(ForeignScanState *node, const struct scan_state *state)
 {
-    Plan *top = node->ss.ps.state->es_plannedstmt->planTree;
-    Relation relation = node->ss.ss_currentRelation;
-    const TriggerDesc *triggers = relation != NULL ? relation->trigdesc : NULL;
+    const Plan *plan = node->ss.ps.plan;
+    const ModifyTable *top = (const ModifyTable *)node->ss.ps.state->es_plannedstmt->planTree;
 
-    if (triggers != NULL &&
-        (triggers->trig_update_before_row || triggers->trig_delete_before_row)) {
-        return false;
-    }
-    return state->handle != 0 && state->strategy == STRATEGY_POINT &&
-           node->ss.ps.plan->qual == NIL && IsA(top, ModifyTable) &&
-           outerPlan(top) == node->ss.ps.plan && !IsolationUsesXactSnapshot();
+    return state->handle != 0 && state->strategy == STRATEGY_POINT && plan->qual == NIL &&
+           IsA(top, ModifyTable) && outerPlan(top) == plan && !IsolationUsesXactSnapshot() &&
+           top->returningLists == NIL && top->withCheckOptionLists == NIL &&
+           !judges_rows(node->ss.ss_currentRelation, state->table) &&
+           effects_only_adds((Node *)plan->targetlist);
 }
 
 void scan_begin(ForeignScanState *node, int eflags)
