@@ -1,6 +1,7 @@
 #!/usr/bin/perl
 # Shows what the releases before 0.4.0 do with fewer than 16 partitions: their clients work, and
 # their nodes can neither found such a cluster nor join it. Nor can a node with --feature-level-max.
+# Those clients do not know the limit on a transaction's keys, so the nodes enforce it.
 #
 # Tier: gate
 use strict;
@@ -27,6 +28,11 @@ for my $partitions (1, 2) {
         is((run_command([ @cairn, 'ls', "$release/" ]))[1], join('', map {"$_\n"} @keys),
             'and lists them');
     }
+    my ($exit, undef, $error) = run_command(
+        [ "$bin{'17da73e4'}/cairn", qw(--timeout 60s --endpoints), $cluster->endpoints, 'txn' ],
+        input => join('', map {"put n/$_ x\n"} 0 .. 400_000 * $partitions), timeout => 120);
+    like("$exit $error", qr/^[1-9].*limit/, 'over 400,000 keys in a partition are refused');
+    is(must($cluster, qw(ls n/)), '', 'and none is written or locked');
     next if $partitions == 1;
     $cluster->program(2, "$bin{'17da73e4'}/cairnd");
     $cluster->join_node(2);

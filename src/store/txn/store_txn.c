@@ -536,6 +536,22 @@ static bool has_range(struct span items)
     return false;
 }
 
+/* The limit of client/txn/stage.c, which clients before 0.4.0 do not know. A cluster with so few
+ * partitions has always had LEVEL_0_4, so all its replicas decide alike. */
+static bool has_too_many_items(const struct store_replica *replica, struct span items)
+{
+    enum { FEW_ITEMS_MAX = 400 * 1000 };
+    struct batch_item item;
+    size_t count = 0;
+    if (items.size <= FEW_ITEMS_MAX || store_partition_count(replica) >= LIMIT_PARTITIONS_BASE) {
+        return false;
+    }
+    while (count <= FEW_ITEMS_MAX && batch_next(&items, &item)) {
+        count++;
+    }
+    return count > FEW_ITEMS_MAX;
+}
+
 static int apply_part(struct store_replica *replica, uint64_t index, const struct command *command,
                       struct blob *payload, struct store_result *result, struct err *err)
 {
@@ -577,6 +593,11 @@ static int apply_part(struct store_replica *replica, uint64_t index, const struc
     struct span items =
         whole ? span_of(value.data + TXN_PART_HEAD_BYTES + 4, value.size - TXN_PART_HEAD_BYTES - 4)
               : part.items;
+    if (has_too_many_items(replica, items)) {
+        result->status = ERR_LIMIT; /* home stays open, for the abort that follows */
+        blob_unref(whole);
+        return 0;
+    }
     uint64_t version = result->version;
     rc = make_plan(replica, index, command, items, false, part.stage != TXN_PREPARE, &plan, result,
                    err);
