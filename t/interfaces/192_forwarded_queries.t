@@ -63,7 +63,15 @@ for my $query ('SELECT w, count(*), sum(v) FROM TABLE GROUP BY w ORDER BY w',
     is(sql($query =~ s/TABLE/t/r), sql($query =~ s/TABLE/here/r), "in several pages: $query");
 }
 
-for my $client ([ 'the command line', sub { cairn(qw(scan t/ --where), 'email = "user77"') } ],
+# The fields of the KeyRange are 1 (prefix) and 95 (where).
+sub grpc_scan {
+    my $range = pack 'C C/a* a2 C/a*', 10, 't/', "\xfa\x05", 'email = "user77"';
+    return (run_command([ qw(curl -s --http2-prior-knowledge -H content-type:application/grpc --data-binary @-),
+        "http://127.0.0.1:$http/cairn.v1.KV/Scan" ], input => pack 'C N/a*', 0, $range))[1];
+}
+
+for my $client ([ gRPC => \&grpc_scan ],
+    [ 'the command line', sub { cairn(qw(scan t/ --where), 'email = "user77"') } ],
     [ 'HTTP', sub { (run_command([ qw(curl -sG --data-urlencode), 'where=email = "user77"', "http://127.0.0.1:$http/v1/kv?prefix=t/" ]))[1] } ]) {
     my $before = far('index_scans');
     is(join(' ', $client->[1]->() =~ m{\bt/(\d+)}g), 77, "$client->[0] finds a row");
