@@ -1,4 +1,4 @@
-/* IOCTL: the registration of `cairn run` (fsformat/run_ioctl.h), and the reports of `cairn lock`
+/* IOCTL: the requests of `cairn run` (fsformat/run_ioctl.h), and the reports of `cairn lock`
  * (fsformat/lock_ioctl.h). */
 #include <errno.h>
 
@@ -7,6 +7,8 @@
 #include "fsformat/run_ioctl.h"
 #include "fuse/file/data.h"
 #include "fuse/file/former.h"
+#include "fuse/file/unlinks.h"
+#include "fuse/file/writeback.h"
 #include "fuse/sys/process.h"
 #include "handlers.h"
 
@@ -24,6 +26,14 @@ static int register_run(fuse_req_t request, const struct run_registration *given
     }
     memcpy(label.text, text.data, text.size);
     return runs_register(&mount->runs, caller->pid, caller->uid, given->pid, &label);
+}
+
+static void settle_unlinks(struct op *op, int error)
+{
+    if (!op_failed(op, error) && !op_await_unlinks_within(op, "", 0, settle_unlinks)) {
+        fuse_reply_ioctl(op->request, 0, NULL, 0);
+        op_free(op);
+    }
 }
 
 static void closed_files_settled(void *arg, int error)
@@ -82,6 +92,10 @@ void ops_ioctl(fuse_req_t request, fuse_ino_t number, unsigned command, void *ar
     struct run_registration given;
     struct lock_report report;
     int error = ENOTTY;
+    if (command == RUN_IOCTL_SETTLE) {
+        op_await_writeback(OP_START(struct op, request, NULL), settle_unlinks);
+        return;
+    }
     if (command == RUN_IOCTL_REGISTER && in_size == sizeof given) {
         memcpy(&given, in, sizeof given);
         error = register_run(request, &given);

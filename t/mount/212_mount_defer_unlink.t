@@ -95,6 +95,20 @@ sub leave_pending {
     is(read_bytes($there->path('again/f')), 'new', 'and the new file stays');
 }
 
+{
+    $cluster->cairn(qw(history keep reported/ --for 1h));
+    remount('writeback,timeout=30s');
+    fill('reported', 'f');
+    stat $mount->path('reported/f') for 1 .. 20;
+    $cluster->host_link(1, ms => 200);
+    for ([ 'unlink f', '1 deleted' ], [ 'mkdir new && echo x > new/f', '2 created' ]) {
+        my ($script, $total) = @$_;
+        my (undef, undef, $report) = $cluster->cairn(qw(run -- sh -c),
+            'cd "$0" && ' . $script, $mount->path('reported'));
+        like($report, qr/: $total\n/, "cairn run waits before it reports `$script`");
+    }
+}
+
 # --- A delete that fails
 {
     leave_pending('raced');

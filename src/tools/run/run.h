@@ -22,6 +22,8 @@ bool run_find_directory(struct run *run);
 /* Registers this process with the host's mounts of the cluster. Only a failure with the working
  * directory's mount is an error; others are warnings. */
 bool run_register(const struct run *run);
+/* Waits until those mounts have stored what their programs were not made to wait for. */
+bool run_settle(const struct run *run);
 
 /* --- run_job.c */
 

@@ -40,16 +40,21 @@ bool run_find_directory(struct run *run)
 }
 
 /* Returns 0 or an errno. */
-static int register_at(const char *directory, const char *label)
+static int ask_mount(const char *directory, unsigned long command, void *argument)
 {
-    struct run_registration registration = { .pid = getpid() };
-    snprintf(registration.label, sizeof registration.label, "%s", label);
     int fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int error = fd < 0 || ioctl(fd, RUN_IOCTL_REGISTER, &registration) != 0 ? errno : 0;
+    int error = fd < 0 || ioctl(fd, command, argument) != 0 ? errno : 0;
     if (fd >= 0) {
         close(fd);
     }
     return error;
+}
+
+static int register_at(const char *directory, const char *label)
+{
+    struct run_registration registration = { .pid = getpid() };
+    snprintf(registration.label, sizeof registration.label, "%s", label);
+    return ask_mount(directory, RUN_IOCTL_REGISTER, &registration);
 }
 
 static const char *explain(int error)
@@ -104,4 +109,22 @@ bool run_register(const struct run *run)
         }
     }
     return true;
+}
+
+bool run_settle(const struct run *run)
+{
+    bool is_settled = true;
+    for (size_t i = 0; i < run->mounts.count; i++) {
+        const struct mount_path_entry *mount = &run->mounts.entries[i];
+        /* The command may have removed the working directory, so this asks at the mountpoint. Other
+         * errors than a timeout or a signal come from a mount that is older, gone or private. */
+        int error =
+            is_of_cluster(run, mount) ? ask_mount(mount->mountpoint, RUN_IOCTL_SETTLE, NULL) : 0;
+        if (error == EIO || error == EINTR) {
+            ctl_warn("%s has not stored all changes yet; to wait for them, run: sync %s",
+                     mount->mountpoint, mount->mountpoint);
+            is_settled = false;
+        }
+    }
+    return is_settled;
 }

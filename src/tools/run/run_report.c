@@ -431,7 +431,7 @@ static void print_json(const struct report *report, const char *undo)
 
 void run_report(const struct run *run)
 {
-    struct report report = { .run = run };
+    struct report report = { .run = run, .is_incomplete = !run_settle(run) };
     snprintf(report.by, sizeof report.by, AUTHOR_BY_LABEL "%s", run->label);
     struct cairn_history_report *catalog = past_catalog(run->ctl);
     size_t rule_count = catalog ? catalog->rule_count : 0, count = 0;
