@@ -71,9 +71,14 @@ $cluster->wait_back;
 wait_until('the repair', sub { counters_of($cluster, 3)->{replicas_repaired} >= 1 }, 60);
 wait_until('the replaced files and the orphans to go', sub { is_at_rest(3, $CHUNKS) }, 60);
 ok(!grep({ -e } @orphans), 'the scrub has a lost file repaired, and orphans are removed');
-my (undef, $read) =
-  $cluster->cairn('--endpoints', $cluster->address(3), qw(--consistency stale get large));
+
+# A stale read may go to any replica that runs.
+$cluster->wait_healthy(60);
+$cluster->stop($_) for 1, 2;
+my (undef, $read) = $cluster->cairn(qw(--consistency stale get large));
 is(md5_hex($read), md5_hex($value), 'n3 returns what was stored');
+$cluster->start($_) for 1, 2;
+$cluster->wait_back;
 
 is(($cluster->cairn(qw(del large)))[0], 0, 'the value is deleted');
 for my $n ($cluster->nodes) {
