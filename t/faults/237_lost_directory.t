@@ -38,12 +38,13 @@ sub keys_in_backup {
     my $backup = $cluster->folder . '/backup';
     my ($exit, undef, $err) = $cluster->cairn('backup', $backup);
     if ($lost) {
-        like("$exit $err", qr/^1 .*left out: $lost:.*has all other keys/s, 'a backup names what it lacks, and fails');
+        like("$exit $err", qr/^1 .*left out: $lost: [^\n]*data directory.*has all other keys/s, 'a backup names what it lacks, and fails');
     } else {
         is($exit, 0, 'a backup succeeds') or diag $err;
     }
     ($exit, undef, $err) = $target->cairn('restore', $backup);
     is($exit, 0, 'and can be restored') or diag $err;
+    like($err, qr/left out: $lost: .*data directory/, 'which names the value and the cause') if $lost;
     return scalar(() = ($target->cairn('ls', 'k/'))[1] =~ /^k/mg);
 }
 

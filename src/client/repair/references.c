@@ -20,6 +20,7 @@ static const struct {
     [FAULT_SHARED] = { "shared", "a recovery left this file under two keys, and it could not be "
                                  "copied; make room, stop its writers and run `cairn check`" },
     [FAULT_DUPLICATE] = { "duplicate", "another row has its value under a unique index" },
+    [FAULT_FILES] = { "files", "this large value was in a data directory that is lost" },
 };
 
 const char *fault_name(enum reference_fault fault)

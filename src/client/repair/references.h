@@ -39,11 +39,12 @@ enum reference_fault {
     FAULT_NAMES,     /* an inode that has lost all its links */
     FAULT_SHARED,    /* it shares chunks or an attribute list, and could not get a copy */
     FAULT_DUPLICATE, /* a row with the same value as another under a unique index */
+    FAULT_FILES,     /* a large value whose chunk files went with the nodes' data directories */
 };
 
 static inline bool fault_is_unreadable(enum reference_fault fault)
 {
-    return fault == FAULT_INODE || fault == FAULT_CHUNKS;
+    return fault == FAULT_INODE || fault == FAULT_CHUNKS || fault == FAULT_FILES;
 }
 
 /* Returns a word for programs, and a phrase for people. */

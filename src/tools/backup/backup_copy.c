@@ -311,7 +311,7 @@ static int note_broken(struct copying *copying, struct span key, const struct ca
     int status = references_probe_record(copy->cairn, key, meta, copy->snapshot, &fault);
     if (status == ERR_IO && may_be_lost) {
         ++*copy->unreadable;
-        fault = FAULT_CHUNKS;
+        fault = FAULT_FILES;
         status = 0;
     }
     if (status != 0 || fault == FAULT_NONE) {
@@ -556,7 +556,8 @@ static int name_broken(void *ctx, struct span body, struct err *err)
     struct naming *naming = ctx;
     struct span key = span_of(body.data + 1, body.size - 1);
     if (span_has_prefix(key, naming->prefix)) {
-        broken_name_key(key, body.data[0] == FAULT_INODE ? FAULT_INODE : FAULT_CHUNKS);
+        enum reference_fault fault = body.data[0];
+        broken_name_key(key, fault_is_unreadable(fault) ? fault : FAULT_CHUNKS);
         naming->has_named = true;
     }
     return 0;
