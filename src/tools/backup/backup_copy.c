@@ -83,7 +83,20 @@ static int add_value(struct copying *copying, struct span key, const struct cair
     return layer_add_value(copying->copy.writer, key, meta, value, copying->copy.err);
 }
 
-static int copy_range(struct copying *copying, struct cairn_content *content,
+/* Prints which value stops the backup. An error in copy.err would blame the backup's directory. */
+static void name_if_damaged(struct copying *copying, struct span key, int64_t status)
+{
+    char text[PAST_KEY_TEXT_BYTES];
+    if (status == ERR_CORRUPT) {
+        progress_end(copying->copy.progress);
+        fprintf(stderr,
+                "cairn: cannot read the value of %s, which is damaged on the nodes; write or "
+                "delete that key to back up the others\n",
+                ctl_escape(key.data, key.size, text, sizeof text));
+    }
+}
+
+static int copy_range(struct copying *copying, struct cairn_content *content, struct span key,
                       struct layer_range range)
 {
     int status = 0;
@@ -91,6 +104,7 @@ static int copy_range(struct copying *copying, struct cairn_content *content,
         uint64_t left = range.size - done;
         size_t size = left < sizeof copying->chunk ? left : sizeof copying->chunk;
         int64_t got = cairn_content_read(content, range.offset + done, copying->chunk, size);
+        name_if_damaged(copying, key, got);
         status = got < 0               ? (int)got
                  : (size_t)got != size ? ERR_PROTOCOL
                  : follow_is_over()    ? CAIRN_CANCELLED
@@ -173,7 +187,7 @@ static int add_large(struct copying *copying, struct span key, const struct cair
     const struct layer_range *ranges = packed.size ? (void *)packed.data : &whole;
     size_t count = packed.size / sizeof *ranges;
     for (size_t i = 0; i < count && status == 0; i++) {
-        status = ranges[i].is_hole ? 0 : copy_range(copying, content, ranges[i]);
+        status = ranges[i].is_hole ? 0 : copy_range(copying, content, key, ranges[i]);
     }
     if (status == 0) {
         bool has_ranges = is_patch || has_holes;
@@ -309,6 +323,7 @@ static int note_broken(struct copying *copying, struct span key, const struct ca
         return 0;
     }
     int status = references_probe_record(copy->cairn, key, meta, copy->snapshot, &fault);
+    name_if_damaged(copying, key, status);
     if (status == ERR_IO && may_be_lost) {
         ++*copy->unreadable;
         fault = FAULT_FILES;
