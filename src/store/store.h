@@ -346,6 +346,9 @@ uint64_t store_stored_bytes(const struct store *store);
 /* Searches all chunk files in the background, and removes those that nothing refers to. Call it
  * once the replicas are open, and then rarely: the files of dropped chunks are removed without it. */
 void store_sweep_chunk_files(struct store *store);
+/* Looks for a few chunk files of each replica, and marks it as damaged if one is missing. This
+ * reveals a store that was copied without them. It blocks; call it before the first flush. */
+void store_sample_chunk_files(struct store *store);
 /* An upper estimate of the chunks that wait to be freed (store_large.c). */
 uint64_t store_replaced_bytes(const struct store *store);
 /* How much of the map is kept by images and a scrub: pages that flushes replaced since they were opened. */

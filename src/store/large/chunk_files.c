@@ -38,6 +38,7 @@ enum {
     COUNT_KEY_BYTES = 1 + SESSION_KEY_PREFIX_BYTES,
     COUNT_BYTES = 12,
     NAME_BYTES = 128,
+    SAMPLE_SHARDS = 64, /* a start looks for one file of a replica in so many shards */
 };
 
 /* --- Names */
@@ -233,6 +234,71 @@ int chunk_writer_count(struct chunk_writer *writer, MDB_txn *txn, const struct s
 uint64_t store_chunk_file_bytes(const struct store *store)
 {
     return store->chunk_files->bytes;
+}
+
+/* --- The sample at a start */
+
+/* Looks for the file of the first reference from that shard on. Errors of LMDB are left to the
+ * scrub. */
+static void sample_from(struct store_replica *replica, MDB_cursor *cursor, uint8_t shard)
+{
+    const struct chunk_files *files = replica->store->chunk_files;
+    struct store_name name = store_replica_name(replica);
+    uint8_t first[SESSION_KEY_PREFIX_BYTES + 2];
+    store_name_sessions(&name, first);
+    first[SESSION_KEY_PREFIX_BYTES] = STORE_STATE_CHUNK;
+    first[SESSION_KEY_PREFIX_BYTES + 1] = shard;
+    struct span prefix = span_of(first, SESSION_KEY_PREFIX_BYTES + 1);
+    MDB_val at = val_of(span_of(first, sizeof first));
+    MDB_val stored;
+    for (int rc = mdb_cursor_get(cursor, &at, &stored, MDB_SET_RANGE);
+         rc == 0 && span_has_prefix(span_of_val(at), prefix);
+         rc = mdb_cursor_get(cursor, &at, &stored, MDB_NEXT)) {
+        struct span key = span_of((const uint8_t *)at.mv_data + SESSION_KEY_PREFIX_BYTES,
+                                  at.mv_size - SESSION_KEY_PREFIX_BYTES);
+        struct chunk_file file;
+        if (chunk_file_unpack(key, span_of_val(stored), &file)) {
+            char *path = path_of(files, &name, key, file.index);
+            struct env_file_id id;
+            struct err err;
+            if (env_file_identify(files->env, path, &id, &err) != 0) {
+                store_replica_mark_damaged(replica, err.text);
+            }
+            mem_free(path);
+            return;
+        }
+    }
+}
+
+/* The groups begin at different shards, so that together they cover many. */
+static void sample_replica(struct store_replica *replica, MDB_cursor *cursor)
+{
+    sample_from(replica, cursor, 0);
+    for (unsigned shard = replica->group % SAMPLE_SHARDS; shard < CHUNK_SHARDS;
+         shard += SAMPLE_SHARDS) {
+        sample_from(replica, cursor, (uint8_t)shard);
+    }
+}
+
+void store_sample_chunk_files(struct store *store)
+{
+    MDB_txn *txn;
+    MDB_cursor *cursor;
+    if (store->chunk_files->bytes == 0 || mdb_txn_begin(store->env, NULL, MDB_RDONLY, &txn) != 0) {
+        return;
+    }
+    if (mdb_cursor_open(txn, store->state, &cursor) == 0) {
+        LIST_FOR(link, &store->replicas)
+        {
+            struct store_replica *replica = container_of(link, struct store_replica, link);
+            struct store_name name = store_replica_name(replica);
+            if (!replica->is_damaged && chunk_files_count(txn, store->meta, &name) > 0) {
+                sample_replica(replica, cursor);
+            }
+        }
+        mdb_cursor_close(cursor);
+    }
+    mdb_txn_abort(txn);
 }
 
 /* --- The log's files */
