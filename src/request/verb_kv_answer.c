@@ -45,7 +45,10 @@ static int read_store(struct operation *operation, struct replica *replica, stru
         return read_notes(operation, store, err);
     }
     if (operation->space == CAIRN__V1__SPACE__CHUNKS) {
-        return store_chunk_get(store, operation->key, &operation->record, err);
+        uint64_t began_us = env_now_us(operation->request->host->env);
+        int status = store_chunk_get(store, operation->key, &operation->record, err);
+        outflow_note_read(operation->request, began_us);
+        return status;
     }
     if (kv_is_follow(operation)) {
         return kv_follow_read(operation, store, err);
@@ -168,6 +171,11 @@ static size_t read_records(struct request *request, size_t room, int refusal)
  * that do not fit in one frame get ERR_LIMIT, and the asker then reads them one by one. */
 static bool read_in_turn(struct request *request)
 {
+    if (request->operation_count > 0 && request->operations[0].state == OPERATION_READABLE &&
+        request->operations[0].space == CAIRN__V1__SPACE__CHUNKS && outflow_is_resting(request) &&
+        outflow_wait(request)) {
+        return false; /* also a get of a chunk's metadata reads its file */
+    }
     size_t bytes = read_records(request, OUTFLOW_SMALL_BYTES, 0);
     if (bytes <= OUTFLOW_TINY_BYTES || outflow_is_small(request, bytes)) {
         return true;

@@ -7,9 +7,10 @@
  *   not 0: fdatasync, fsync and msync of the store hang until it is 0; LMDB's file, that is, and its map
  *   a step of a compaction (enum below), at which the process kills itself or waits
  *   offset of CLOCK_MONOTONIC, µs     only for a test that must skip a long wait; it may only grow
+ *   delay before pread of one of the store's chunk files, µs
  *
  * The delays model a device with long latencies (a full write cache, a neighbour's load): each call of each thread waits by itself.
- * They do not model a limited bandwidth, nor reads from a slow device. */
+ * They do not model a limited bandwidth, nor other reads from a slow device. */
 #include <dlfcn.h>
 #include <fcntl.h>
 #include <signal.h>
@@ -25,7 +26,7 @@
 #include <unistd.h>
 
 struct shim {
-    volatile int64_t clock_us, sync_us, write_us, store_hangs, compaction, uptime_us;
+    volatile int64_t clock_us, sync_us, write_us, store_hangs, compaction, uptime_us, chunk_read_us;
 };
 
 enum {
@@ -70,13 +71,19 @@ static void hang(void)
     }
 }
 
+static const char *path_of(int fd, char path[static 4096])
+{
+    char link[32];
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    ssize_t size = readlink(link, path, 4095);
+    path[size > 0 ? size : 0] = 0;
+    return path;
+}
+
 static int is_named(int fd, const char *wanted)
 {
-    char link[32], path[4096];
-    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-    ssize_t size = readlink(link, path, sizeof path - 1);
-    path[size > 0 ? size : 0] = 0;
-    const char *name = strrchr(path, '/');
+    char path[4096];
+    const char *name = strrchr(path_of(fd, path), '/');
     return name && strcmp(name, wanted) == 0;
 }
 
@@ -155,6 +162,26 @@ int msync(void *memory, size_t size, int flags)
     wait_us(shim->sync_us);
     hang();
     return NEXT(msync)(memory, size, flags);
+}
+
+static void before_read(int fd)
+{
+    char path[4096];
+    if (shim && shim->chunk_read_us > 0 && strstr(path_of(fd, path), "/store/chunks/")) {
+        wait_us(shim->chunk_read_us);
+    }
+}
+
+ssize_t pread(int fd, void *bytes, size_t size, off_t offset)
+{
+    before_read(fd);
+    return NEXT(pread)(fd, bytes, size, offset);
+}
+
+ssize_t pread64(int fd, void *bytes, size_t size, off64_t offset)
+{
+    before_read(fd);
+    return NEXT(pread64)(fd, bytes, size, offset);
 }
 
 ssize_t pwrite(int fd, const void *bytes, size_t size, off_t offset)

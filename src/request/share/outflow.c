@@ -55,6 +55,12 @@ static void add_unsent(struct outflow *outflow, struct request_origin *origin, s
     }
 }
 
+/* O1, O7 */
+static bool has_turn(const struct outflow *outflow, uint64_t now_us)
+{
+    return outflow->turn_bytes < OUTFLOW_TURN_BYTES && now_us >= outflow->rest_until_us;
+}
+
 /* O2 */
 static bool has_window(struct request_origin *origin)
 {
@@ -122,9 +128,23 @@ bool outflow_admits(const struct request *request)
     if (!origin || !origin->outflow.is_paced || outflow->serving == request) {
         return origin != NULL;
     }
-    return list_is_empty(&origin->outflow.queue) && outflow->turn_bytes < OUTFLOW_TURN_BYTES &&
-           has_window(origin) && has_memory(outflow, origin) &&
-           has_paid(request, env_now_us(request->host->env));
+    uint64_t now_us = env_now_us(request->host->env);
+    return list_is_empty(&origin->outflow.queue) && has_turn(outflow, now_us) &&
+           has_window(origin) && has_memory(outflow, origin) && has_paid(request, now_us);
+}
+
+void outflow_note_read(const struct request *request, uint64_t began_us)
+{
+    uint64_t now_us = env_now_us(request->host->env);
+    if (now_us - began_us >= OUTFLOW_SLOW_READ_US) {
+        outflow_of(request)->rest_until_us = now_us + (now_us - began_us) / 4;
+    }
+}
+
+bool outflow_is_resting(const struct request *request)
+{
+    return request->origin && request->origin->outflow.is_paced &&
+           env_now_us(request->host->env) < outflow_of(request)->rest_until_us;
 }
 
 bool outflow_wait(struct request *request)
@@ -293,7 +313,7 @@ static void begin_turn(struct env_timer *timer)
     uint64_t now_us = env_now_us(outflow->requests->host.env);
     size_t count = measure(outflow, now_us);
     outflow->turn_bytes = 0;
-    for (size_t idle = 0; idle < count && outflow->turn_bytes < OUTFLOW_TURN_BYTES;) {
+    for (size_t idle = 0; idle < count && has_turn(outflow, now_us);) {
         struct list *first = list_take_first(&outflow->origins);
         list_append(&outflow->origins, first);
         struct request *request = find_next(outflow, origin_at(first), now_us);
@@ -304,6 +324,9 @@ static void begin_turn(struct env_timer *timer)
             request->handler->look_again(request);
             outflow->serving = NULL;
         }
+    }
+    if (now_us < outflow->rest_until_us) {
+        arm(outflow, 0, now_us);
     }
 }
 
