@@ -129,7 +129,9 @@ bool kv_forward_to(struct request *request, struct peer_link *link, size_t first
     if (!marked) {
         return false;
     }
-    for (size_t i = first; i < request->operation_count; i++) {
+    /* The choice depends on the clock, so it could now differ even for the first. */
+    marked[count++] = &request->operations[first];
+    for (size_t i = first + 1; i < request->operation_count; i++) {
         struct operation *operation = &request->operations[i];
         int status;
         if (operation->state == OPERATION_NEW && kv_choose_link(operation, &status) == link) {

@@ -387,8 +387,9 @@ static bool forward_parts(struct request *request, struct peer_link *link, size_
     for (size_t i = first; i < scan->part_count; i++) {
         struct scan_part *part = &scan->parts[i];
         int status;
+        /* The choice depends on the clock, so it could now differ even for the first. */
         if (part->state == PART_NEW && part->is_linearizable == is_linearizable &&
-            choose_link(part, &status) == link) {
+            (i == first || choose_link(part, &status) == link)) {
             message.groups[message.n_groups++] = part->group;
             part->state = PART_FORWARDED;
         }

@@ -10,6 +10,7 @@
 #include <cmocka.h>
 
 #include "request/request_private.h"
+#include "request/verb_kv_private.h"
 #include "wire/message.h"
 
 enum {
@@ -335,6 +336,31 @@ static void who_does_not_lead_says_who_does(void **state)
     assert_int_equal(groups_leader(&fixture->groups, GROUP), LEADER);
 }
 
+/* A primary can become silent between the choice of its link and the forward. Here the second choice
+ * finds no link at all. The forward itself gets no memory, because the link has no connection. */
+static void a_forward_has_the_operation_that_chose_its_link(void **state)
+{
+    struct fixture *fixture = *state;
+    struct topology topology = { 0 };
+    struct peer_link link = { .slot = 0 };
+    struct mem_gates gates = { 0 };
+    fixture->groups.topology = &topology;
+    requests_add_peer(&fixture->requests, &link);
+    ask(fixture, VERB_SILENT, 1);
+    struct request *request = container_of(fixture->requests.all.next, struct request, link);
+    struct operation get = { .request = request, .group = GROUP, .state = OPERATION_NEW };
+    request->operations = &get;
+    request->operation_count = 1;
+    gates.of[MEM_REQUEST] = (struct mem_gate){ .refuse_in = 1 };
+    fixture->env.gates = &gates;
+
+    assert_false(kv_forward_to(request, &link, 0));
+    assert_int_equal(gates.of[MEM_REQUEST].refused, 1);
+    fixture->env.gates = NULL;
+    fixture->groups.topology = NULL;
+    request->operation_count = 0;
+}
+
 static void those_left_at_the_end_are_dropped(void **state)
 {
     struct fixture *fixture = *state;
@@ -370,6 +396,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(what_is_not_admitted_hears_why, setup, teardown),
         cmocka_unit_test_setup_teardown(who_does_not_lead_says_who_does, setup, teardown),
         cmocka_unit_test_setup_teardown(a_pending_request_counts_with_its_memory, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_forward_has_the_operation_that_chose_its_link, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(those_left_at_the_end_are_dropped, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
