@@ -30,6 +30,7 @@
 enum {
     RELOCKS_MAX = 5, /* how often lost locks on unique values are replaced */
     PAUSE_US = 20 * 1000,
+    ATOMIC_BYTES_MAX = 256 << 20, /* the default of write_bytes_max */
 };
 
 /* Why a commit is no transaction; each is told once per session. */
@@ -241,10 +242,29 @@ static bool send_all(struct commit *commit)
     return is_lone_write ? send_writes(commit) : commit_transact(commit, false);
 }
 
+/* A user accepts a commit in parts by raising write_bytes_max. A smaller commit can have too many
+ * rows, and must then fail. */
+static void refuse_small_split(const struct commit *commit)
+{
+    if (commit->applied == 0 &&
+        write_buffer_bytes(commit->connection->buffer) <= ATOMIC_BYTES_MAX) {
+        ereport(ERROR,
+                (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+                 errmsg("transaction writes or locks too many rows of server \"%s\"",
+                        commit->connection->server_name),
+                 errdetail("Nothing was applied. A commit has at most 320 MiB. With fewer than 16 "
+                           "partitions, it must have fewer than 400,000 rows in each."),
+                 errhint("Split the work into several transactions.")));
+    }
+}
+
 static bool send_parts(struct commit *commit)
 {
     bool has_transactions = commit->result.outcome == COMMIT_TOO_LARGE;
 
+    if (has_transactions) {
+        refuse_small_split(commit);
+    }
     move_refuse_piecemeal(commit->connection);
     tell_piecemeal(commit->connection, has_transactions ? PIECEMEAL_LARGE : PIECEMEAL_OLD);
     commit->result = (struct commit_result){ .outcome = COMMIT_READY };

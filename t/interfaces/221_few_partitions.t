@@ -118,6 +118,12 @@ for my $partitions (1, 4) {
         }
         check_limits($cluster, int((1 << 30) / $partitions / 6e6));
         check_interfaces($cluster, $http[ $other - 1 ]);
+        if ($partitions == 1) {
+            my (undef, undef, $error) = $postgres->run(
+                "INSERT INTO kv SELECT 'n/' || i, '' FROM generate_series(1, 400001) i", timeout => 240);
+            like($error, qr/^ERROR:  54000: .*too many rows/, 'SQL does not commit so many in parts');
+            is(must($cluster, qw(ls --limit 1 n/)), '', 'and writes none');
+        }
         must($cluster, 'backup', "$scratch/$partitions");
         $states{$partitions} = contents($cluster);
         $cluster->destroy;
