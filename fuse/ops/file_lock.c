@@ -27,8 +27,9 @@ struct locking {
     struct placing placing; /* begins with the operation */
     struct description *description;
     struct lock_request request;
-    bool is_upgrade; /* a blocking flock from shared to exclusive, on its first attempt */
-    int store_error; /* of an unlock */
+    struct data *journal; /* of a database that is being locked: a reference; or NULL */
+    bool is_upgrade;      /* a blocking flock from shared to exclusive, on its first attempt */
+    int store_error;      /* of an unlock */
 };
 
 #define LOCKING(op_) container_of(op_, struct locking, placing.op)
@@ -36,6 +37,7 @@ struct locking {
 
 static void locking_finish(struct op *op)
 {
+    data_close(LOCKING(op)->journal);
     data_close(LOCKING(op)->placing.data);
     holder_end_call(LOCKING(op)->request.locker);
 }
@@ -127,6 +129,29 @@ static void pages_reloaded(struct op *op, int error)
     path_visited(op, 0);
 }
 
+static void journal_refreshed(struct op *op, int error)
+{
+    if (error != 0 && error != ESTALE) {
+        prepared(op, error);
+    } else {
+        op_await_pages(op, LOCKING(op)->journal->inode, pages_reloaded);
+    }
+}
+
+static void refresh_journal(struct op *op, int error)
+{
+    struct locking *self = LOCKING(op);
+    struct data *journal = database_find_journal(self->description, &self->request.lock);
+    if (journal == NULL) {
+        pages_reloaded(op, error);
+        return;
+    }
+    data_ref(journal);
+    data_close(self->journal); /* of an earlier attempt */
+    self->journal = journal;
+    op_data(op, journal, DATA_REFRESH, journal_refreshed);
+}
+
 static void refresh(struct op *op, int error);
 
 static void refreshed(struct op *op, int error)
@@ -159,7 +184,7 @@ static void refreshed(struct op *op, int error)
         return;
     }
     pages_note_lock(description);
-    op_await_pages(op, working->inode, pages_reloaded);
+    op_await_pages(op, working->inode, refresh_journal);
 }
 
 /* Whether a store has failed in such a way that the changes may still be stored at any time. If

@@ -30,10 +30,13 @@
  *     verification. Under a cache lease that takes no request.
  * D7  Before its first verification, the mount read-locks the log in the file's region table. Other
  *     mounts find that lock through any hard link, and it makes their page faults fail (region.c).
+ * D8  The reserved lock on NAME also covers NAME-journal, which stays open while a query is running.
+ *     The journal is refreshed before that lock is granted, and stored before it is released.
  *
  * With locking_mode=EXCLUSIVE there may be no index. The first sync of the log then makes its
  * description a member in the stage BORROWING, which serves only D6 and D7. The same goes for a
  * rollback journal that has hard links. Other journals are found by their name, which costs nothing.
+ * That stage ends with SQLite's exclusive lock, because other hosts may then write the journal.
  *
  * SQLite itself orders the stores of the two files. Unless synchronous is OFF, it syncs the log
  * before a checkpoint, and NAME before it restarts or removes the log. */
@@ -120,6 +123,17 @@ void database_store_log(const struct description *description)
     if (log != NULL) {
         backlog_add(log, BACKLOG_UNATTENDED); /* releases wait for closed files */
     }
+    struct data *journal = is_writer ? find_sibling(description, "", "-journal") : NULL;
+    if (journal != NULL) {
+        backlog_add(journal, BACKLOG_UNATTENDED); /* D8 */
+    }
+}
+
+struct data *database_find_journal(const struct description *description, const struct lock *lock)
+{
+    bool is_reserved =
+        lock->is_write && lock->first == RESERVED_BYTE && lock->last == RESERVED_BYTE;
+    return is_reserved ? find_sibling(description, "", "-journal") : NULL;
 }
 
 void database_log_rival(const struct data *database, const struct lock *lock)
@@ -258,6 +272,16 @@ static struct ownership *borrow(struct description *log)
     ownership_join(self, log);
     ownership_enter(self, STAGE_BORROWING);
     return self;
+}
+
+static bool ends_borrowing(const struct ownership *self, const struct shm_call *call)
+{
+    const struct description *description = description_of(&call->file);
+    const struct flock *flock = &call->flock;
+    return self != NULL && self->stage == STAGE_BORROWING && self->database == description->data &&
+           description->locker != NULL && (description->locker->holds & HOLDS_WRITE_RANGE) &&
+           !call->is_test && flock->l_type != F_WRLCK && flock->l_start <= SHARED_FIRST &&
+           (flock->l_len == 0 || flock->l_len > SHARED_FIRST - flock->l_start);
 }
 
 void database_admit_sync(fuse_req_t request, struct shm_call *call)
@@ -589,6 +613,10 @@ void database_admit(fuse_req_t request, struct shm_call *call)
     const struct flock *flock = &call->flock;
     struct ownership *self = ownership_find(description->data);
     bool is_lock = flock->l_type != F_UNLCK;
+    if (ends_borrowing(self, call) && !self->is_lost) {
+        ownership_leave(MEMBER(self->members.next)->description, false); /* its only member */
+        self = NULL;
+    }
     if (is_lock && self != NULL && self->database != NULL && self->stage == STAGE_OWNING) {
         judge_files(self); /* a new connection may have opened other files by their names */
     }

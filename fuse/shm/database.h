@@ -9,8 +9,10 @@
 void database_admit(fuse_req_t request, struct shm_call *call);
 /* Passes an FSYNC to its handler. For a log, it first stores that and verifies the files (D6). */
 void database_admit_sync(fuse_req_t request, struct shm_call *call);
-/* Call it before a lock of the description is released or downgraded (D4). */
+/* Call it before a lock of the description is released or downgraded (D4, D8). */
 void database_store_log(const struct description *description);
+/* The open journal that must be refreshed before the description gets this lock (D8), or NULL. */
+struct data *database_find_journal(const struct description *description, const struct lock *lock);
 /* Logs which host has this lock on the database. */
 void database_log_rival(const struct data *database, const struct lock *lock);
 
