@@ -195,7 +195,7 @@ int node_open_cluster(struct node *node, struct err *err)
         node->data_watch = data_watch_new(node);
         status = node_follow_topology(node, err);
     }
-    if (status == 0 && !node->config.is_offline) { /* a recovery would give up such partitions */
+    if (status == 0) {
         store_sample_chunk_files(node->store);
     }
     rollback_sleep(node->recall);

@@ -43,8 +43,10 @@ is(md5_hex(must($cluster, qw(get large))), md5_hex($value), 'the value has survi
 
 $cluster->kill9($_) for $cluster->nodes;
 remove_tree($cluster->folder(1) . '/store/chunks');
-my ($exit, $out) = run_command([ bin('cairnd'), 'recover', '--accept-loss', $cluster->folder(1) ]);
+my ($exit, $out, $log) =
+  run_command([ bin('cairnd'), 'recover', '--accept-loss', $cluster->folder(1) ]);
 unlike("$exit $out", qr/^[^0]|LOST/, 'a recovery without the files gives up no partition');
+like($log, qr{/store/chunks/\S+: No such file}, 'but names missing files');
 $cluster->start(1);
 $cluster->wait_ready;
 is(scalar(() = must($cluster, qw(ls k/)) =~ /^k/mg), 100, 'and keeps the small values');
