@@ -36,6 +36,7 @@ enum {
     FORM_MAX_US = 30 * SECOND_US,
     HISTORY_MAX_US = 60 * SECOND_US, /* until history that nothing needs is trimmed */
     CHUNKS_MAX_US = 60 * SECOND_US,  /* uploads that were left alone, and rounds of a few notes */
+    SWEEP_STEPS = 2 * 256,           /* each shard twice, because a scrub may pin a file at first */
     ANSWERS_MAX_US = 20 * SECOND_US, /* clients' deadlines are shorter */
     LEFT_MAX_US =
         5 * SECOND_US / 2,       /* then clients give links up that owe answers: all forgotten */
@@ -910,8 +911,8 @@ static void live(struct world *world)
         world_judge_chunks(world);
     }
     if (world->report->violations == 0 && world->nodes[0].env->has_chunk_files) {
-        expect(world,
-               world_run_until(world, schedule->now_us + CHUNKS_MAX_US, world_are_orphans_gone),
+        uint64_t bound_us = CHUNKS_MAX_US + SWEEP_STEPS * flush_us_max(world);
+        expect(world, world_run_until(world, schedule->now_us + bound_us, world_are_orphans_gone),
                "chunk files that nothing refers to are not removed");
     }
     expect_watches(world);
