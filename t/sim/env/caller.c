@@ -147,14 +147,8 @@ static void transport_close(void *ctx, uint64_t number)
 
 uint64_t caller_backlog(void *ctx, uint64_t number)
 {
-    enum { SMALL_BYTES = 16 << 10 };
-    struct caller *caller = ctx;
-    const struct caller_link *link = find_link(caller, number);
-    uint64_t backlog = link && link->conn ? link->waiting.size + network_backlog(link->conn) : 0;
-    if (backlog >= SMALL_BYTES) {
-        caller->backlog_us = caller_now_us(caller);
-    }
-    return backlog;
+    const struct caller_link *link = find_link(ctx, number);
+    return link && link->conn ? link->waiting.size + network_backlog(link->conn) : 0;
 }
 
 const struct core_transport caller_transport = { transport_connect, transport_send,

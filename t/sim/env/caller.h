@@ -14,7 +14,6 @@ struct caller {
     struct env_task step;
     struct env_timer due;
     uint64_t stepped_us; /* the last step, by caller_now_us */
-    uint64_t backlog_us; /* when a link last held more unsent bytes than small requests leave */
     char only_address[48]; /* if not empty, connections to any other address fail */
 };
 
@@ -65,7 +64,5 @@ void caller_rouse(struct caller *caller);
 void caller_kill(struct caller *caller);
 /* After network_fini. */
 void caller_fini(struct caller *caller);
-/* Makes the client believe that this node has the primary of the group. */
-void caller_believe_primary(struct caller *caller, uint32_t group, uint64_t node_id);
 
 #endif

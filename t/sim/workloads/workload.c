@@ -1,9 +1,9 @@
 /* The driver of the workloads: see workload.h. Sessions and their calls, the phases of a run, what
  * holds for every call whatever its workload:
  *
- *   W1  a call is answered by its deadline and a little, not counting stops of its client; on
- *       slow links, or behind a backlog, the deadline counts from the client's last slow transfer
- *       (transport/bulk.c)
+ *   W1  a call is answered by its deadline and a little, not counting stops of its client. The
+ *       deadline counts from the client's last slow transfer (transport/bulk.c). Without slow
+ *       links only a fault can stall a transfer, so the whole time is bounded too
  *   W2  no answer is one that nothing here explains (damage, malformed, …)
  *   W3  when all is well again (calm), calls succeed, and soon; writes may wait for a long flush
  *   W4  a scan's keys come in strict order, once each, within its limit
@@ -24,6 +24,7 @@
 
 enum {
     ANSWER_SLACK_US = 1000 * 1000, /* W1 */
+    STALLS_MAX = 3,                /* W1: the whole time, in deadlines */
     CALM_US = 3 * 1000 * 1000,     /* W3: one election and a retry */
     LOCKS_US = 2 * 1000 *
                1000, /* W3: what transactions left locked when their node died is settled by then */
@@ -273,11 +274,10 @@ static void end_call(struct session *session, const char *what, uint64_t calm_us
     if (took_us > workload->stats.longest_us) {
         workload->stats.longest_us = took_us;
     }
-    const struct caller *caller = session->caller;
-    bool was_slow = workload->config.has_slow_links || caller->backlog_us > session->asked_us;
-    uint64_t idle_us =
-        was_slow ? core_bulk_idle_us(caller->core, caller_now_us(session->caller)) : UINT64_MAX;
-    if (took_us > session->bound_us && idle_us > session->bound_us) {
+    uint64_t idle_us = core_bulk_idle_us(session->caller->core, caller_now_us(session->caller));
+    bool is_excused = idle_us <= session->bound_us && (workload->config.has_slow_links ||
+                                                       took_us <= STALLS_MAX * session->bound_us);
+    if (took_us > session->bound_us && !is_excused) {
         part_fail(session->part, "%s answered after %lu ms, its deadline was %lu ms", what,
                   took_us / 1000, (session->bound_us - ANSWER_SLACK_US) / 1000);
     }

@@ -62,7 +62,7 @@ struct workload_config {
     bool has_older_builds;    /* some nodes begin as a build without transactions and snapshots */
     bool judges_lives; /* WORKLOAD_EXPIRY, WORKLOAD_LOCKS: how long keys and locks lasted, too */
     bool has_long_lives; /* TTLs of the expiry workload outlast the queues of congested links */
-    bool has_slow_links; /* timeouts may count from the last progress of a slow transfer */
+    bool has_slow_links; /* slow transfers may restart a timeout any number of times */
     bool judges_early; /* the same workloads: that none ends early, which holds under more faults */
     uint64_t stops_until_us; /* WORKLOAD_LOCKS stops clients' processes until then; 0: never */
     uint32_t chunk_bytes; /* puts go as large values (session_content.h) in chunks of that size; 0: none does */
