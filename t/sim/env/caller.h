@@ -64,5 +64,7 @@ void caller_rouse(struct caller *caller);
 void caller_kill(struct caller *caller);
 /* After network_fini. */
 void caller_fini(struct caller *caller);
+/* Makes the client believe that this node has the primary of the group. */
+void caller_believe_primary(struct caller *caller, uint32_t group, uint64_t node_id);
 
 #endif
