@@ -20,6 +20,7 @@ struct directory {
     struct config config;
     struct data_directory known;
     struct node *node;
+    bool is_reopened; /* by directory_reopen_alone; the first opening has printed the warnings */
 };
 
 static const char usage[] =
@@ -31,7 +32,10 @@ static const char usage[] =
 
 static void write_line(void *ctx, enum logger_level level, const char *line)
 {
-    fprintf(stderr, "cairnd: %s\n", line);
+    const struct directory *directory = ctx;
+    if (!directory->is_reopened) {
+        fprintf(stderr, "cairnd: %s\n", line);
+    }
 }
 
 /* The directories may have different owners, because they come from different machines. A failure
@@ -51,7 +55,7 @@ static int directory_open(struct directory *directory, const char *path, struct 
     enum config_action action;
     struct err warning;
     uid_t owner;
-    if (data_owner_adopt(path, &owner, &warning) != 0) {
+    if (data_owner_adopt(path, &owner, &warning) != 0 && !directory->is_reopened) {
         fprintf(stderr, "cairnd: warning: %s\n", warning.text);
     }
     int status = env_uv_new(&directory->env, err);
@@ -70,6 +74,7 @@ static int directory_open(struct directory *directory, const char *path, struct 
     config.name = directory->known.name;
     config.standalone = false;
     config.is_offline = true;
+    config.is_sole_survivor = directory->is_reopened;
     return node_start(directory->env, &directory->logger, &config, &directory->node, err);
 }
 
@@ -86,6 +91,23 @@ static void directory_close(struct directory *directory)
     config_fini(&directory->config);
 }
 
+/* A node without peers does not start with a damaged log, so a sole survivor is opened once more in
+ * that way (V9 in salvage.c). The first opening must stay tolerant: it drops a last batch that a
+ * power loss has damaged, and records that the replicas may have lost entries. */
+static int directory_reopen_alone(struct directory *directory, const char *path, struct err *err)
+{
+    directory_close(directory);
+    *directory = (struct directory){ .is_reopened = true };
+    int status = directory_open(directory, path, err);
+    if (status == ERR_CORRUPT) {
+        fprintf(stderr, "cairnd: %s\n", err->text);
+        err_set(err, status,
+                "cannot recover: this node could not start alone with that damage, and nothing "
+                "was changed: add another node's data directory, or restore a backup");
+    }
+    return status;
+}
+
 static void print(const struct buf *text)
 {
     fwrite(text->data, 1, text->size, stdout);
@@ -98,6 +120,9 @@ static int recover(struct salvage *salvage, struct directory *directories, char 
     int status = 0;
     for (size_t i = 0; i < count && status == 0; i++) {
         status = directory_open(&directories[i], paths[i], err);
+        if (status == 0 && count == 1) {
+            status = directory_reopen_alone(&directories[i], paths[i], err);
+        }
         status = status == 0 ? salvage_add(salvage, directories[i].node, err) : status;
     }
     status = status == 0 ? salvage_plan(salvage, err) : status;

@@ -45,7 +45,7 @@ static int open_log(struct node *node, struct err *err)
         .segment_bytes = node->config.log_segment_bytes,
         .expected = expected,
         .expected_count = list_expected(node, expected, &is_alone),
-        .is_alone = is_alone,
+        .is_alone = is_alone || node->config.is_sole_survivor,
         .wants_file = wants_file,
     };
     node_hear_log(node, &config);

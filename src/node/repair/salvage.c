@@ -26,7 +26,9 @@
  * V7 Lost writes never look like an absence of changes. Before it raises its versions, each
  *    partition marks the time since its last surviving entry as a gap in its history.
  * V8 Records that refer to other partitions are not trusted. The new topology asks for a check of
- *    all references (client/repair/references.h), which the started cluster runs. */
+ *    all references (client/repair/references.h), which the started cluster runs.
+ * V9 No partition waits for a damaged log entry that only the lost nodes had: the recovery refuses
+ *    instead. It also refuses a sole survivor that could not open its log (daemon/recover.c). */
 #include "node/repair/salvage.h"
 
 #include <stdio.h>
@@ -123,6 +125,20 @@ static bool is_newer(const struct replica *one, const struct replica *other)
     return term != other_term ? term > other_term : a->last_index > b->last_index;
 }
 
+/* Returns the first log entry from `from` on whose payload is lost, or 0. This asks the log, because
+ * the Raft core learns of holes only when the node runs. */
+static uint64_t find_hole(const struct copy *copy, uint64_t from)
+{
+    return log_first_hole(copy->node->log, replica_group(copy->replica), from);
+}
+
+/* Of two equally new logs, one without holes is better. */
+static bool is_better(const struct copy *one, const struct copy *other)
+{
+    return is_newer(one->replica, other->replica) ||
+           (!is_newer(other->replica, one->replica) && find_hole(other, 0) && !find_hole(one, 0));
+}
+
 static void take_inventory(const struct salvage *salvage, uint32_t group, struct inventory *out)
 {
     *out = (struct inventory){ 0 };
@@ -132,10 +148,11 @@ static void take_inventory(const struct salvage *salvage, uint32_t group, struct
         if (!replica) {
             continue;
         }
-        out->copies[out->count++] = (struct copy){ node, replica };
+        struct copy *copy = &out->copies[out->count++];
+        *copy = (struct copy){ node, replica };
         out->usable += is_usable(replica);
-        if (is_usable(replica) && (!out->best.replica || is_newer(replica, out->best.replica))) {
-            out->best = out->copies[out->count - 1];
+        if (is_usable(replica) && (!out->best.replica || is_better(copy, &out->best))) {
+            out->best = *copy;
         }
     }
     if (out->best.replica) {
@@ -149,6 +166,44 @@ static void take_inventory(const struct salvage *salvage, uint32_t group, struct
         }
         out->has_majority = voters * 2 > members->count;
     }
+}
+
+/* Whether a usable replica has an intact copy of the best one's entry. */
+static bool is_entry_left(const struct inventory *inventory, uint64_t index)
+{
+    uint64_t term = raft_term_at(replica_raft(inventory->best.replica), index);
+    for (int i = 0; i < inventory->count; i++) {
+        const struct copy *copy = &inventory->copies[i];
+        const struct raft *raft = replica_raft(copy->replica);
+        if (is_usable(copy->replica) && index >= raft->log_start &&
+            raft_term_at(raft, index) == term && find_hole(copy, index) != index) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* V9. A majority can fill holes, and needs only the entries that are not applied yet. Without a
+ * majority the best replica becomes the only member, which stops its node at any hole. */
+static int check_holes(const struct inventory *inventory, struct err *err)
+{
+    const struct copy *best = &inventory->best;
+    if (!best->replica) {
+        return 0;
+    }
+    bool can_fill = inventory->has_majority;
+    uint64_t hole = find_hole(best, can_fill ? replica_applied(best->replica) + 1 : 0);
+    while (hole != 0 && can_fill && is_entry_left(inventory, hole)) {
+        hole = find_hole(best, hole + 1);
+    }
+    if (hole == 0) {
+        return 0;
+    }
+    return err_set(err, ERR_CORRUPT,
+                   "cannot recover: log entry %lu of partition %u is damaged on %s, and nothing was "
+                   "changed: add another node's data directory, leave out this one, or restore a "
+                   "backup",
+                   hole, replica_group(best->replica), best->node->config.name);
 }
 
 /* --- The new topology */
@@ -272,6 +327,10 @@ int salvage_plan(struct salvage *salvage, struct err *err)
     salvage->inventories = mem_zalloc(old->partition_count * sizeof *salvage->inventories);
     for (size_t i = 0; i < old->partition_count; i++) {
         take_inventory(salvage, old->partitions[i].group, &salvage->inventories[i]);
+        int status = check_holes(&salvage->inventories[i], err);
+        if (status != 0) {
+            return status;
+        }
     }
     if (salvage->inventories[0].count > 0 && !salvage->inventories[0].best.replica) {
         return err_set(err, ERR_CORRUPT,
