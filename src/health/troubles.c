@@ -501,6 +501,9 @@ static void add_flags(json_t *troubles, const char *name, const json_t *counters
           "wait until the other nodes have repaired its replicas; stop none of them" },
         { "replicas_in_repair", "in repair",
           "wait until the other nodes have replaced its damaged replicas; stop none of them" },
+        { "chunk_file_unreadable", "cannot open a chunk file",
+          "reads of large values fail; its log has the file and the reason; check the owner and "
+          "permissions of the files in store/chunks" },
         { "disk_full", "disk full", "free space on its disk, or delete keys" },
         { "store_full", "store full", store_advice },
         { "history_trimmed_early", "trimmed history for space",

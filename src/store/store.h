@@ -341,6 +341,9 @@ uint64_t store_used_bytes(const struct store *store);
 uint64_t store_file_bytes(const struct store *store);
 /* The bytes in chunk files, which neither of the two functions above counts. */
 uint64_t store_chunk_file_bytes(const struct store *store);
+/* Whether a chunk file that a read could not open still exists and cannot be opened. Touches the
+ * disk only after such a read. */
+bool store_check_unreadable_file(struct store *store);
 /* All data on the disk: store_used_bytes and the chunk files. */
 uint64_t store_stored_bytes(const struct store *store);
 /* Searches all chunk files in the background, and removes those that nothing refers to. Call it

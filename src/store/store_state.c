@@ -87,6 +87,9 @@ static int find_in_file(struct store_replica *replica, struct span key,
     }
     out->value = span_of(bytes, file->size);
     rc = chunk_file_read(store->chunk_files, &name, key, file, bytes, err);
+    if (rc == ERR_IO) {
+        chunk_file_note_unreadable(store, &name, key, file);
+    }
     return rc == 0 ? 0 : store_read_failed(replica, rc, false, err);
 }
 

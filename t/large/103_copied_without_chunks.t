@@ -1,13 +1,15 @@
 #!/usr/bin/perl
 # Shows that a node which starts without its chunk files notices that at once, and not only when its
 # daily scrub gets there. An operator who waits for `cairn health` between the nodes then loses
-# nothing. `cairnd recover` keeps the partitions of such a node.
+# nothing. `cairnd recover` keeps the partitions of such a node. `cairn health` also names a node
+# that cannot open a file.
 #
 # Tier: gate
 use strict;
 use warnings;
 use Digest::MD5 qw(md5_hex);
 use File::Path qw(remove_tree);
+use IO::Socket::UNIX;
 use Test::More;
 use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::HistoryAdmin qw(must);
@@ -40,6 +42,22 @@ for my $n ($cluster->nodes) {
         "the cluster is healthy only when n$n has its files again");
 }
 is(md5_hex(must($cluster, qw(get large))), md5_hex($value), 'the value has survived');
+
+# Root can open a file of any owner, but nobody can open a socket.
+my $name  = (map { m{/chunks/../\d+\.\d+\.\d+(-\w+)-} } glob $cluster->folder(1) . '/store/chunks/*/*')[0];
+my @files = glob $cluster->folder . "/n*/store/chunks/*/*$name-*";
+for my $path (@files) {
+    rename $path, "$path.aside" or die "$path: $!";
+    IO::Socket::UNIX->new(Local => $cluster->folder . '/socket') or die "socket: $!";
+    rename $cluster->folder . '/socket', $path or die "$path: $!";
+}
+like(($cluster->cairn(qw(get large)))[2], qr/ERR_IO/, 'a get fails if it cannot open a file');
+like(($cluster->cairn('health'))[1], qr/^degraded.*\bn\d\b.*cannot open a chunk file/s, 'health says so');
+like(join('', map { $cluster->log_text($_) } $cluster->nodes), qr/event=chunk_file_unreadable .*$name/,
+    'and the log names the file');
+rename "$_.aside", $_ or die "$_: $!" for @files;
+$cluster->wait_healthy(120);
+is(md5_hex(must($cluster, qw(get large))), md5_hex($value), 'the trouble ends with its cause');
 
 $cluster->kill9($_) for $cluster->nodes;
 remove_tree($cluster->folder(1) . '/store/chunks');

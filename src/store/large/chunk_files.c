@@ -154,6 +154,40 @@ int chunk_file_read(const struct chunk_files *files, const struct store_name *ow
     return status;
 }
 
+static bool is_unreadable(struct env *env, const char *path, struct err *err)
+{
+    uint8_t byte;
+    return whole_file_read(env, path, 0, &byte, 1, err) == ERR_IO;
+}
+
+void chunk_file_note_unreadable(struct store *store, const struct store_name *owner,
+                                struct span key, const struct chunk_file *file)
+{
+    struct chunk_files *files = store->chunk_files;
+    struct err err;
+    if (store_check_unreadable_file(store)) {
+        return; /* one file at a time is logged */
+    }
+    char *path = path_of(files, owner, key, file->index);
+    if (is_unreadable(files->env, path, &err)) { /* else the whole store was moved */
+        LOG_WARN(store->config.logger, "event=chunk_file_unreadable %s", err.text);
+        files->unreadable = path;
+    } else {
+        mem_free(path);
+    }
+}
+
+bool store_check_unreadable_file(struct store *store)
+{
+    struct chunk_files *files = store->chunk_files;
+    struct err err;
+    if (files->unreadable && !is_unreadable(files->env, files->unreadable, &err)) {
+        mem_free(files->unreadable);
+        files->unreadable = NULL;
+    }
+    return files->unreadable != NULL;
+}
+
 /* --- Counts */
 
 static MDB_val pack_count_key(const struct store_name *owner, uint8_t out[COUNT_KEY_BYTES])
@@ -515,6 +549,7 @@ void chunk_files_close(struct store *store)
 {
     if (store->chunk_files) {
         chunk_sweep_close(store->chunk_files);
+        mem_free(store->chunk_files->unreadable);
         mem_free(store->chunk_files);
     }
 }

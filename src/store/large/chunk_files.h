@@ -56,6 +56,7 @@ struct chunk_files {
     struct chunk_shards due;      /* may hold files that nothing refers to */
     struct chunk_shards deferred; /* hold files that wait for a replica snapshot or a scrub */
     struct chunk_sweep *sweep;    /* NULL: no shard is being swept */
+    char *unreadable;             /* a file that a read could not open; NULL: none */
 };
 
 /* The file of the log that holds an entry's payload. */
@@ -125,6 +126,9 @@ bool chunk_file_unpack(struct span key, struct span stored, struct chunk_file *o
  * ERR_IO: it cannot be opened now, or the whole store was moved. */
 int chunk_file_read(const struct chunk_files *files, const struct store_name *owner,
                     struct span key, const struct chunk_file *file, uint8_t *out, struct err *err);
+/* Remembers, for store_check_unreadable_file, that chunk_file_read has returned ERR_IO. On the loop. */
+void chunk_file_note_unreadable(struct store *store, const struct store_name *owner,
+                                struct span key, const struct chunk_file *file);
 
 /* The bytes of a generation's files; 0 if unknown. The second is for store->measurer. */
 uint64_t chunk_files_count(MDB_txn *txn, MDB_dbi meta, const struct store_name *owner);
