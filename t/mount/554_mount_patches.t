@@ -27,10 +27,11 @@ sub counter { return ($cluster->node_status(1) =~ /"$_[0]":\s*(\d+)/)[0] // die 
 sub opened { sysopen my $file, $_[0], $_[1] or die "$_[0]: $!"; return $file }
 sub stored { return ($cluster->cairn('get', $_[0]))[1] }
 
-# The least of three runs, because the node also logs entries of its own, and a lease can lapse.
+# The least of several runs, because the node also logs entries of its own, and a lease can lapse.
 sub least {
-    my ($name, $code) = @_;
-    return min map { my $before = counter($name); $code->($_); counter($name) - $before } 1 .. 3;
+    my ($name, $code, $runs) = @_;
+    return min map { my $before = counter($name); $code->($_); counter($name) - $before }
+        1 .. ($runs // 3);
 }
 
 sub make {
@@ -46,8 +47,8 @@ sub edit {
 }
 
 sub sends_little {
-    my ($name, $what, $code, $bytes_max) = @_;
-    cmp_ok(least(log_bytes => $code), '<=', $bytes_max // 4096, "$what sends only its bytes");
+    my ($name, $what, $code, $bytes_max, $runs) = @_;
+    cmp_ok(least(log_bytes => $code, $runs), '<=', $bytes_max // 4096, "$what sends only its bytes");
     ok(stored($name) eq $text{$name}, 'and the file is right');
 }
 
@@ -97,7 +98,7 @@ sends_little('mapped', 'a mapped page', sub {
         . 'm[700000] = ord(sys.argv[2]); m.flush()';
     (run_command(['python3', '-c', $program, "$here/mapped", $_[0]]))[0] eq '0' or die 'no mapping';
     substr $text{mapped}, 700_000, 1, $_[0];
-}, 3 * 4096);
+}, 3 * 4096, 9);    # its first run also gives the file a number, and the others meet heartbeats
 
 # --- Files in chunks
 edits_send_little(opened("$here/" . store_in_chunks(make('chunks')), O_RDWR),
