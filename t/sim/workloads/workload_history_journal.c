@@ -8,6 +8,7 @@
  * that were decided before the call. */
 #include "sim/workloads/workload_history.h"
 
+#include "base/hlc.h"
 #include "base/check.h"
 #include "client/history/undo.h"
 
@@ -366,6 +367,19 @@ static bool is_right(struct past *past, const struct diff_call *diff, const stru
                        seen->to_version == (after ? after->version : 0);
 }
 
+/* Whether the change is an expiry that was due when the call ended. A read shows such a key as
+ * absent before the expiry is in the log. */
+static bool was_due(const struct past *past, const struct past_call *call,
+                    const struct ledger_change *change)
+{
+    if (change->kind != CHANGE_EXPIRE || !change->previous ||
+        change->previous->decided_us > call->end_us) {
+        return false;
+    }
+    uint64_t end = find_least_now(past, &(struct past_call){ .begin_us = call->end_us });
+    return change->previous->attributes.expires_at_us <= hlc_to_us(end);
+}
+
 /* The present may come from a read snapshot, which need not be the state at any one commit time. So
  * each key may show any state that it had during the call. */
 static bool is_right_now(struct past *past, const struct diff_call *diff,
@@ -374,7 +388,9 @@ static bool is_right_now(struct past *past, const struct diff_call *diff,
     const struct pointers *changes = &past->ledger->changes;
     for (size_t i = 0; i < changes->count; i++) {
         const struct ledger_change *change = changes->items[i];
-        if (change->decided_us >= diff->call.begin_us && change->decided_us <= diff->call.end_us &&
+        bool is_visible = change->decided_us <= diff->call.end_us ||
+                          (change->key == key && was_due(past, &diff->call, change));
+        if (change->decided_us >= diff->call.begin_us && is_visible &&
             (is_right(past, diff, key, seen, change->commit.time) ||
              is_right(past, diff, key, seen, change->commit.time - 1))) {
             return true;
