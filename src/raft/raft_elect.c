@@ -44,8 +44,8 @@ static uint32_t succession_rank(const struct raft *raft)
  *
  * Drawing from T to 2T instead costs half of T on the average and, over the many groups that a dead
  * node led, nearly all of T for the slowest. When the successor is dead too, or its log is too
- * short, the next has its turn; whoever has tried in vain, or never heard a leader, draws from T to
- * 2T as in the paper (§9.3), so that no order can repeat a collision for ever. */
+ * short, the next has its turn; a replica that has lost an election, or never heard a leader, draws
+ * from T to 2T as in the paper (§9.3), so that no order can repeat a collision for ever. */
 void raft_reset_election_timer(struct raft *raft)
 {
     uint64_t timeout = raft->config.election_timeout_ms, behind;
@@ -297,7 +297,7 @@ void raft_leader_lost(struct raft *raft)
     if (raft_is_sticky(raft)) {
         return; /* L5 */
     }
-    if (raft->hole == 0) { /* else who may have the payload goes first */
+    if (raft->hole == 0) { /* with a hole, replicas that may have the payload go first */
         uint64_t step_ms = raft->config.heartbeat_ms / HURRIED_STEP;
         uint64_t wait_ms = step_ms * succession_rank(raft);
         p->election_deadline_ms = min_u64(p->election_deadline_ms, p->now_ms + wait_ms);

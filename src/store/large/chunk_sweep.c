@@ -6,7 +6,7 @@
  *
  * The sweep works in short steps on the flush thread. A step finds some dead files. The loop then
  * takes out those that an open replica snapshot or scrub may read. The next step looks the others
- * up again, because a flush may have made them anew, and removes them. A replica snapshot that is
+ * up again, because a flush may have recreated them, and removes them. A replica snapshot that is
  * opened after the loop's check cannot refer to a file that is dead at both lookups: only one flush
  * can run in between, and it cannot both add and drop a name. */
 #include "store/large/chunk_files.h"
