@@ -86,6 +86,8 @@ const struct ctl_command *ctl_find_command(const char *name);
 bool ctl_has_placeholder(const struct ctl_command *command, int index, const char *placeholder);
 void ctl_print_help(const struct ctl_command *command);
 void ctl_print_overview(void);
+/* The short list that plain `cairn` shows on a terminal. */
+void ctl_print_everyday(void);
 
 /* The option's value, NULL when it was not given. The name must be one of the command's. */
 const char *ctl_option(const struct ctl *ctl, const char *name);
@@ -139,6 +141,8 @@ void ctl_warn(const char *format, ...) __attribute__((format(printf, 1, 2)));
 
 /* The exit code, after an error that says what was meant. */
 int ctl_unknown_command(const char *word);
+/* Cairn's name for a command of other stores or of the shell, or NULL. */
+const char *ctl_synonym(const char *name);
 /* If earlier releases listed `name` as planned, prints what to use instead and returns the exit
  * code of ERR_UNSUPPORTED. Otherwise returns 0. */
 int ctl_refuse_planned(const char *name);
