@@ -205,6 +205,11 @@ static int check_http(const struct config *config, struct err *err)
         return err_set(err, ERR_USAGE,
                        "--http and --listen are both %.80s: each needs its own port", config->http);
     }
+    if (config->http_tokens && !config->http_tls) {
+        return err_set(err, ERR_USAGE,
+                       "--http-tokens needs --http-tls, too; without TLS, the port accepts tokens "
+                       "anyway");
+    }
     return config->http_tls ? 0 : check_loopback(config, "--http", config->http, err);
 }
 

@@ -67,6 +67,7 @@ static int open_door(struct door_thread *thread, const struct config *config, st
         .endpoints = endpoint,
         .tls = tls.cert ? &tls : NULL,
         .requires_certificate = config->http_tls,
+        .accepts_tokens = config->http_tokens,
         .value_bytes = config->value_bytes,
         .report = thread->report,
         .on_handle = limit_handle,

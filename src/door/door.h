@@ -41,6 +41,7 @@ struct door_config {
      * door_open. */
     const struct cairn_tls *tls;
     bool requires_certificate;  /* all requests but health probes need a client certificate */
+    bool accepts_tokens;        /* a user's token can take the place of that certificate */
     uint64_t value_bytes;       /* largest value that nodes accept; 0 for node.h's default */
     struct node_report *report; /* the local node's state; must outlive the gateway */
     struct share_limits shares;

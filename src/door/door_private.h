@@ -125,7 +125,8 @@ void writers_close(struct door_principal *principal);
 bool principal_enter(struct exchange *exchange);
 void principal_leave(struct exchange *exchange);
 /* Runs the exchange's handler if the principal is a valid user or the cluster has no users.
- * Otherwise sends an error. It may have to wait for the cluster. */
+ * Otherwise sends an error. It may have to wait for the cluster. A request with only a token always
+ * needs a valid user. A handler with `take` must be running already, and is then given the body. */
 void principal_check(struct exchange *exchange);
 /* Starts a check of the credentials, unless one is recent or in progress. */
 void principal_refresh(struct door_principal *principal);

@@ -155,6 +155,28 @@ bool guard_lacks_certificate(const struct exchange *exchange)
            !(exchange->carrier && env_conn_identity(door->env, exchange->raw, &identity));
 }
 
+bool guard_admit_client(struct exchange *exchange)
+{
+    if (!guard_lacks_certificate(exchange)) {
+        return true;
+    }
+    if (!exchange->door->config.accepts_tokens) {
+        exchange_fail(
+            exchange, ERR_UNAUTHENTICATED,
+            "this port requires a client certificate, even with a token (--http-tls without "
+            "--http-tokens); only /healthz, /readyz and gRPC health are served without one");
+        return false;
+    }
+    if (!exchange_field(exchange, "authorization").data) {
+        exchange_fail(exchange, ERR_UNAUTHENTICATED,
+                      "this port requires a user's token or a client certificate; only /healthz, "
+                      "/readyz and gRPC health are served without one");
+        return false;
+    }
+    exchange->is_token_only = true;
+    return true;
+}
+
 bool guard_admit(struct exchange *exchange)
 {
     const struct door_config *config = &exchange->door->config;

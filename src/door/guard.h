@@ -7,7 +7,7 @@
  * Pages of the sites that --http-names lists may call the node. Their browsers need CORS headers
  * for that (https://fetch.spec.whatwg.org/#http-cors-protocol), which no other site gets.
  *
- * serve_head calls guard_lacks_certificate and guard_admit before it routes a request, so no
+ * serve_head calls guard_admit_client and guard_admit before it routes a request, so no
  * handler runs for a refused one. A request without these headers does not come from a web page and
  * is admitted. The module keeps no state, and does not authenticate users (principal.c does). */
 #ifndef DOOR_GUARD_H
@@ -30,6 +30,10 @@ void guard_answer_preflight(struct exchange *exchange);
 void guard_add_cors(struct exchange *exchange);
 /* Checks the Host and Origin headers. Returns false after responding with 403 or 400. */
 bool guard_admit(struct exchange *exchange);
+/* Checks that the client has a certificate if the port requires one, or else credentials that may
+ * replace it. In that case it sets exchange->is_token_only, and principal_check tests them. Returns
+ * false after responding with 401. */
+bool guard_admit_client(struct exchange *exchange);
 /* Returns true if the port requires a client certificate and the connection has none. */
 bool guard_lacks_certificate(const struct exchange *exchange);
 /* Returns true if the host in "HOST[:PORT]" is acceptable: a loopback name or address, the listen

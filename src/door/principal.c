@@ -10,6 +10,10 @@
  * If the cluster has no users, no request is refused for its credentials. Requests without usable
  * credentials share the anonymous principal.
  *
+ * The exception to both is a token that replaces a client certificate (--http-tokens). Such a
+ * request has no effect until the cluster has named the token's user, because the nodes of a
+ * cluster without users would accept any token.
+ *
  * serve.c calls principal_enter before a handler runs, and the exchange calls principal_leave when
  * it is reset or freed. Requests with the same credentials share a principal, which the gateway
  * owns and closes after 30 idle seconds without a connection. A principal that an exchange uses is
@@ -333,11 +337,37 @@ void principals_close(struct door *door)
     door->principal_count = 0;
 }
 
-/* --- Checking credentials for pages served from local state */
+/* --- Checking credentials in the gateway */
 
 static bool is_refusal(int status)
 {
     return status == ERR_UNAUTHENTICATED || status == ERR_DENIED;
+}
+
+/* Continues or ends a request whose check has ended with this status. */
+static void conclude(struct exchange *exchange, int status)
+{
+    const struct exchange_handler *handler = exchange->handler;
+    const struct door_principal *principal = exchange->principal;
+    const char *detail = NULL;
+
+    if (!status && exchange->is_token_only && !(principal->token && principal->name[0])) {
+        status = ERR_UNAUTHENTICATED;
+        detail = "the cluster has no users, so no token is valid; use a client certificate, or add "
+                 "a user with: cairn user add";
+    }
+    if (status && handler->take) {
+        struct exchange_refusal refusal = { err_info(status)->http_status, status, detail };
+        handler->on_rejected(exchange, &refusal);
+    } else if (status) {
+        exchange_fail(exchange, status, detail);
+    } else if (handler->take) {
+        handler->take(exchange);
+    } else if (exchange->carrier) {
+        handler->run(exchange);
+    } else {
+        exchange_answer(exchange, 400); /* the client has left, and the handler was not told */
+    }
 }
 
 static void checked(void *arg, int status)
@@ -357,12 +387,7 @@ static void checked(void *arg, int status)
     principal->status = status;
     principal->checked_us = status && !is_refusal(status) ? 0 : env_now_us(principal->door->env);
     while ((link = list_take_first(&principal->waiting))) {
-        struct exchange *exchange = container_of(link, struct exchange, waiting);
-        if (status) {
-            exchange_fail(exchange, status, NULL);
-        } else {
-            exchange->handler->run(exchange);
-        }
+        conclude(container_of(link, struct exchange, waiting), status);
     }
 }
 
@@ -394,13 +419,14 @@ void principal_check(struct exchange *exchange)
     struct door_principal *principal = exchange->principal;
     bool is_fresh = !principal->status && is_recently_checked(principal);
 
-    if (is_fresh || !node_report_has_users(door->config.report)) {
-        exchange->handler->run(exchange);
+    if (exchange->is_token_only ? is_fresh && principal->name[0]
+                                : is_fresh || !node_report_has_users(door->config.report)) {
+        conclude(exchange, 0);
         return;
     }
     int status = begin_check(principal);
     if (status) {
-        exchange_fail(exchange, status, NULL);
+        conclude(exchange, status);
         return;
     }
     list_append(&principal->waiting, &exchange->waiting);

@@ -170,10 +170,26 @@ static void run(struct exchange *exchange)
     if (exchange->principal) {
         exchange->principal->in_flight++;
     }
-    if (exchange->handler->is_for_users) {
-        principal_check(exchange);
-    } else {
+    bool needs_check = exchange->handler->is_for_users || exchange->is_token_only;
+    if (!needs_check) {
         exchange->handler->run(exchange);
+        return;
+    }
+    if (exchange->handler->take) { /* its `run` only prepares for the body */
+        exchange->handler->run(exchange);
+    }
+    if (exchange->is_running) {
+        principal_check(exchange);
+    }
+}
+
+/* Passes the body that has arrived to a running handler, once the credentials are checked. */
+static void take(struct exchange *exchange)
+{
+    if (!exchange_is_waiting(exchange)) {
+        exchange->handler->take(exchange);
+    } else if (exchange->method == EXCHANGE_PUT) { /* a value may be larger than its buffer */
+        exchange_pause_body(exchange, true);
     }
 }
 
@@ -247,14 +263,7 @@ void serve_head(struct exchange *exchange, uint64_t length)
     guard_note_origin(exchange);
     bool is_preflight = guard_is_preflight(exchange);
     bool is_public = is_preflight || is_probe(exchange);
-    if (!is_public && guard_lacks_certificate(exchange)) {
-        exchange_fail(
-            exchange, ERR_UNAUTHENTICATED,
-            "this port requires a client certificate, even with a token (--http-tls); only "
-            "/healthz, /readyz and gRPC health are served without one");
-        return;
-    }
-    if (!guard_admit(exchange)) {
+    if ((!is_public && !guard_admit_client(exchange)) || !guard_admit(exchange)) {
         return;
     }
     if (is_preflight) {
@@ -294,14 +303,14 @@ void serve_body(struct exchange *exchange, struct span part)
     } else if (!exchange_add_body(exchange, part)) {
         serve_reject(exchange, 503, exchange_no_room_text);
     } else if (exchange->is_running) {
-        exchange->handler->take(exchange);
+        take(exchange);
     }
 }
 
 void serve_whole(struct exchange *exchange)
 {
     if (exchange->is_running) {
-        exchange->handler->take(exchange);
+        take(exchange);
     } else if (!exchange->is_answered) {
         run(exchange);
     }

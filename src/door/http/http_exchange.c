@@ -111,7 +111,8 @@ void exchange_abandon(struct exchange *exchange)
     exchange->carrier = NULL;
     if (!exchange->is_running) {
         exchange_free(exchange);
-    } else if (exchange->handler->on_gone) {
+    } else if (exchange->handler->on_gone &&
+               (exchange->handler->take || !exchange_is_waiting(exchange))) {
         exchange->handler->on_gone(exchange);
     }
 }
@@ -322,6 +323,7 @@ static void handler_done(struct exchange *exchange)
         exchange->principal->in_flight -= exchange->is_running;
     }
     exchange->is_running = false;
+    list_remove(&exchange->waiting);
     exchange_pause_body(exchange, false); /* the carrier discards the rest */
 }
 
@@ -459,7 +461,8 @@ static void add_refusal_headers(struct exchange *exchange, const struct exchange
         exchange_head(exchange, "retry-after", "1");
     } else if (code == ERR_UNAUTHENTICATED) { /* browsers prompt for a user name and a token */
         exchange_head(exchange, "www-authenticate", "Bearer realm=\"cairn\"");
-        if (!guard_lacks_certificate(exchange)) { /* otherwise no password would help */
+        if (exchange->door->config.accepts_tokens || !guard_lacks_certificate(exchange)) {
+            /* otherwise no password would help */
             exchange_head(exchange, "www-authenticate", "Basic realm=\"cairn\", charset=\"UTF-8\"");
         }
     }

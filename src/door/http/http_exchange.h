@@ -89,7 +89,7 @@ struct exchange_handler {
      * NULL, such a request is refused. */
     const struct exchange_handler *larger;
     /* The response comes from this node's own state, so the cluster would not check the
-     * credentials. The gateway checks them first (principal_check). Not allowed with `take`. */
+     * credentials. The gateway checks them first (principal_check). */
     bool is_for_users;
     const struct api_operation *operation; /* for rest_api.c: the shared operation to run */
 };
@@ -106,6 +106,7 @@ struct exchange {
     struct list waiting;              /* link in principal->waiting or its cluster.waiting */
     struct list cancelled;            /* link for http2.c; freeing the exchange unlinks it */
     bool is_http2;
+    bool is_token_only; /* a token stands in for the client certificate (--http-tokens) */
 
     enum exchange_method method;
     struct buf text; /* target and fields */
@@ -144,6 +145,13 @@ struct exchange {
     size_t buffered;       /* this exchange's share of door->buffered_bytes */
     size_t built_buffered; /* the part of `buffered` that is in `built` */
 };
+
+/* Returns true while the handler waits for the cluster, to check the credentials or for the status.
+ * During a check, only a handler with `take` has been run, and it is not given the body yet. */
+static inline bool exchange_is_waiting(const struct exchange *exchange)
+{
+    return list_is_linked(&exchange->waiting);
+}
 
 /* --- For carriers */
 
