@@ -348,8 +348,8 @@ static bool take_ack(struct exchange *exchange, struct cairn_request *request)
     return true;
 }
 
-/* Parses the headers Cairn-Ttl (a duration) and Cairn-Fence (a lock's fencing token). Returns false
- * after sending an error. */
+/* Parses the headers Cairn-Ttl (a duration, or "keep") and Cairn-Fence (a lock's fencing token).
+ * Returns false after sending an error. */
 static bool take_ttl_and_fence(struct exchange *exchange, struct cairn_request *request)
 {
     struct span ttl = exchange_field(exchange, "cairn-ttl");
@@ -360,10 +360,12 @@ static bool take_ttl_and_fence(struct exchange *exchange, struct cairn_request *
     if (ttl.data && ttl.size < sizeof text) {
         memcpy(text, ttl.data, ttl.size);
     }
-    if (ttl.data && (request->verb != CAIRN_PUT || !units_parse_ms(text, 1000, &ms) || ms == 0 ||
-                     ms > UINT64_MAX / 1000)) {
+    bool is_kept = strcmp(text, "keep") == 0;
+    bool is_valid =
+        is_kept || (units_parse_ms(text, 1000, &ms) && ms > 0 && ms <= UINT64_MAX / 1000);
+    if (ttl.data && (request->verb != CAIRN_PUT || !is_valid)) {
         exchange_refuse(exchange, 400,
-                        "Cairn-Ttl must be a positive duration, such as 30s or 12h, "
+                        "Cairn-Ttl must be a positive duration, such as 30s or 12h, or keep, "
                         "and is allowed only with PUT");
         return false;
     }
@@ -371,7 +373,10 @@ static bool take_ttl_and_fence(struct exchange *exchange, struct cairn_request *
         exchange_refuse(exchange, 400, "Cairn-Fence must be a number: the fencing token of a lock");
         return false;
     }
-    if (ms > 0) {
+    if (is_kept) {
+        request->attributes.mask = CAIRN_ATTR_EXPIRES;
+        request->attributes.expires_at_us = CAIRN_END_KEPT;
+    } else if (ms > 0) {
         request->attributes.mask = CAIRN_ATTR_TTL;
         request->attributes.expires_at_us = ms * 1000;
     }
