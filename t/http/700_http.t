@@ -172,6 +172,9 @@ subtest 'lives and fences' => sub {
     is((request('PUT', '/v1/kv/life', { 'Cairn-Ttl' => '300ms', 'Cairn-Fence' => 7 }, 'x'))[0], 204, 'a value with a time to live');
     ok(wait_until('it to go', sub { (request('GET', '/v1/kv/life'))[0] == 404 }), 'is gone after that');
     is((request('PUT', '/v1/kv/life', { 'Cairn-Fence' => 6 }, 'x'))[0], 412, 'a fence that is too old, also now');
+    is((request('PUT', '/v1/kv/kept', { 'Cairn-Ttl' => $_ }, 'x'))[0], 204, "Cairn-Ttl: $_") for 'keep', '1h', 'keep';
+    like((request('POST', '/v1/read', {}, '{"keys": ["kept"]}'))[2], qr/"ttl_ms":"3\d{6}"/, 'keep leaves the expiry');
+    request('DELETE', '/v1/kv/kept');
     is((request('PUT', '/v1/kv/life', { 'Cairn-Ttl' => $_ }, 'x'))[0], 400, "no life: $_") for 'soon', '0s';
 };
 
