@@ -6,7 +6,7 @@ PYTHON_TYPED := $(PYTHON_EXAMPLES) $(wildcard t/lib/migrations/*.py)
 PYTHON_BACKUP_CHECK := $(wildcard t/lib/backup_check/*.py)
 
 .PHONY: lint-examples
-lint-examples: ## lint: run flake8, mypy and eslint on examples/, the tests' Python and the status page
+lint-examples: ## lint: run flake8, mypy and eslint on examples/ and the tests' Python
 	@mk/deps.sh lint
 	@/usr/bin/python3 -m flake8 --max-line-length=100 $(PYTHON_TYPED) $(PYTHON_BACKUP_CHECK)
 	@/usr/bin/python3 -m mypy --strict --ignore-missing-imports --follow-imports=skip \
@@ -14,7 +14,5 @@ lint-examples: ## lint: run flake8, mypy and eslint on examples/, the tests' Pyt
 	@/usr/bin/python3 -m mypy --strict --no-error-summary --cache-dir=$(BUILD)/mypy $(PYTHON_BACKUP_CHECK)
 	@NODE_PATH=/usr/share/nodejs eslint --format unix examples/*.js
 	@/usr/bin/python3 -m flake8 --select=F,E9 t/lib/*.py
-	@NODE_PATH=/usr/share/nodejs eslint --format unix --config examples/.eslintrc.json --env browser \
-	  --parser-options=sourceType:module --rule max-len:off src/door/page/history.js
 
 tidy: lint-examples

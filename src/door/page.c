@@ -1,4 +1,4 @@
-/* Serves the status page and /v1/status (see page.h). The cluster's state is cached, so the nodes
+/* Serves the web page and /v1/status (see page.h). The cluster's state is cached, so the nodes
  * are queried at most twice a second for each user, however many browsers show the page. */
 #include "door/page.h"
 
@@ -8,6 +8,7 @@
 #include "door/door_private.h"
 #include "health/cluster_view.h"
 #include "health/standby_lag.h"
+#include "health/survival.h"
 #include "health/troubles.h"
 
 enum {
@@ -18,65 +19,72 @@ enum {
 /* --- The static files. The content security policy lets only these files run or load, so stored
  * data that looks like markup stays text. */
 
-static const uint8_t html[] = {
-#include "embedded/page.html.h"
-};
-static const uint8_t css[] = {
-#include "embedded/page.css.h"
-};
-static const uint8_t js[] = {
-#include "embedded/page.js.h"
-};
-static const uint8_t history_js[] = {
-#include "embedded/history.js.h"
+struct page_file {
+    const char *name;
+    const uint8_t *data;
+    size_t size;
 };
 
-static void answer_file(struct exchange *exchange, const char *type, struct span file)
+#define PAGE_FILE(name, ...)                                                                       \
+    { name, (const uint8_t[]){ __VA_ARGS__ }, sizeof((const uint8_t[]){ __VA_ARGS__ }) },
+static const struct page_file files[] = {
+#include "embedded/page_files.h"
+};
+
+/* Returns the file that the path names after "/" or "/page/", or NULL. */
+static const struct page_file *find_file(struct span path)
 {
-    exchange_head(exchange, "content-type", "%s; charset=utf-8", type);
+    size_t skipped = strlen(span_has_prefix(path, span_of_string("/page/")) ? "/page/" : "/");
+    struct span name = path.size == 1 ? span_of_string("page.html")
+                                      : span_of(path.data + skipped, path.size - skipped);
+
+    for (size_t i = 0; i < sizeof files / sizeof files[0]; i++) {
+        if (span_equal(name, span_of_string(files[i].name))) {
+            return &files[i];
+        }
+    }
+    return NULL;
+}
+
+static void file_run(struct exchange *exchange)
+{
+    const struct page_file *file = find_file(exchange->path);
+
+    if (!file) {
+        exchange_refuse(exchange, 404, "the web page has no such file");
+        return;
+    }
+    const char *suffix = strrchr(file->name, '.') + 1;
+    exchange_head(exchange, "content-type", "text/%s; charset=utf-8",
+                  strcmp(suffix, "js") == 0 ? "javascript" : suffix);
     exchange_head(exchange, "cache-control", "no-cache");
-    exchange_head(exchange, "referrer-policy", "no-referrer");
+    exchange_head(exchange, "referrer-policy", "same-origin"); /* with none, Origin may be null */
     exchange_head(exchange, "content-security-policy",
                   "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; "
-                  "img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'");
-    buf_append_span(&exchange->built, file);
+                  "img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
+                  "require-trusted-types-for 'script'");
+    buf_append(&exchange->built, file->data, file->size);
     exchange_answer(exchange, 200);
 }
 
-static void html_run(struct exchange *exchange)
-{
-    answer_file(exchange, "text/html", span_of(html, sizeof html));
-}
-
-static void css_run(struct exchange *exchange)
-{
-    answer_file(exchange, "text/css", span_of(css, sizeof css));
-}
-
-static void js_run(struct exchange *exchange)
-{
-    answer_file(exchange, "text/javascript", span_of(js, sizeof js));
-}
-
-static void history_js_run(struct exchange *exchange)
-{
-    answer_file(exchange, "text/javascript", span_of(history_js, sizeof history_js));
-}
-
-const struct exchange_handler page_html = { .run = html_run };
-const struct exchange_handler page_css = { .run = css_run };
-const struct exchange_handler page_js = { .run = js_run };
-const struct exchange_handler page_history_js = { .run = history_js_run };
+const struct exchange_handler page_file = { .run = file_run };
 
 /* --- The cluster's state, reduced to the fields that the page shows */
 
 static json_t *node_of(const json_t *cluster, const json_t *member, int64_t now_s)
 {
-    static const char *const counters[] = {
-        "requests",        "gets",          "puts",       "deletes",
-        "scans",           "connections",   "store_keys", "store_size_bytes",
-        "disk_free_bytes", "log_latency_us"
-    };
+    static const char *const counters[] = { "requests",
+                                            "gets",
+                                            "puts",
+                                            "deletes",
+                                            "scans",
+                                            "connections",
+                                            "store_keys",
+                                            "store_size_bytes",
+                                            "disk_free_bytes",
+                                            "log_latency_us",
+                                            "requests_measured",
+                                            "requests_us" };
     const char *name = cluster_text(member, "name");
     const json_t *node = cluster_node(cluster, name);
     json_t *out = json_pack("{s:s, s:s, s:b}", "name", name, "address",
@@ -116,7 +124,7 @@ static json_t *partition_of(const json_t *partition)
     return out;
 }
 
-static json_t *page_of(const json_t *cluster, int64_t now_s)
+static json_t *page_of(const json_t *cluster, const char *user, int64_t now_s)
 {
     json_t *nodes = json_array(), *partitions = json_array(), *troubles = json_array(), *item;
     enum health health = troubles_of_cluster(cluster, now_s, troubles);
@@ -133,14 +141,15 @@ static json_t *page_of(const json_t *cluster, int64_t now_s)
         }
     }
     long long backup_age_ms = troubles_backup_age_ms(cluster);
-    return json_pack("{s:s, s:s, s:s, s:I, s:I, s:o, s:o, s:o, s:o*, s:o*}", "status",
-                     health_name(health), "cluster_name", cluster_text(cluster, "cluster_name"),
-                     "cluster_id", cluster_text(cluster, "cluster_id"), "epoch",
-                     (json_int_t)cluster_number(cluster, "epoch"), "partitions_without_primary",
-                     (json_int_t)orphans, "troubles", troubles, "nodes", nodes, "partitions",
-                     partitions, "backup_age_ms",
-                     backup_age_ms > 0 ? json_integer(backup_age_ms) : NULL, "standby",
-                     standby_lag_describe(cluster));
+    return json_pack(
+        "{s:s, s:s, s:s, s:I, s:I, s:o, s:o, s:o, s:o*, s:o*, s:o*, s:o, s:s*}", "status",
+        health_name(health), "cluster_name", cluster_text(cluster, "cluster_name"), "cluster_id",
+        cluster_text(cluster, "cluster_id"), "epoch", (json_int_t)cluster_number(cluster, "epoch"),
+        "partitions_without_primary", (json_int_t)orphans, "troubles", troubles, "nodes", nodes,
+        "partitions", partitions, "backup_age_ms",
+        backup_age_ms > 0 ? json_integer(backup_age_ms) : NULL, "standby",
+        standby_lag_describe(cluster), "survives", survival_describe(cluster), "advice",
+        troubles_advice(cluster, now_s), "user", user[0] ? user : NULL);
 }
 
 /* --- Fetching and caching the state */
@@ -162,7 +171,7 @@ static void cache_status(struct door_principal *principal, const char *text)
     json_t *cluster = json_loads(text, 0, NULL);
 
     cluster_settle(cluster);
-    json_t *small = page_of(cluster, (int64_t)(env_wall_us(door->env) / 1000000));
+    json_t *small = page_of(cluster, principal->name, (int64_t)(env_wall_us(door->env) / 1000000));
     free(page->text);
     page->text = json_dumps(small, JSON_COMPACT);
     page->size = page->text ? strlen(page->text) : 0;

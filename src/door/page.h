@@ -1,4 +1,4 @@
-/* The status page for browsers: three embedded files (page/), and the cluster's state as JSON
+/* The web page: the embedded files of page/, and the cluster's state as JSON
  * (/v1/status), which the page displays.
  *
  * serve.c routes to these handlers. The files are public, but /v1/status needs credentials if the
@@ -10,6 +10,6 @@
 
 #include "door/http/http_exchange.h"
 
-extern const struct exchange_handler page_html, page_css, page_js, page_history_js, page_cluster;
+extern const struct exchange_handler page_file, page_cluster;
 
 #endif

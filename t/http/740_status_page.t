@@ -1,8 +1,8 @@
 #!/usr/bin/perl
-# Shows the status page in a browser. It covers nodes, partitions and load, paging through a
-# directory of 10,000 keys, keys and values that are binary or look like markup, a phone's screen
-# width, and a killed node, which must show within two seconds. CAIRN_PICTURES=DIR saves
-# screenshots.
+# Shows the web page in a browser. It covers nodes, partitions, charts and what the cluster survives,
+# paging through a directory of 10,000 keys, keys and values that are binary or look like markup, a
+# phone's screen width, and a killed node, which must show within two seconds. CAIRN_PICTURES=DIR
+# saves screenshots.
 #
 # Tier: gate, long
 use strict;
@@ -35,6 +35,7 @@ sub rows  { $browser->js('[...document.querySelectorAll("#entries tr td:first-ch
 $browser->open($at =~ s{//}{//ann\@}r . '/');
 ok($browser->wait_for('nodes', 'document.querySelectorAll(".node").length === 3'), 'the URL may name a user');
 
+$browser->open('about:blank');
 $browser->open("$at/");
 $browser->wait_for('the state', 'document.getElementById("state").textContent === "healthy"');
 is($browser->js('document.querySelectorAll(".node").length'), 3, 'three nodes');
@@ -42,14 +43,26 @@ is($browser->js('document.querySelectorAll("#partitions i").length'), 128, '128 
 is($browser->js('document.querySelectorAll("#partitions .none").length'), 0, 'each with a primary');
 $browser->wait_for('keys', 'document.querySelector("#entries tr")');
 is_deeply(rows(), [ '<img src=x onerror=window.evil=1>', 'bytes/', 'folder/', 'k' x 511, 'notes/', 'users/' ], 'keys and folders, as text');
-$browser->wait_for('load', '/Writes\s*\d/.test(document.getElementById("nodes").innerText)');
+ok($browser->wait_text('#survives', 'The cluster can lose any 1 node'), 'what the cluster survives');
 $browser->picture('page');
 
+click('Cluster');
+$browser->wait_for('load', '/Writes\s*\d/.test(document.getElementById("nodes").innerText)');
+for my $chart ('rate', 'latency') {
+    wait_until("the $chart to be drawn", sub {
+        $cluster->cairn('mput', { input => join '', map {"users/1/$_\tx\n"} 1 .. 200 });
+        return $browser->js(qq{[...document.querySelectorAll("#$chart-chart path")].some((line) => /L\\S+ \\d\\d?\\./.test(line.getAttribute("d")))});
+    }, 60);
+    is($browser->js(qq{document.querySelectorAll("#$chart-chart path").length}), 3, "the chart of the $chart has a line for each node, and shows the load");
+}
+$browser->picture('cluster');
+click('Keys');
+
 click('<img src=x onerror=window.evil=1>');
-$browser->wait_for('a value', 'document.getElementById("value-text").textContent.includes("bold")');
-is($browser->js('document.getElementById("value-text").textContent'), '<script>window.evil = 2</script><b>bold</b>', 'a value is text, too');
+$browser->wait_for('a value', 'document.getElementById("editor").value.includes("bold")');
+is($browser->js('document.getElementById("editor").value'), '<script>window.evil = 2</script><b>bold</b>', 'a value is text, too');
 is($browser->js('window.evil ?? null'), undef, 'nothing of it ran');
-is($browser->js('document.querySelectorAll("img, b b, pre *").length'), 0, 'or became markup');
+is($browser->js('document.querySelectorAll("img, b b, textarea *").length'), 0, 'or became markup');
 $browser->picture('value');
 
 click('folder/');
@@ -58,25 +71,30 @@ my @seen;
 for my $page (1 .. 100) {
     my $rows = rows();
     push @seen, @$rows;
-    last if $browser->js('document.getElementById("next").disabled');
+    last if $browser->js('document.getElementById("next").ariaDisabled === "true"');
     click('Next page');
     $browser->wait_for("page $page", "document.querySelector('#entries td').textContent !== '$rows->[0]'");
 }
 is_deeply(\@seen, [ map { sprintf '%05d', $_ } 0 .. 9999 ], '10,000 keys, page by page');
 $browser->js('history.back()');
-$browser->wait_for('the way back', '[...document.querySelectorAll("#entries td")].some((cell) => cell.textContent === "users/")');
-pass('the browser goes back to the folder above');
+ok($browser->wait_text('#entries td', '09800'), 'the browser goes back to the page before');
+click('All keys');
+$browser->wait_text('#entries td', 'users/');
+click('folder/');
+$browser->wait_text('#entries td', '00000');
+$browser->js('history.back()');
+ok($browser->wait_text('#entries td', 'users/'), 'and to the folder above');
 
 $browser->js('location.hash = "bytes/"');
 $browser->wait_for('a binary key', 'document.querySelectorAll("#entries tr").length === 1');
 is_deeply(rows(), ['%00%FF'], 'a key that is no text');
 click('%00%FF');
-$browser->wait_for('its bytes', '/^0010  10 11 12/m.test(document.getElementById("value-text").textContent)');
+$browser->wait_for('its bytes', '/^0010  10 11 12/m.test(document.getElementById("preview-text").textContent)');
 pass('and a value that is none');
 $browser->js('location.hash = "notes/"');
-$browser->wait_for('the notes', 'document.querySelector("#entries button")?.textContent.includes("漢")');
-$browser->js('document.querySelector("#entries button").click()');
-$browser->wait_for('letters of all kinds', 'document.getElementById("value-text").textContent === "grüße"');
+$browser->wait_for('the notes', 'document.querySelector("#entries a")?.textContent.includes("漢")');
+$browser->js('document.querySelector("#entries a").click()');
+$browser->wait_for('letters of all kinds', 'document.getElementById("editor").value === "grüße"');
 
 my $phone = Cairn::Browser->new(width => 360, height => 740, mobile => 1);
 $phone->open("$at/");
@@ -84,8 +102,13 @@ $phone->wait_for('keys', 'document.querySelectorAll("#entries tr").length === 6'
 $phone->wait_for('nodes', 'document.querySelectorAll(".node").length === 3');
 is($phone->js('document.documentElement.scrollWidth'), 360, 'a phone shows it without scrolling sideways');
 $phone->picture('phone');
+for my $place ('k' x 511, '?cluster') {
+    $phone->js("location.hash = '$place'");
+    $phone->wait_text($place =~ /^k/ ? ('#editor', 'long') : ('#nodes', 'n3'));
+    is($phone->js('document.documentElement.scrollWidth'), 360, 'also ' . ($place =~ /^k/ ? 'a long key' : 'the cluster'));
+}
 
-$browser->js('location.hash = ""');
+$browser->js('location.hash = "?cluster"');
 my $killed = time;
 $cluster->kill9(2);
 $browser->wait_for('a dead node', 'document.querySelector(".node.gone")?.textContent.includes("n2")');
@@ -93,6 +116,7 @@ timing_ok(time - $killed, '<', 2, 'a killed node is seen within two seconds');
 ok($browser->wait_for('the advice', 'document.getElementById("troubles").textContent.includes("n2: unreachable. Start it")'),
     'with what to do');
 $browser->wait_for('new primaries', 'document.querySelectorAll("#partitions .none").length === 0');
+ok($browser->wait_text('#survives', 'The cluster cannot lose another node'), 'and what is left');
 $browser->picture('dead');
 $cluster->pause(3);
 my $paused = time;
@@ -101,5 +125,6 @@ timing_ok(time - $paused, '<', 2.5, 'one that hangs, too');
 $browser->wait_for('the word for it', 'document.getElementById("state").className.includes("down")');
 $browser->picture('down');
 $cluster->resume(3);
+is_deeply($browser->exceptions, [], 'no exception');
 
 done_testing;

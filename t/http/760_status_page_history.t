@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# Shows history on the status page, in a browser: the changes in a directory, a key's versions, the
+# Shows history on the web page, in a browser: the changes in a directory, a key's versions, the
 # difference that a change made, deleted keys, and data that looks like markup. CAIRN_PICTURES=DIR
 # saves screenshots.
 #
@@ -18,15 +18,14 @@ $cluster->start(1, '--http', "127.0.0.1:$port");
 $cluster->wait_ready;
 
 sub cairn { my ($exit, undef, $err) = $cluster->cairn(@_); die "cairn @_: $err" if $exit ne '0'; return; }
-sub texts { my ($selector) = @_; return $browser->js("[...document.querySelectorAll('$selector')].map((one) => one.textContent)"); }
-sub wait_rows { my ($count) = @_; return $browser->wait_for("$count changes", "document.querySelectorAll('#changes tr').length === $count"); }
+sub texts { return $browser->texts(@_); }
+sub wait_rows { my ($count) = @_; return $browser->wait_for("$count changes", "document.querySelectorAll('#changes details').length === $count"); }
 
-# Opens the change in a row of the list, and returns the lines of its difference.
+# Opens the newest change, and returns the lines of its difference, or the text in its place.
 sub difference {
-    my ($row) = @_;
-    $browser->js("document.querySelectorAll('#changes button')[$row].click()");
-    $browser->wait_for('the difference', 'document.getElementById("difference-text").textContent !== "\u2026"');
-    return $browser->js('[...document.getElementById("difference-text").childNodes].map((one) => one.textContent)');
+    $browser->js('document.querySelector("#changes summary").click()');
+    $browser->wait_text('#changes [open]', 'transaction');
+    return texts('#changes [open] .difference > *, #changes [open] .body > p:first-child');
 }
 
 cairn('history', 'keep', 'kept/', '--for', '1h');
@@ -44,15 +43,15 @@ pass('a directory without history says how to turn it on');
 
 $browser->js('location.hash = "kept/"');
 wait_rows(4);
-is_deeply(texts('#changes td:first-child'), [ 'deleted <b>gone', 'created <b>gone', 'changed app.conf', 'created app.conf' ], 'the changes, newest first');
+is_deeply(texts('#changes .what'), [ 'deleted <b>gone', 'created <b>gone', 'changed app.conf', 'created app.conf' ], 'the changes, newest first');
 like(texts('#changes .author')->[0], qr/^login:/, 'with their author');
-is_deeply(difference(0), ['- old'], 'the value of a deleted key');
-like(texts('#difference-meta')->[0], qr/cairn undo [0-9a-f]+-\d+$/, 'and the command that restores it');
+is_deeply(difference(), ['- old'], 'the value of a deleted key');
+like(texts('#changes [open] p')->[0], qr/transaction [0-9a-f]+-\d+$/, 'and the transaction to undo');
 
-$browser->js('document.querySelector("#entries button").click()');
+$browser->js('document.querySelector("#entries a").click()');
 wait_rows(2);
-is_deeply(texts('#history-title'), ['Versions of kept/app.conf'], 'an open key shows its versions');
-is_deeply(difference(0),
+is_deeply(texts('#key-title, #changes .what'), [ 'kept/app.conf', 'changed', 'created' ], 'an open key shows its versions');
+is_deeply(difference(),
     [ "\x{2026}", (map {"  line $_"} 7 .. 9), '- line 10', '+ <img src=x onerror=window.evil=1>', '+ port = 80', (map {"  line $_"} 11 .. 13), "\x{2026}" ],
     'a difference, with three lines of context');
 is($browser->js('document.querySelectorAll("img, #history b").length'), 0, 'no data became markup');
@@ -61,9 +60,9 @@ $browser->picture('history');
 
 cairn('put', 'kept/many', $_) for 1 .. 30;
 cairn('put', 'kept/many', "\xff\xfe");
-$browser->js('document.getElementById("value-close").click()');
+$browser->js('document.getElementById("close-key").click()');
 wait_rows(25);
-is_deeply(difference(0), ['The value is not text.'], 'a binary value is not compared');
+is_deeply(difference(), ['The value is not text.'], 'a binary value is not compared');
 $browser->js('document.getElementById("older").click()');
 wait_rows(35);
 ok($browser->js('document.getElementById("older").hidden'), 'older changes, up to the first');

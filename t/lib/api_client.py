@@ -469,7 +469,7 @@ def description(a):
     a.send("POST", "/v0/kv", '{"key": "YQ==", "value": "YQ=="}')
     for target in ("/v0/kv/key/YQ==", "/v1/kv?delimiter=/", "/v1/kv?prefix=HTTP/&limit=30", "/v1/status"):
         a.send("GET", target)
-    for target in ("/", "/page.css", "/page.js", "/history.js", "/metrics", "/healthz", "/readyz", "/v1/openapi.json"):
+    for target in ("/", "/page/api.js", "/page.css", "/page.js", "/history.js", "/metrics", "/healthz", "/readyz", "/v1/openapi.json"):
         a.send("GET", target)
         a.send("HEAD", target)
     watcher = Http(addresses[2]).link

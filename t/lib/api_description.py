@@ -30,6 +30,7 @@ def validate(where, schema, value):
 def inspect(method, target, body, response, content):
     """Checks one real exchange against the description."""
     path = re.sub(r"^(/v1/kv/|/v0/kv/key/).*", r"\1{key}", target.partition("?")[0])
+    path = re.sub(r"^/page/.*", "/page/{file}", path)
     operation, where = PATHS[path][method.lower()], f"{method} {path} {response.status}"
     described = resolve(operation["responses"].get(str(response.status), operation["responses"]["default"]))
     undeclared = {name.lower() for name, _ in response.getheaders()} - GENERAL_HEADERS - {name.lower() for name in described.get("headers", {})}
@@ -71,7 +72,8 @@ def parameters_routed():
     for path, has_rest, methods, known in rows:
         names = set(re.findall(r"[a-z_]+", known.replace("NULL", ""))) - ({"key"} if has_rest == "true" else set())
         for method in re.findall(r"EXCHANGE_(\w+)", methods):
-            found.setdefault((method, path + ("{key}" if has_rest == "true" else "")), set()).update(names)
+            rest = "{file}" if path == "/page/" else "{key}"
+            found.setdefault((method, path + (rest if has_rest == "true" else "")), set()).update(names)
     return found
 
 

@@ -8,6 +8,9 @@ package Cairn::Browser;
 #   my $title = $browser->js('document.title');    # returns any JSON value; awaits a promise
 #   $browser->wait_for('a row', 'document.querySelector("td")');
 #   $browser->picture('NAME');    # saves a screenshot in $ENV{CAIRN_PICTURES}, if that is set
+#   $browser->activate('Save');    # presses Tab until that control has the focus, then Enter
+#
+# The browser can reach only 127.0.0.1, and accepts any certificate there.
 use strict;
 use warnings;
 use Carp;
@@ -18,6 +21,11 @@ use JSON::PP;
 use MIME::Base64 qw(decode_base64);
 use POSIX ();
 use Time::HiRes qw(time sleep);
+
+my $json = JSON::PP->new->allow_nonref->ascii;
+
+# Returns a Perl value as a JavaScript expression.
+sub literal { return $json->encode($_[0]) }
 
 sub new {
     my ($class, %options) = @_;
@@ -35,6 +43,7 @@ sub new {
         CORE::open STDOUT, '>', '/dev/null';
         CORE::open STDERR, ">", "$self->{folder}/log";
         { no warnings; exec $program, qw(--headless=new --no-sandbox --disable-gpu --disable-dev-shm-usage --no-first-run --disable-background-networking --remote-debugging-pipe),
+          qw(--hide-scrollbars --disable-component-update --no-proxy-server --ignore-certificate-errors), '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1',
           "--user-data-dir=$self->{folder}/profile", "about:blank"; }
         POSIX::_exit(127);
     }
@@ -43,12 +52,22 @@ sub new {
     my $target = $self->ask('Target.createTarget', { url => 'about:blank' })->{targetId};
     $self->{session} = $self->ask('Target.attachToTarget', { targetId => $target, flatten => JSON::PP::true })->{sessionId};
     $self->ask('Page.enable');
-    $self->ask('Emulation.setDeviceMetricsOverride',
-        { width => $options{width} // 1100, height => $options{height} // 900, deviceScaleFactor => 1, mobile => $options{mobile} ? JSON::PP::true : JSON::PP::false });
+    $self->ask('Runtime.enable');
+    $self->ask('Page.setInterceptFileChooserDialog', { enabled => JSON::PP::true });
+    $self->ask('Emulation.setFocusEmulationEnabled', { enabled => JSON::PP::true });
+    $self->screen(%options);
     return $self;
 }
 
-# Sends one command and returns its response. Events are ignored.
+# Sets the screen: width, height, mobile, dark.
+sub screen {
+    my ($self, %options) = @_;
+    $self->ask('Emulation.setDeviceMetricsOverride',
+        { width => $options{width} // 1100, height => $options{height} // 900, deviceScaleFactor => 1, mobile => $options{mobile} ? JSON::PP::true : JSON::PP::false });
+    $self->ask('Emulation.setEmulatedMedia', { features => [ { name => 'prefers-color-scheme', value => $options{dark} ? 'dark' : 'light' } ] });
+}
+
+# Sends one command and returns its response. Events are collected by their name.
 sub ask {
     my ($self, $method, $params) = @_;
     my $id = $self->{next}++;
@@ -60,6 +79,7 @@ sub ask {
     while (1) {
         while ($self->{read} =~ s/^([^\0]*)\0//) {
             my $answer = decode_json($1);
+            push @{ $self->{events}{ $answer->{method} } }, $answer->{params} if $answer->{method};
             next unless ($answer->{id} // 0) == $id;
             alarm 0;
             croak "$method: $answer->{error}{message}" if $answer->{error};
@@ -91,6 +111,79 @@ sub wait_for {
         sleep 0.02;
     }
     croak "waited too long for $what: " . ($self->js('document.body.innerText') // '');
+}
+
+# The exceptions that pages have not caught.
+sub exceptions {
+    my ($self) = @_;
+    $self->js('0');
+    return [ map { $_->{exceptionDetails}{exception}{description} } @{ $self->{events}{'Runtime.exceptionThrown'} // [] } ];
+}
+
+# The text of each element that matches the selector.
+sub texts {
+    my ($self, $selector) = @_;
+    return $self->js('[...document.querySelectorAll(' . literal($selector) . ')].map((one) => one.textContent)');
+}
+
+# Waits until a visible element that matches the selector contains the text.
+sub wait_text {
+    my ($self, $selector, $text, $seconds) = @_;
+    return $self->wait_for("'$text' in $selector", '[...document.querySelectorAll(' . literal($selector) . ')]'
+        . '.some((one) => one.checkVisibility() && (one.matches("textarea") ? one.value : one.textContent).includes(' . literal($text) . '))', $seconds // 60);
+}
+
+# Presses keys, such as 'Enter', '/', 'Control+s' or 'Shift+Tab'.
+sub press {
+    my ($self, @keys) = @_;
+    my %codes = (Backspace => 8, Tab => 9, Enter => 13, Escape => 27, End => 35, Home => 36, ArrowUp => 38, ArrowDown => 40, Delete => 46, '/' => 191);
+    for (@keys) {
+        my ($modifier, $key) = /^(?:(Control|Shift)\+)?(.+)$/;
+        my %event = (key => $key, windowsVirtualKeyCode => $codes{$key} // ord uc $key, modifiers => { Control => 2, Shift => 8 }->{ $modifier // '' } // 0);
+        my $text = $modifier ? '' : $key eq 'Enter' ? "\r" : length $key == 1 ? $key : '';
+        $self->ask('Input.dispatchKeyEvent', { %event, type => 'keyDown', text => $text });
+        $self->ask('Input.dispatchKeyEvent', { %event, type => 'keyUp' });
+    }
+}
+
+sub type {
+    my ($self, $text) = @_;
+    $self->ask('Input.insertText', { text => $text });
+}
+
+# Waits for an enabled control whose id is $name or whose text begins with it, and reaches it with
+# the Tab key. If a dialog is open, the control must be in it.
+sub tab_to {
+    my ($self, $name) = @_;
+    my $fits = '((one, name) => one.id === name || (one.matches("a, button, summary") && one.textContent.startsWith(name)))';
+    my $find = '[...(document.querySelector("dialog[open]") ?? document).querySelectorAll("a, button, summary, input, select, textarea")]'
+        . ".find((one) => one.checkVisibility() && !one.disabled && $fits(one, " . literal($name) . '))';
+    for (1 .. 300) {
+        my $key = $self->wait_for("the control '$name'", "((one, now) => one && (one === now ? 'there' : "
+            . "now.compareDocumentPosition(one) & Node.DOCUMENT_POSITION_FOLLOWING ? 'Tab' : 'Shift+Tab'))($find, document.activeElement)", 60);
+        return if $key eq 'there';
+        $self->press($key);
+    }
+    croak "the Tab key does not reach '$name'";
+}
+
+sub activate {
+    my ($self, $name) = @_;
+    $self->tab_to($name);
+    $self->press('Enter');
+}
+
+# Activates a control that opens the file chooser, and chooses these files.
+sub choose_files {
+    my ($self, $name, @files) = @_;
+    $self->activate($name);
+    my $end = time + 60;
+    until (@{ $self->{events}{'Page.fileChooserOpened'} // [] }) {
+        croak "'$name' opens no file chooser" if time > $end;
+        $self->js('new Promise((done) => setTimeout(done, 20))');
+    }
+    my $chooser = shift @{ $self->{events}{'Page.fileChooserOpened'} };
+    $self->ask('DOM.setFileInputFiles', { files => \@files, backendNodeId => $chooser->{backendNodeId} });
 }
 
 sub picture {

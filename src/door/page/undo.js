@@ -1,0 +1,191 @@
+// The undo dialog. It shows a dry run, and undoes only if a second dry run still has that result.
+import { listChanges, membersOf, post, reasonOf } from './api.js';
+import { isInternal, label, nameOf, visible } from './bytes.js';
+import { drawVersions } from './difference.js';
+import {
+  Dialog,
+  announceWrite,
+  at,
+  button,
+  drawName,
+  element,
+  hint,
+  latestOnly,
+  lazyDetails,
+  notify,
+} from './dom.js';
+import { counted } from './format.js';
+
+const ITEMS_SHOWN = 100;
+const VERBS = { create: 'restore', update: 'change', attributes: 'attributes', delete: 'delete' };
+
+/**
+ * Reports a write, and offers to undo it if history has it as the scope's latest change.
+ * @param {(Node | string)[]} message
+ * @param {Scope} scope
+ * @param {string | null} version that the write made; null for a deletion
+ */
+export async function notifyWrite(message, scope, version) {
+  const text = element('span', {}, ...message);
+  notify(text);
+  const latest = await listChanges(scope, 1).then(
+    ({ changes }) => changes[0],
+    () => undefined,
+  );
+  if (latest?.version === (version ?? '0')) {
+    text.after(button('Undo…', () => openUndo(latest.transaction, scope)));
+  }
+}
+
+/** @param {UndoStep} step @param {string} point that the undo returns to */
+function drawStep(step, point) {
+  const name = nameOf(step);
+  const tag = element('span', { className: `tag ${step.kind}` }, VERBS[step.kind]);
+  const what = element('span', { className: 'what' }, tag, ' ', drawName(name));
+  if (step.outside) what.append(' (the other name of a rename)');
+  const points = [step.kind === 'create' ? null : '', step.kind === 'delete' ? null : point];
+  return lazyDetails([what], async () => [await drawVersions(name, points)]);
+}
+
+/** @param {UndoResult} plan @param {string} point */
+function drawPlan(plan, point) {
+  const steps = plan.steps.filter((step) => !isInternal(nameOf(step)));
+  const count = Number(plan.step_count) - (plan.steps.length - steps.length);
+  const rows = steps.slice(0, ITEMS_SHOWN).map((step) => drawStep(step, point));
+  if (rows.length > 0) rows[0].open = true;
+  return [
+    element(
+      'p',
+      {},
+      count ? `The undo writes ${counted(count, 'key')}:` : 'The undo changes nothing.',
+    ),
+    element('div', { className: 'rows' }, ...rows),
+    ...(count > rows.length ? [hint(`… and ${counted(count - rows.length, 'more key')}.`)] : []),
+    ...plan.kept
+      .slice(0, ITEMS_SHOWN)
+      .map((kept) => hint(drawName(nameOf(kept)), ' stays as it is.')),
+  ];
+}
+
+/** @param {UndoResult} plan */
+function drawConflicts({ conflicts, conflict_count: count }) {
+  return [
+    element('p', {}, `Later changes conflict with the undo in ${counted(Number(count), 'key')}:`),
+    element(
+      'ul',
+      {},
+      ...conflicts.slice(0, ITEMS_SHOWN).map((conflict) => {
+        const author = visible(conflict.user || conflict.claim || '');
+        return element('li', {}, drawName(nameOf(conflict)), author && `, by ${author}`);
+      }),
+    ),
+  ];
+}
+
+/**
+ * Returns radio buttons, of which the first is chosen.
+ * @param {string} name @param {Record<string, string>} choices the labels by value
+ */
+function drawChoices(name, choices) {
+  return Object.entries(choices).map(([value, text], i) =>
+    element('label', {}, element('input', { type: 'radio', name, value, checked: i === 0 }), text),
+  );
+}
+
+/**
+ * @param {string} transaction
+ * @param {Scope} [scope] where the user may also undo all later changes
+ */
+export function openUndo(transaction, scope) {
+  const dialog = new Dialog(['Undo'], 'Undo');
+  const point = `${transaction}~`;
+  const startPreview = latestOnly();
+  const planned = element('div');
+  const conflicts = element('div');
+  const conflictBox = element(
+    'div',
+    { className: 'warning', hidden: true },
+    conflicts,
+    ...drawChoices('on_conflict', {
+      skip: 'Leave these keys as they are',
+      overwrite: 'Undo them too, and discard the later changes',
+    }),
+  );
+  if (scope) {
+    const where =
+      'key' in scope
+        ? `of ${label(scope.key)}`
+        : scope.prefix
+          ? `in ${label(scope.prefix)}`
+          : 'of any key';
+    dialog.body.append(
+      ...drawChoices('extent', {
+        one: 'This transaction',
+        later: `This and every later change ${where}, by anybody`,
+      }),
+    );
+  }
+  dialog.body.append(conflictBox, planned);
+
+  /** Returns the request for the user's choices, its dry run, and a text that identifies both. */
+  async function plan() {
+    const choices = new FormData(dialog.form);
+    const range = choices.get('extent') === 'later' ? scope : undefined;
+    const request = {
+      ...(range ? { ...membersOf(range), to: point } : { transaction }),
+      on_conflict: choices.get('on_conflict'),
+    };
+    // A later change in the range is no conflict, and need not alter the steps.
+    const latest = range && (await listChanges(range, 1)).changes;
+    /** @type {UndoResult} */
+    const result = await post('/v1/undo', { ...request, dry_run: true });
+    // Without conflicts in the preview, a new one must stop the undo.
+    if (result.conflict_count === '0') request.on_conflict = 'fail';
+    return { request, result, print: JSON.stringify([request, result, latest]) };
+  }
+
+  /** @param {string} print of the preview */
+  async function run(print) {
+    const { request, print: now } = await plan();
+    if (!dialog.element.open) return;
+    /** @type {UndoResult | null} */
+    const result =
+      now === print ? await post('/v1/undo', request, true).finally(announceWrite) : null;
+    if (!result || result.blocked) {
+      await preview();
+      dialog.fail(
+        'Nothing was undone, because keys have changed since the preview. Check the new one.',
+      );
+      return;
+    }
+    dialog.close();
+    const left = request.on_conflict === 'skip' ? Number(result.conflict_count) : 0;
+    notify(
+      left ? `Undone, except for ${counted(left, 'key')} with a conflict.` : 'Undone.',
+      ...result.committed.map((one) => button('Take it back…', () => openUndo(one.transaction))),
+    );
+    at('notice').focus();
+  }
+
+  async function preview() {
+    const signal = startPreview();
+    dialog.action.disabled = true;
+    dialog.error.textContent = '';
+    planned.replaceChildren(hint('Preparing the preview…'));
+    try {
+      const { result, print } = await plan();
+      if (signal.aborted) return;
+      conflictBox.hidden = result.conflict_count === '0';
+      conflicts.replaceChildren(...drawConflicts(result));
+      planned.replaceChildren(...drawPlan(result, point));
+      if (result.step_count !== '0') dialog.offer('Cannot undo', () => run(print));
+    } catch (error) {
+      if (signal.aborted || dialog.closed.aborted) return;
+      planned.replaceChildren();
+      dialog.fail(`Cannot undo: ${reasonOf(error)}.`);
+    }
+  }
+
+  dialog.body.addEventListener('change', preview);
+  preview();
+}
