@@ -30,29 +30,26 @@ async function recover(error) {
 
 // Sends a request that is safe to repeat, until some node answers it.
 async function call(path, body) {
-    for (let attempt = 1;; attempt++) {
-        try {
-            const response = await send(path, {
-                method : 'POST',
-                headers : {...headers, 'content-type' : 'application/json' },
-                body : JSON.stringify(body),
-                signal : AbortSignal.timeout(timeoutMs + (body.wait_ms || 0)),
-            });
-            return await response.json();
-        } catch (error) {
-            if (attempt === 50)
-                throw new Error(`giving up after 50 attempts: ${error.message}`);
-            await recover(error);
-        }
+  for (let attempt = 1; ; attempt++) {
+    try {
+      const response = await send(path, {
+        method: 'POST',
+        headers: { ...headers, 'content-type': 'application/json' },
+        body: JSON.stringify(body),
+        signal: AbortSignal.timeout(timeoutMs + (body.wait_ms || 0)),
+      });
+      return await response.json();
+    } catch (error) {
+      if (attempt === 50) throw new Error(`giving up after 50 attempts: ${error.message}`);
+      await recover(error);
     }
+  }
 }
 
 // Returns the value, or 0 for an absent key. Number() would turn other text into NaN.
-function number({ key, exists, value })
-{
-    if (exists && !/^-?\d+\s*$/.test(value))
-        throw new Error(`${key} does not hold an integer`);
-    return exists ? Number(value) : 0;
+function number({ key, exists, value }) {
+  if (exists && !/^-?\d+\s*$/.test(value)) throw new Error(`${key} does not hold an integer`);
+  return exists ? Number(value) : 0;
 }
 
 // Writes the values if the keys are unchanged. The id makes a repeated request harmless. Versions
@@ -77,29 +74,25 @@ async function increment(key) {
 
 // Moves an amount between two keys atomically.
 async function transfer(source, target, amount) {
-    if (!/^\d+$/.test(amount))
-        throw new Error('the amount must be a whole number, and not negative');
-    for (;;) {
-        const { records } = await call('/v1/read', { keys : [ source, target ] });
-        const [from, to] = records.map(number);
-        if (from < Number(amount))
-            throw new Error('insufficient funds');
-        if (await commit(records, [ from - Number(amount), to + Number(amount) ]))
-            return;
+  if (!/^\d+$/.test(amount)) throw new Error('the amount must be a whole number, and not negative');
+  for (;;) {
+    const { records } = await call('/v1/read', { keys: [source, target] });
+    const [from, to] = records.map(number);
+    if (from < Number(amount)) throw new Error('insufficient funds');
+    if (await commit(records, [from - Number(amount), to + Number(amount)])) return;
   }
 }
 
 // Works in steps under a lock. The fence stops the writes of a holder that has lost it.
 async function lock(name, key) {
-    const acquired =
-        await call('/v1/lock/acquire', { key : name, ttl_ms : 30000, wait_ms : 60000 });
-    const held = { key : name, token : acquired.token };
-    try {
-        for (const value of ['started', 'done']) {
-            const id = `txn/${randomUUID()}`;
-            await call('/v1/txn', { id, fence : acquired.fence, writes : [ { key, value } ] });
-            await call('/v1/lock/keep-alive', held); // every third of the TTL
-        }
+  const acquired = await call('/v1/lock/acquire', { key: name, ttl_ms: 30000, wait_ms: 60000 });
+  const held = { key: name, token: acquired.token };
+  try {
+    for (const value of ['started', 'done']) {
+      const id = `txn/${randomUUID()}`;
+      await call('/v1/txn', { id, fence: acquired.fence, writes: [{ key, value }] });
+      await call('/v1/lock/keep-alive', held); // every third of the TTL
+    }
   } finally {
     await call('/v1/lock/release', held);
   }
@@ -110,29 +103,27 @@ async function lock(name, key) {
 async function watch(prefix) {
   let since = '';
   for (;;) {
-      // A node sends something every 15 seconds. One that is silent for longer hangs or is gone.
-      const controller = new AbortController();
-      const silence = setTimeout(() => controller.abort(), 30000).unref();
-      try {
-          const query = new URLSearchParams({ prefix, since });
-          const response =
-              await send(`/v1/watch?${query}`, { headers, signal : controller.signal });
-          let rest = '';
-          for await (const text of response.body.pipeThrough(new TextDecoderStream())) {
-              silence.refresh();
-              const events = (rest + text).split('\n\n');
-              rest = events.pop();
-              for (const lines of events) {
-                  const event =
-                      Object.fromEntries(lines.split('\n').map((line) => line.split(/: (.*)/s)));
-                  if (event.data && !event.event) { // only errors have a name
-                      const change = JSON.parse(event.data);
-                      console.log(`${change.kind} ${change.key || ''}`);
-                  }
-                  since = event.id || since;
-              }
+    // A node sends something every 15 seconds. One that is silent for longer hangs or is gone.
+    const controller = new AbortController();
+    const silence = setTimeout(() => controller.abort(), 30000).unref();
+    try {
+      const query = new URLSearchParams({ prefix, since });
+      const response = await send(`/v1/watch?${query}`, { headers, signal: controller.signal });
+      let rest = '';
+      for await (const text of response.body.pipeThrough(new TextDecoderStream())) {
+        silence.refresh();
+        const events = (rest + text).split('\n\n');
+        rest = events.pop();
+        for (const lines of events) {
+          const event = Object.fromEntries(lines.split('\n').map((line) => line.split(/: (.*)/s)));
+          if (event.data && !event.event) { // only errors have a name
+            const change = JSON.parse(event.data);
+            console.log(`${change.kind} ${change.key || ''}`);
           }
-          throw new Error('the node has ended the watch');
+          since = event.id || since;
+        }
+      }
+      throw new Error('the node has ended the watch');
     } catch (error) {
       await recover(error);
     }
