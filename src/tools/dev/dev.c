@@ -206,6 +206,30 @@ static int up_settle(struct dev *dev, const struct dev_options *options, struct 
     return 0;
 }
 
+/* Starts the mount and PostgreSQL. Neither needs the other, so a failure of one leaves the rest of
+ * the cluster usable, and the user is told what runs. */
+static int up_parts(struct dev *dev, const struct dev_options *options, struct err *err)
+{
+    int status = options->mount ? dev_mount_up(dev, err) : 0;
+    struct err pg_err;
+
+    if (options->pg) {
+        printf("starting PostgreSQL…\n");
+        fflush(stdout);
+        int pg_status = pg_up(dev, status ? &pg_err : err);
+        if (status && pg_status) {
+            fprintf(stderr, "cairn: %s (%s)\n", pg_err.text, err_info(pg_status)->name);
+        }
+        status = status ? status : pg_status;
+    }
+    dev_status(dev, options, err);
+    printf("to use it, run:  . %s/env\n", options->dir);
+    if (status) {
+        printf("to stop it, run: cairn dev down --dir %s\n", options->dir);
+    }
+    return status;
+}
+
 static int dev_up(struct dev *dev, const struct dev_options *options, struct err *err)
 {
     int status = up_settle(dev, options, err);
@@ -234,19 +258,7 @@ static int dev_up(struct dev *dev, const struct dev_options *options, struct err
     if (!status) {
         status = dev_cluster_check(dev, err);
     }
-    if (!status && options->mount) {
-        status = dev_mount_up(dev, err);
-    }
-    if (!status && options->pg) {
-        printf("starting PostgreSQL…\n");
-        fflush(stdout);
-        status = pg_up(dev, err);
-    }
-    if (!status) {
-        status = dev_status(dev, options, err);
-        printf("to use it, run:  . %s/env\n", options->dir);
-    }
-    return status;
+    return status ? status : up_parts(dev, options, err);
 }
 
 static int dev_down(struct dev *dev, const struct dev_options *options, struct err *err)
