@@ -321,7 +321,15 @@ static bool find_mountpoint(struct daemon *daemon)
         fprintf(stderr, "cairn-fuse: %s: not a directory\n", given);
         return false;
     }
-    if (proc_is_cairn_mount(daemon->mountpoint)) {
+    bool is_mounted = proc_is_cairn_mount(daemon->mountpoint);
+    if (is_mounted && isatty(STDIN_FILENO) && isatty(STDERR_FILENO)) {
+        fprintf(stderr,
+                "cairn-fuse: not mounted: %s is already a Cairn mount (to replace it, umount it "
+                "first)\n",
+                given);
+        return false;
+    }
+    if (is_mounted) { /* scripts that mount twice keep working */
         fprintf(stderr,
                 "cairn-fuse: warning: %s is already a Cairn mount. The new mount hides it, but "
                 "running programs and containers keep using it (umount removes the new one)\n",

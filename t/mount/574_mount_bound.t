@@ -108,8 +108,11 @@ SH
 }
 
 unlike($there->log_text, qr/already/, 'a mount on a plain directory does not warn');
-my ($exit, undef, $err) = run_command([ bin('cairn-fuse'), $cluster->endpoints, $there->root ]);
-is($exit, 0, 'a second mount on the same place succeeds');
+my @again = (bin('cairn-fuse'), $cluster->endpoints, $there->root);
+like(join(' ', run_command([ 'script', '-qec', "@again", '/dev/null' ])),
+    qr/^1 cairn-fuse: not mounted: \S+ is already a Cairn mount/, 'a terminal refuses a second mount on the same place');
+my ($exit, undef, $err) = run_command(\@again);
+is($exit, 0, 'in a script it succeeds');
 like($err, qr/^cairn-fuse: warning: \S+ is already a Cairn mount/, 'and warns');
 Cairn::Mount::detach($there->root, 1) if $exit eq '0';
 
