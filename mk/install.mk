@@ -5,6 +5,9 @@ SONAME  := libcairn.so.1
 LIBDIR      ?= $(PREFIX)/lib
 MANDIR      ?= $(PREFIX)/share/man
 COMPLETIONS ?= $(PREFIX)/share/bash-completion/completions
+# Debian's zsh searches site-functions only under /usr/local, and vendor-completions only under /usr.
+ZSH_COMPLETIONS  ?= $(PREFIX)/share/zsh/site-functions
+FISH_COMPLETIONS ?= $(PREFIX)/share/fish/vendor_completions.d
 # The build to install.
 FROM        ?= $(RELEASE)
 # Only the packages install the shared library. Under other prefixes the dynamic linker might not
@@ -38,6 +41,9 @@ install-node:
 	  'Cflags: -I$${prefix}/include' > $(DESTDIR)$(LIBDIR)/pkgconfig/cairn.pc
 	@mk/man/pages $(FROM)/bin $(DESTDIR)$(MANDIR) cairnd.8 cairn.1
 	@$(FROM)/bin/cairn completion bash > $(DESTDIR)$(COMPLETIONS)/cairn
+	@install -d $(DESTDIR)$(ZSH_COMPLETIONS) $(DESTDIR)$(FISH_COMPLETIONS)
+	@$(FROM)/bin/cairn completion zsh > $(DESTDIR)$(ZSH_COMPLETIONS)/_cairn
+	@$(FROM)/bin/cairn completion fish > $(DESTDIR)$(FISH_COMPLETIONS)/cairn.fish
 	@echo "installed cairnd, cairn and the client library under $(DESTDIR)$(PREFIX)"
 
 install-mount:

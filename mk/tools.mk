@@ -1,10 +1,11 @@
-# Embeds the fixed part of the bash completion script in `cairn`, as a byte array.
-$(BUILD)/embedded/%.bash.h: src/tools/cli/%.bash
+# Embeds the completion scripts in `cairn`, as byte arrays.
+COMPLETION_H := $(foreach name,bash zsh fish,$(BUILD)/embedded/completion.$(name).h)
+$(COMPLETION_H): $(BUILD)/embedded/%.h: src/tools/cli/%
 	@mkdir -p $(@D)
 	@$(call embed,$<)
 
-$(BUILD)/obj/src/tools/cli/ctl_describe.o: $(BUILD)/embedded/completion.bash.h
-tidy: | $(BUILD)/embedded/completion.bash.h
+$(BUILD)/obj/src/tools/cli/ctl_describe.o: $(COMPLETION_H)
+tidy: | $(COMPLETION_H)
 
 # The reader of text input parses JSON.
 $(BUILD)/t/tools/%: LIBS += $(JSON_LIBS)

@@ -130,7 +130,8 @@ subtest 'libfuse is too old, and PostgreSQL absent' => sub {
     like($err, qr/^left out the PostgreSQL extension: it needs .*PostgreSQL 15 to 18/m, 'and the extension');
     is_deeply([ sort map { s{^\Q$dir\E/root/usr/local/}{}r } split /\n/, `find $dir/root ! -type d` ],
         [ qw(bin/cairn bin/cairnd include/cairn.h lib/libcairn.a lib/pkgconfig/cairn.pc
-             share/bash-completion/completions/cairn share/man/man1/cairn.1 share/man/man8/cairnd.8) ],
+             share/bash-completion/completions/cairn share/fish/vendor_completions.d/cairn.fish
+             share/man/man1/cairn.1 share/man/man8/cairnd.8 share/zsh/site-functions/_cairn) ],
         'and installs the rest');
 
     my $cairn = "$dir/root/usr/local/bin/cairn";

@@ -56,6 +56,7 @@ my ($major) = (run_command([$ENV{PG_CONFIG} // 'pg_config', '--version']))[1] =~
 my %holds = (
     'cairn-server' => [qw(/usr/bin/cairnd /etc/cairn/cairnd.conf /lib/systemd/system/cairnd.service /lib/systemd/system/cairnd@.service /usr/share/man/man8/cairnd.8.gz)],
     'cairn-client' => [qw(/usr/bin/cairn /usr/share/man/man1/cairn.1.gz /usr/share/bash-completion/completions/cairn
+        /usr/share/zsh/vendor-completions/_cairn /usr/share/fish/vendor_completions.d/cairn.fish
         /lib/systemd/system/cairn-backup.service /lib/systemd/system/cairn-standby.service /etc/cairn/backup.env /etc/cairn/standby.env)],
     'cairn-fuse'   => [qw(/usr/bin/cairn-fuse /sbin/mount.cairn /usr/share/man/man8/mount.cairn.8.gz)],
     "postgresql-$major-cairn" => ["/usr/lib/postgresql/$major/lib/cairn_fdw.so", "/usr/lib/postgresql/$major/lib/cairn/cairn_preload.so",

@@ -87,8 +87,7 @@ like(cairn(qw(history purge c/secret)), qr/purged 1 old version .*current value.
 refused('a purged value', 7, qr/purged/, qw(get c/secret --at), $first);
 
 local $ENV{CAIRN_ENDPOINTS} = $cluster->endpoints;
-my (undef, $words) = run_command([ 'bash', '-c', 'source <("$0" completion bash); COMP_WORDS=("$0" get --at le); '
-    . 'COMP_CWORD=3; _cairn; echo "${COMPREPLY[@]}"', bin('cairn') ]);
+my (undef, $words) = run_command([ bin('cairn'), qw(__complete --timeout 30s get --at le) ]);
 is($words, "leaky\n", 'snapshot names are completed');
 
 cairn(qw(snapshot remove leaky));

@@ -11,6 +11,7 @@
 #include "base/version.h"
 #include "tools/history/ctl_past.h"
 #include "tools/history/ctl_path.h"
+#include "tools/cli/ctl_complete.h"
 #include "tools/cli/ctl_warnings.h"
 
 #include <limits.h>
@@ -287,6 +288,7 @@ struct parse {
     const char *globals[GLOBALS_MAX];
     bool is_ended;                  /* behind -- */
     char rest[CTL_OPTIONS_MAX + 2]; /* of a bundle such as -lR */
+    struct complete_cursor *cursor; /* for completion: records what the last word leaves open */
 };
 
 static int find_option(const struct ctl_option *options, size_t count, const char *name,
@@ -348,6 +350,10 @@ static int parse_option(struct parse *parse, struct ctl *ctl)
         return 0;
     }
     if (!value) {
+        if (!parse->left && parse->cursor) {
+            parse->cursor->option = option;
+            return 0;
+        }
         if (!parse->left) {
             return ctl_usage("--%s needs a value: %s", option->name, option->argument);
         }
@@ -356,7 +362,7 @@ static int parse_option(struct parse *parse, struct ctl *ctl)
     }
     *slot = value;
     if (slot == &ctl->values[index]) {
-        ctl->given[ctl->given_count++] = (struct ctl_given){ index, value };
+        ctl->given[ctl->given_count++] = (struct ctl_given){ .option = index, .value = value };
     }
     return 0;
 }
@@ -379,9 +385,14 @@ static int parse_command(struct parse *parse, struct ctl *ctl)
         found = ctl_find_command("help");
         words = 1;
     }
+    if (!found && words == 1 && parse->cursor) {
+        parse->cursor->family = word;
+        parse->left = 0;
+        return 0;
+    }
     if (!found) {
         int exit_code = ctl_refuse_planned(pair);
-        return exit_code ? exit_code : ctl_unknown_command(word);
+        return exit_code ? exit_code : ctl_unknown_command(ctl_synonym(pair) ? pair : word);
     }
     ctl->command = found;
     if (found->is_raw) {
@@ -554,9 +565,46 @@ int ctl_version(struct ctl *ctl)
     return 0;
 }
 
+static void find_cluster(struct ctl *ctl, const struct parse *parse)
+{
+    const char *const options[CTL_CLUSTER_OPTIONS] = {
+        [CTL_ENDPOINTS] = global(parse, "endpoints"),   [CTL_TLS_CA] = global(parse, "tls-ca"),
+        [CTL_TLS_CERT] = global(parse, "tls-cert"),     [CTL_TLS_KEY] = global(parse, "tls-key"),
+        [CTL_TOKEN_FILE] = global(parse, "token-file"), [CTL_USER] = global(parse, "user"),
+    };
+    if (!options[CTL_ENDPOINTS] && !getenv("CAIRN_ENDPOINTS")) {
+        ctl_warn_of_variables();
+    }
+    ctl_find_cluster(ctl, options);
+}
+
+/* `cairn __complete WORD…`: parses all words but the last, and prints the candidates for that. */
+static int complete(struct parse parse, struct ctl *ctl, char **arguments)
+{
+    struct complete_cursor cursor = { .word = parse.in[parse.left - 1] };
+    parse.in++;
+    parse.left -= 2;
+    parse.cursor = &cursor;
+    int exit_code = parse_all(&parse, ctl, arguments);
+    exit_code = exit_code ? exit_code : apply_globals(ctl, &parse);
+    if (exit_code) {
+        return exit_code;
+    }
+    if (!global(&parse, "timeout")) {
+        ctl->timeout_ms = COMPLETE_TIMEOUT_MS;
+    }
+    cursor.is_literal = parse.is_ended;
+    find_cluster(ctl, &parse);
+    return complete_print(ctl, cursor);
+}
+
 static int run(struct ctl *ctl, const struct parse *parse)
 {
     bool wants_help = global(parse, "help");
+    if (!ctl->command && !wants_help && isatty(STDOUT_FILENO)) {
+        ctl_print_everyday();
+        return CTL_USAGE_EXIT;
+    }
     if (!ctl->command) {
         ctl_print_overview();
         return wants_help ? 0 : CTL_USAGE_EXIT;
@@ -573,15 +621,7 @@ static int run(struct ctl *ctl, const struct parse *parse)
     if (exit_code) {
         return exit_code;
     }
-    const char *const options[CTL_CLUSTER_OPTIONS] = {
-        [CTL_ENDPOINTS] = global(parse, "endpoints"),   [CTL_TLS_CA] = global(parse, "tls-ca"),
-        [CTL_TLS_CERT] = global(parse, "tls-cert"),     [CTL_TLS_KEY] = global(parse, "tls-key"),
-        [CTL_TOKEN_FILE] = global(parse, "token-file"), [CTL_USER] = global(parse, "user"),
-    };
-    if (!options[CTL_ENDPOINTS] && !getenv("CAIRN_ENDPOINTS")) {
-        ctl_warn_of_variables();
-    }
-    ctl_find_cluster(ctl, options);
+    find_cluster(ctl, parse);
     exit_code = path_translate(ctl);
     if (exit_code) {
         return exit_code;
@@ -605,8 +645,10 @@ int main(int argc, char **argv)
     }
     signal(SIGPIPE, SIG_DFL); /* `cairn ls | head` ends quietly */
     ctl.argv = arguments;
-    int exit_code = parse_all(&parse, &ctl, arguments);
-    if (exit_code == 0) {
+    bool is_completion = argc > 2 && strcmp(argv[1], COMPLETE_COMMAND) == 0;
+    int exit_code =
+        is_completion ? complete(parse, &ctl, arguments) : parse_all(&parse, &ctl, arguments);
+    if (exit_code == 0 && !is_completion) {
         exit_code = run(&ctl, &parse);
     }
     if (ctl.cairn) {

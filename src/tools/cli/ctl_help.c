@@ -1,7 +1,7 @@
-/* Prints `cairn help` and `cairn help COMMAND` from the table in ctl_table.c, wrapped to fit a
- * terminal of 80 columns.
+/* Prints plain `cairn`, `cairn help` and `cairn help COMMAND` from the table in ctl_table.c, wrapped
+ * to fit a terminal of 80 columns.
  *
- * ctl.c calls ctl_print_overview for the first and ctl_print_help for the second. Both write to
+ * ctl.c calls ctl_print_everyday, ctl_print_overview and ctl_print_help for these. They write to
  * stdout, allocate nothing and need no cluster. They assume that the rows of a group are adjacent,
  * and that each summary begins with a lowercase ASCII letter. */
 #include <stdio.h>
@@ -108,6 +108,26 @@ void ctl_print_help(const struct ctl_command *command)
         printf("  %s\n", command->examples[i]);
     }
     printf("\n`cairn help` lists the global options and the exit codes.\n");
+}
+
+void ctl_print_everyday(void)
+{
+    static const struct {
+        const char *title, *names[8];
+    } groups[] = {
+        { "Set up", { "dev" } },
+        { "Use", { "put", "get", "ls", "del", "watch", "mount", "import" } },
+        { "Check and recover", { "health", "backup", "log", "undo" } },
+    };
+    printf("usage: cairn COMMAND [OPTIONS] [ARGUMENTS]\n");
+    for (size_t i = 0; i < sizeof groups / sizeof *groups; i++) {
+        printf("\n%s:\n", groups[i].title);
+        for (const char *const *name = groups[i].names; *name; name++) {
+            printf("  %-7s  %s\n", *name, ctl_find_command(*name)->summary);
+        }
+    }
+    printf("\nTo try Cairn on this machine, run `cairn dev up`.\n"
+           "`cairn help` lists all commands, and `cairn help COMMAND` explains one.\n");
 }
 
 void ctl_print_overview(void)

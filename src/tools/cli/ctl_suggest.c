@@ -11,8 +11,7 @@
 #include "base/nearest.h"
 #include "tools/cli/ctl.h"
 
-/* Maps a command name from other stores or from the shell to Cairn's name, or returns NULL. */
-static const char *synonym(const char *word)
+const char *ctl_synonym(const char *name)
 {
     static const char *const words[][2] = {
         { "set", "put" },
@@ -38,9 +37,12 @@ static const char *synonym(const char *word)
         { "benchmark", "bench" },
         { "unmount", "umount" },
         { "partitions", "partition list" },
+        { "snapshot save", "backup" },
+        { "snapshot restore", "restore" },
+        { "snapshot status", "verify" },
     };
     for (size_t i = 0; i < sizeof words / sizeof *words; i++) {
-        if (strcmp(words[i][0], word) == 0) {
+        if (strcmp(words[i][0], name) == 0) {
             return words[i][1];
         }
     }
@@ -83,7 +85,7 @@ int ctl_unknown_command(const char *word)
             "\"%s\" needs a subcommand: %s%s", word, family,
             strcmp(word, "node") == 0 ? "; to add a node, start it with `cairnd --join`" : "");
     }
-    const char *meant = synonym(word) ? synonym(word) : nearest.name;
+    const char *meant = ctl_synonym(word) ? ctl_synonym(word) : nearest.name;
     if (meant) {
         return ctl_usage("unknown command \"%s\"; did you mean %s? `cairn help` lists the "
                          "commands",

@@ -1,4 +1,4 @@
-/* The table of `cairn`'s commands. Parsing, help (ctl_help.c), bash completion, the manual page and
+/* The table of `cairn`'s commands. Parsing, help (ctl_help.c), completion, the manual page and
  * the command reference are all generated from it.
  *
  * Rows are in the order in which help lists them, so the rows of a group must be adjacent. In
@@ -1718,15 +1718,20 @@ const struct ctl_command ctl_commands[] = {
     {
         .name = "completion",
         .group = group_help,
-        .summary = "print a bash completion script",
-        .arguments = "bash",
+        .summary = "print a completion script for a shell",
+        .arguments = "bash|zsh|fish",
         .arguments_min = 1,
         .arguments_max = 1,
         .run = ctl_completion,
         .details =
-            "The script completes commands, options and keys. To install it for all users, write "
-            "it to /etc/bash_completion.d/cairn.",
-        .examples = { "source <(cairn completion bash)" },
+            "The script completes commands, options, keys and the names of snapshots. The packages "
+            "and `make install` install it for all three shells. Otherwise, add one of the "
+            "examples to the shell's startup file; in zsh, put it after compinit.",
+        .examples = {
+            "source <(cairn completion bash)",
+            "source <(cairn completion zsh)",
+            "cairn completion fish | source",
+        },
     },
     {
         .name = "version",
