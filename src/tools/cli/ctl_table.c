@@ -212,6 +212,9 @@ const struct ctl_command ctl_commands[] = {
             { "long", 'l', NULL,
               "also print the version, the size in bytes and the modification time" },
             { "recursive", 'R', NULL, "list every key instead of grouping keys by directory" },
+            { "all", 'a', NULL,
+              "on a terminal, also list Cairn's own directories, such as .cairn-locks/; a pipe or "
+              "file always gets them" },
             { "null", '0', NULL, "end each key with a NUL byte instead of a newline" },
             { "reverse", 0, NULL, "list in descending order" },
             { "limit", 0, "N", "print at most N lines (default: no limit)" },

@@ -4,6 +4,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/internal_key.h"
 #include "tools/cli/ctl.h"
 #include "tools/cli/ctl_warnings.h"
 #include "tools/history/ctl_filter.h"
@@ -12,6 +13,7 @@ struct listing {
     struct ctl *ctl;
     const struct cairn_scan *scan; /* under way */
     bool is_long, has_values, ends_in_nul, has_header;
+    bool hides_internal; /* the scan has no limit then, because hidden keys do not count */
     json_t *list; /* -o json gathers */
     uint64_t lines, limit;
 };
@@ -87,6 +89,21 @@ static void print_line(struct listing *listing, const struct cairn_entry *entry,
     putchar(end);
 }
 
+/* Like cairn_scan_next, but skips the hidden keys. */
+static int next_entry(const struct listing *listing, struct cairn_scan *scan,
+                      struct cairn_entry *entry)
+{
+    if (listing->hides_internal && listing->limit > 0 && listing->lines == listing->limit) {
+        return 0;
+    }
+    int status;
+    do {
+        status = cairn_scan_next(scan, entry);
+    } while (status == 1 && listing->hides_internal &&
+             internal_key_is_inside(span_of(entry->key, entry->key_size)));
+    return status;
+}
+
 static int finish(struct listing *listing, int status)
 {
     if (listing->list) {
@@ -116,7 +133,7 @@ static int list_all(struct listing *listing, const struct cairn_scan_options *op
         return ctl_fail(status, "%s", cairn_error(status)->text);
     }
     listing->scan = scan;
-    while ((status = cairn_scan_next(scan, &entry)) == 1) {
+    while ((status = next_entry(listing, scan, &entry)) == 1) {
         print_line(listing, &entry, false);
     }
     int exit_code = finish(listing, status);
@@ -134,7 +151,7 @@ static int list_directory(struct listing *listing, const struct cairn_scan_optio
         return finish(listing, status);
     }
     listing->scan = scan;
-    while ((status = cairn_scan_next(scan, &entry)) == 1) {
+    while ((status = next_entry(listing, scan, &entry)) == 1) {
         const char *key = entry.key;
         print_line(listing, &entry,
                    entry.key_size > options->prefix_size && key[entry.key_size - 1] == '/');
@@ -153,14 +170,17 @@ int ctl_ls(struct ctl *ctl)
     if (!read_limit(ctl, &listing.limit)) {
         return CTL_USAGE_EXIT;
     }
+    listing.hides_internal = !prefix[0] && !ctl_flag(ctl, "all") && !listing.ends_in_nul &&
+                             ctl->output == CTL_DEFAULT && isatty(STDOUT_FILENO);
+    uint64_t limit = listing.hides_internal ? 0 : listing.limit;
     struct cairn_scan_options options = { .prefix = prefix,
                                           .prefix_size = strlen(prefix),
                                           .reverse = ctl_flag(ctl, "reverse"),
-                                          .limit = listing.limit,
+                                          .limit = limit,
                                           .keys_only = !listing.is_long,
                                           .meta_only = listing.is_long,
-                                          .page_entries = listing.limit && listing.limit < 1024
-                                                              ? (uint32_t)listing.limit
+                                          .page_entries = limit && limit < 1024
+                                                              ? (uint32_t)limit
                                                               : 1024 };
     int exit_code = ctl_open_snapshot(ctl);
     if (exit_code) {
