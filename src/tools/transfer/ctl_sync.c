@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -198,6 +199,52 @@ static bool run_once(struct syncing *syncing)
     return !follow_is_over();
 }
 
+/* Returns false also if the cluster cannot tell. */
+static bool lacks_keys(struct ctl *ctl, const char *prefix)
+{
+    struct cairn_scan_options options = {
+        .prefix = prefix, .prefix_size = strlen(prefix), .limit = 1, .keys_only = true
+    };
+    struct cairn_scan *scan;
+    struct cairn_entry entry;
+    if (cairn_scan_open(ctl_open(ctl), &options, &scan) != 0) {
+        return false;
+    }
+    int status = cairn_scan_next(scan, &entry);
+    cairn_scan_close(scan);
+    return status == 0;
+}
+
+/* Recognizes `cairn sync ./dir prefix/`, which is meant as an upload: the prefix has no keys, and
+ * names a local directory. A script may mirror "config" or "/etc/app" before there are keys, or after
+ * the last has gone. So this only warns, unless the prefix begins with "./" or "../" and the target
+ * would be created. Returns 0 or the exit code. */
+static int check_direction(const struct syncing *syncing)
+{
+    static const char advice[] = "`cairn sync PREFIX DIR` only downloads; to upload a directory, run "
+                                 "`cairn import DIR --prefix PREFIX`";
+    struct ctl *ctl = syncing->ctl;
+    const char *prefix = syncing->prefix;
+    struct stat source, target;
+    char shown[200];
+    if (ctl->path || ctl->literal_from == 0 || stat(prefix, &source) != 0) {
+        return 0;
+    }
+    bool has_target = stat(syncing->directory, &target) == 0;
+    if ((has_target && source.st_dev == target.st_dev && source.st_ino == target.st_ino) ||
+        !lacks_keys(ctl, prefix)) {
+        return 0;
+    }
+    ctl_escape(prefix, strlen(prefix), shown, sizeof shown);
+    if (!has_target && (strncmp(prefix, "./", 2) == 0 || strncmp(prefix, "../", 3) == 0)) {
+        return ctl_usage("\"%s\" is a local directory, and no key begins with it. %s. If it is "
+                         "the prefix, put -- before it",
+                         shown, advice);
+    }
+    ctl_warn("\"%s\" is a local directory, and no key begins with it. %s", shown, advice);
+    return 0;
+}
+
 int ctl_sync(struct ctl *ctl)
 {
     char text[256];
@@ -213,6 +260,11 @@ int ctl_sync(struct ctl *ctl)
     memcpy(syncing.prefix, ctl->argv[0], size);
     if (size > 0 && syncing.prefix[size - 1] != '/') {
         syncing.prefix[size] = '/'; /* the prefix names a directory, as for a mount */
+    }
+    int exit_code = check_direction(&syncing);
+    if (exit_code) {
+        free(syncing.prefix);
+        return exit_code;
     }
     follow_until_signal();
     syncing.mirror =
