@@ -1,6 +1,6 @@
 #!/usr/bin/perl
-# `du`, `quota set` and the index commands take a path on a mount. Commands that list, change or grant
-# keys refuse one, and name its prefix. A prefix that only looks like a path stays what it is.
+# Every command with a prefix takes a path on a mount. One that changes or grants keys needs an answer
+# on a terminal, or --path. A prefix that only looks like a path stays what it is.
 #
 # Tier: gate
 use strict;
@@ -31,15 +31,74 @@ sh("cairn user add root --admin --save $scratch/root");
 $ENV{CAIRN_TOKEN_FILE} = "$scratch/root";
 sh('cairn user add ann --no-token --read x/');
 
-for my $command (
-    'ls ./old', "scan --keys-only $root/old/", 'watch ./old', 'export - ./old', "del --prefix $root/old/",
-    'import --prefix ./old/ /dev/null', "sync ./old/ $scratch/copy", 'quota remove ./old/', 'index remove ./old/ n_idx',
-    'user grant ann --read y/ --write ./old/', 'user revoke ann --read ./old/',
-) {
-    like(sh("cairn $command || echo exit \$?"), qr{is a path on a mount.*"app/old/".*\nexit 2\n\z}s, "refused: $command");
+# Runs a command in the mount on a terminal, and types the answer.
+sub answer {
+    my ($command, $answer) = @_;
+    my ($exit, $out) = run_command([ 'script', '-qec', "cd $root; $command", '/dev/null' ], input => "$answer\n");
+    return $out =~ s/\r//gr . "exit $exit\n";
 }
-is(sh('cd old; cairn del --prefix . >/dev/null 2>&1; cairn get app/old/b'), "x\n", 'a single dot is no path there');
-is(sh('cairn del --prefix ./old/ -- >/dev/null 2>&1; cairn get app/old/b'), "x\n", 'nor is anything with --');
+
+sub refused { return like(sh("cairn $_[0] || echo exit \$?"), qr{$_[1].*\nexit 2\n\z}s, "refused: $_[0]") }
+sub keys_of { return sh("cairn ls -R -- $_[0]") =~ s/\n/ /gr }
+
+subtest 'commands that read' => sub {
+    my $note = qr{\Acairn: \S+ stands for the prefix "app/old/"\n};
+    like(sh($_), qr{$note.*app/old/b\b}s, $_)
+        for 'cairn ls ./old', 'cd old; cairn ls .', "cairn scan $root/old/", 'cairn export - ./old',
+        'cairn watch --initial -n 2 ./old';
+    like(sh("cairn sync --once ./old $scratch/copy; cat $scratch/copy/b"), qr{${note}x\n\z}, 'sync');
+    is(sh('cairn ls --path old'), "app/old/\napp/old/b\n", '--path takes any spelling');
+    like(sh('mkdir gone; touch gone/g; cairn snapshot create s >/dev/null; rm -r gone; cairn ls --at s ./gone'),
+        qr{^app/gone/g$}m, 'a deleted directory');
+    refused("watch $root/never/", 'no such directory');
+    refused('ls ./old/b', 'is not a directory');
+};
+
+subtest 'a script must pass --path to change something' => sub {
+    sh("cairn backup $scratch/backup");
+    refused($_, 'is a path on a mount.*"app/old/"')
+        for "del --prefix $root/old/", 'del --yes --prefix ./old', 'import --prefix ./old/ /dev/null',
+        'quota remove ./old/', 'index remove ./old/ n_idx', 'user grant ann --read y/ --write ./old/',
+        'user revoke ann --read ./old/', "restore --merge $scratch/backup ./old", 'bench --prefix ./old';
+    refused('del --prefix .', 'is a path on a mount.*"app/"');
+
+    is(sh('mkdir tmp tmp2; touch tmp/1 tmp2/1 tmp.txt; cairn del --path --prefix tmp'), "2\n", 'del');
+    is(keys_of('app/tmp'), 'app/tmp.txt app/tmp2/ app/tmp2/1 ', 'spares the neighbours');
+    is(sh('cairn del --path --prefix ./tmp 2>/dev/null'), "0\n", 'also the second time');
+    sh("cairn restore --path $scratch/backup old --into new");
+    is(keys_of('app/new'), 'app/new/ app/new/b ', 'restore, with two paths');
+    sh(q(echo '{"key":"k","value":"v"}' | cairn import --path --prefix in -));
+    is(keys_of('app/in'), 'app/in/k ', 'import');
+    like(sh('cairn user grant ann --path --read team --read old; cairn user show ann'),
+        qr{\A(?=.*app/team/)(?=.*app/old/)}s, 'each value of a repeated option');
+    is(sh('cairn index remove --path team n_idx'), "removed the index n_idx\n", 'index remove');
+};
+
+subtest 'what --path refuses' => sub {
+    sh('touch tm; ln -s old link');
+    refused("del --path --prefix $_", 'is not a directory') for qw(tm link);
+    refused("del --path --yes --prefix $_", 'not on a Cairn mount') for "''", $scratch;
+    refused('del --path ./tm', 'applies to a PREFIX');
+    my $past = Cairn::Mount->new(source => $cluster->endpoints . '/app', options => 'at=s,timeout=30s');
+    refused('del --path --prefix ' . $past->path('old'), 'read-only mount');
+    $past->unmount;
+    my $other = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]);
+    like(sh('unset CAIRN_TOKEN_FILE; cairn --endpoints ' . $other->endpoints . ' del --path --prefix old || echo exit $?'),
+        qr/another cluster.*exit 2/s, 'a mount of another cluster');
+};
+
+subtest 'a person is asked' => sub {
+    like(answer('cairn del --yes --prefix ./tmp2', ''), qr{prefix "app/tmp2/".*nothing was changed.*exit 1}s, 'no');
+    like(answer('cairn del --prefix ./tmp2', 'y'), qr{\] .*^2\nexit 0|\] 2\nexit 0}ms, 'yes');
+    is(keys_of('app/tmp'), 'app/tmp.txt ', 'deletes the directory');
+    sh('cairn put ./new/literal x');
+    like(answer('cairn del --prefix ./new', 'y'), qr{also has keys.*exit 2}s, 'a path that also names keys is refused');
+    sh('cairn del --path --prefix ./new');
+    is(keys_of('app/new') . keys_of('./'), './new/literal ', 'and --path decides');
+    sh('cairn del ./new/literal');
+};
+
+is(sh('cairn del --prefix ./old/ -- >/dev/null 2>&1; cairn get app/old/b'), "x\n", 'nothing is a path with --');
 like(sh('cairn user grant ann --write ./old/ --; cairn user show ann'), qr{write.* "?\./old/}s, 'also in a grant');
 
 like(sh('cairn quota set /srv/x/ --keys 5'), qr{ /srv/x/\n\z}, 'a prefix that leads to no mount');

@@ -6,7 +6,6 @@
 
 #include "base/err.h"
 #include "base/internal_key.h"
-#include "base/mem.h"
 #include "base/units.h"
 #include "base/version.h"
 #include "tools/history/ctl_past.h"
@@ -622,7 +621,7 @@ static int run(struct ctl *ctl, const struct parse *parse)
         return exit_code;
     }
     find_cluster(ctl, parse);
-    exit_code = path_translate(ctl);
+    exit_code = path_translate(ctl, global(parse, "path") != NULL);
     if (exit_code) {
         return exit_code;
     }
@@ -656,7 +655,7 @@ int main(int argc, char **argv)
         cairn_close(ctl.cairn);
     }
     ctl_free_cluster(&ctl);
-    mem_free(ctl.path_key);
+    path_free(&ctl);
     free(arguments);
     free(ctl.given);
     return ctl_finish_output(exit_code);

@@ -35,6 +35,7 @@ struct ctl_command {
     int (*run)(struct ctl *ctl);
     bool is_raw; /* takes all that follows unread: argv[0] is the command's word */
     bool has_literal_prefix; /* its PREFIX selects no keys of the cluster; see ctl_warnings.h */
+    bool reads_directory;    /* its PATH must be a directory that exists or existed; see ctl_path.c */
     struct ctl_option options[CTL_OPTIONS_MAX];
     const char *details; /* for help; NULL: none */
     const char *examples[CTL_EXAMPLES_MAX]; /* shell command lines; at least one */
@@ -47,6 +48,7 @@ struct ctl {
     struct ctl_given {
         int option;
         const char *value;
+        char *path_key; /* if the value was a path on a mount: the prefix that replaces it (owned) */
     } *given; /* each option of the command that was given, in order: some may be repeated */
     size_t given_count;
     int argc;

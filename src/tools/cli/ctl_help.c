@@ -98,6 +98,11 @@ void ctl_print_help(const struct ctl_command *command)
         print_paragraphs("Instead of a key or prefix, you can give a path on a Cairn mount, even a "
                          "deleted one: /mnt/cairn/src, ./src, ../src or a single dot. An argument "
                          "stays a key if such a key exists, or if it follows --.");
+    } else if (path_needs_confirmation(command)) {
+        putchar('\n');
+        print_paragraphs("PREFIX may also be a directory on a Cairn mount, such as ./src. On a "
+                         "terminal, the command then shows the directory's prefix and asks first. "
+                         "A script must pass --path.");
     }
     if (has_options) {
         printf("\nOptions:\n");

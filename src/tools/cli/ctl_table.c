@@ -45,6 +45,8 @@ const struct ctl_option ctl_globals[] = {
       "which replicas must store a write before it returns: majority (the default) or all (every "
       "reachable replica)" },
     { "output", 'o', "FORMAT", "table, json, jsonl or raw (default: plain text)" },
+    { "path", 0, NULL,
+      "take each PREFIX as a path on a mount, however it is spelled, and ask no question" },
     { "token-file", 0, "FILE",
       "authenticate with the token in FILE, which must be readable only by its owner (default: "
       "$CAIRN_TOKEN, then $CAIRN_TOKEN_FILE); without a token, the name in the --tls-cert "
@@ -205,9 +207,10 @@ const struct ctl_command ctl_commands[] = {
         .name = "ls",
         .group = group_keys,
         .summary = "list keys",
-        .arguments = "[PREFIX]",
+        .arguments = "[PREFIX|PATH]",
         .arguments_max = 1,
         .run = ctl_ls,
+        .reads_directory = true,
         .options = {
             { "long", 'l', NULL,
               "also print the version, the size in bytes and the modification time" },
@@ -223,8 +226,8 @@ const struct ctl_command ctl_commands[] = {
         },
         .details =
             "Lists the keys that begin with PREFIX (default: all keys) in byte order. Keys with "
-            "another / after PREFIX are shown as one line per directory. PREFIX is a plain "
-            "prefix, not a path: end it with / to list a directory.",
+            "another / after PREFIX are shown as one line per directory. End PREFIX with / to "
+            "list a directory.",
         .examples = { "cairn ls", "cairn ls -lR config/" },
     },
     {
@@ -277,9 +280,10 @@ const struct ctl_command ctl_commands[] = {
         .name = "scan",
         .group = group_many,
         .summary = "list keys with their values",
-        .arguments = "[PREFIX]",
+        .arguments = "[PREFIX|PATH]",
         .arguments_max = 1,
         .run = ctl_scan,
+        .reads_directory = true,
         .options = {
             { "from", 0, "KEY", "start at this key, inclusive (default: the first key)" },
             { "to", 0, "KEY", "stop before this key (default: after the last key)" },
@@ -476,9 +480,10 @@ const struct ctl_command ctl_commands[] = {
         .name = "watch",
         .group = group_watches,
         .summary = "print changes to keys as they happen",
-        .arguments = "PREFIX | --key KEY",
+        .arguments = "PREFIX|PATH | --key KEY",
         .arguments_max = 1,
         .run = ctl_watch,
+        .reads_directory = true,
         .options = {
             { "key", 'k', "KEY", "watch this one key instead of a prefix" },
             { "since", 's', "TOKEN",
@@ -892,10 +897,11 @@ const struct ctl_command ctl_commands[] = {
         .name = "sync",
         .group = group_files,
         .summary = "mirror the keys under a prefix into a local directory",
-        .arguments = "PREFIX DIR",
+        .arguments = "PREFIX|PATH DIR",
         .arguments_min = 2,
         .arguments_max = 2,
         .run = ctl_sync,
+        .reads_directory = true,
         .options = {
             { "exec", 'x', "CMD",
               "run this shell command after files have changed, with CAIRN_DIR and "
@@ -908,7 +914,8 @@ const struct ctl_command ctl_commands[] = {
             "Copies in one direction, from the cluster to DIR. Files have the same names as in a "
             "mount and are replaced atomically, and inotify reports each change. While the "
             "cluster is unreachable, DIR keeps its last state. Files that other programs put into "
-            "DIR are left alone. An empty PREFIX selects all keys.",
+            "DIR are left alone. An empty PREFIX selects all keys. To upload a directory, use "
+            "`cairn import`.",
         .examples = {
             "cairn sync --once config/ ./config",
             "cairn sync --exec 'nginx -s reload' nginx/ /etc/nginx/conf.d",
@@ -1097,10 +1104,11 @@ const struct ctl_command ctl_commands[] = {
         .name = "export",
         .group = group_backup,
         .summary = "write keys to a JSON Lines or CSV file",
-        .arguments = "FILE [PREFIX]",
+        .arguments = "FILE [PREFIX|PATH]",
         .arguments_min = 1,
         .arguments_max = 2,
         .run = ctl_export,
+        .reads_directory = true,
         .options = {
             { "format", 0, "FORMAT",
               "jsonl (one JSON object per line) or csv (default: from the file name, or else "

@@ -9,9 +9,12 @@
  * 3. As a key, it names nothing in the cluster, now or in the history. If the cluster cannot tell,
  *    the command fails, because a guess could undo the wrong keys.
  *
- * Rule 3 cannot tell a path from a prefix whose keys do not exist yet, or no longer. So only an
- * argument that help shows as PATH is replaced. Any other prefix is refused if it is a path, because
- * a script could otherwise list, delete, overwrite or grant keys that it has not named.
+ * Rule 3 cannot tell a path from a prefix whose keys do not exist yet, or no longer. The second run
+ * of a script's `del --prefix /data/tmp/` must not delete the files of a mount at /data. So where
+ * help does not show PATH, a person must confirm the replacement, and a script is refused. A command
+ * with reads_directory changes nothing in the cluster, and only needs the directory to be there.
+ *
+ * With --path, the user has said that every prefix is a path, and only rule 2 is checked.
  *
  * The command never connects to a mount's endpoints to compare clusters, because that would send
  * the credentials of one cluster to another. */
@@ -20,6 +23,8 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <stdlib.h>
+#include <strings.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "base/mem.h"
@@ -33,10 +38,12 @@ static const uint64_t present = UINT64_MAX; /* later than any commit time */
 
 struct translation {
     struct ctl *ctl;
-    int index; /* of the argument, if takes_path */
     const char *typed;
     char shown[PAST_KEY_TEXT_BYTES]; /* `typed`, escaped */
-    bool takes_key, takes_prefix, takes_path, is_literal;
+    bool takes_key, takes_prefix, takes_path;
+    bool is_literal, is_declared; /* the user has passed --, or --path */
+    char *key;                 /* the result: what replaces `typed`, or NULL; the caller owns it */
+    bool has_switched_cluster; /* the endpoints are now the mount's */
     uint32_t timeout_ms;
     int status; /* of the first request that could not tell; no more are sent then */
     struct cairn_history_report *catalog; /* NULL until it is needed */
@@ -65,6 +72,15 @@ bool path_is_accepted(const struct ctl_command *command)
 {
     int index = argument_of(command);
     return index >= 0 && ctl_has_placeholder(command, index, "PATH");
+}
+
+bool path_needs_confirmation(const struct ctl_command *command)
+{
+    bool has_prefix = argument_of(command) >= 0 && !path_is_accepted(command);
+    for (size_t i = 0; i < CTL_OPTIONS_MAX && command->options[i].name; i++) {
+        has_prefix |= is_prefix_option(&command->options[i]);
+    }
+    return has_prefix;
 }
 
 /* --- What the cluster knows of a key or prefix */
@@ -295,6 +311,7 @@ static int use_mount_endpoints(struct translation *self)
     }
     free((void *)(uintptr_t)ctl->endpoints);
     ctl->endpoints = endpoints;
+    self->has_switched_cluster = true;
     fprintf(stderr,
             "cairn: using the mount's cluster; commands without a path need --endpoints %s\n",
             shown);
@@ -336,10 +353,90 @@ int path_check_cluster(struct ctl *ctl, const struct mount_path *directory)
         &(struct translation){ .ctl = ctl, .shown = "this directory", .path = *directory });
 }
 
+/* --- Whether the user means the path */
+
+/* A background job would be stopped if it read the answer. */
+static bool can_ask(void)
+{
+    return isatty(STDERR_FILENO) && tcgetpgrp(STDIN_FILENO) == getpgrp();
+}
+
+static bool exists_locally(const struct translation *self)
+{
+    return faccessat(AT_FDCWD, self->typed, F_OK, AT_SYMLINK_NOFOLLOW) == 0;
+}
+
+/* For a text that leads to a mount, but also names keys. It stays a key, as in all releases. Only a
+ * person who may have meant the path is stopped before something changes. */
+static int keep_key(const struct translation *self)
+{
+    if (!self->takes_path && can_ask() && (self->has_switched_cluster || exists_locally(self))) {
+        return ctl_usage("%s is a path on a mount, but the cluster also has keys that begin like "
+                         "it; for the path, pass --path",
+                         self->shown);
+    }
+    ctl_warn("\"%s\" is taken as a key, not as a path on the mount, because the cluster has such a "
+             "key or rule",
+             self->shown);
+    return 0;
+}
+
+/* For a command that deletes, overwrites or grants. A read-only mount may show the past, and another
+ * user's mount may claim any prefix. */
+static int confirm_change(const struct translation *self, const char *prefix)
+{
+    const struct mount_path_entry *mount = self->path.mount;
+    const char *command = self->ctl->command->name;
+    struct statvfs about;
+    char answer[16];
+    bool is_foreign = mount->owner != 0 && mount->owner != geteuid();
+    if (is_foreign || statvfs(mount->mountpoint, &about) != 0 || (about.f_flag & ST_RDONLY)) {
+        return ctl_usage("%s is on %s mount; to run `cairn %s` on its keys, pass the prefix \"%s\"",
+                         self->shown, is_foreign ? "another user's" : "a read-only", command,
+                         prefix);
+    }
+    if (self->is_declared) {
+        return 0;
+    }
+    if (!can_ask()) {
+        return ctl_usage("%s is a path on a mount, and `cairn %s` does not guess; for the mount's "
+                         "files, pass --path or the prefix \"%s\"",
+                         self->shown, command, prefix);
+    }
+    fprintf(stderr, "%s is on a Cairn mount, and stands for the prefix \"%s\"%s.\n", self->shown,
+            prefix, prefix[0] ? "" : ", which is ALL keys");
+    fprintf(stderr, "Run `cairn %s` with that prefix? [y/N] ", command);
+    if (fgets(answer, sizeof answer, stdin) &&
+        (strcasecmp(answer, "y\n") == 0 || strcasecmp(answer, "yes\n") == 0)) {
+        return 0;
+    }
+    return ctl_fail(CAIRN_CANCELLED, "nothing was changed");
+}
+
+/* For a command with reads_directory. If the mount never had the directory, the text is as likely a
+ * prefix whose first key is still to come. */
+static int confirm_read(struct translation *self, const char *prefix)
+{
+    if (self->is_declared) {
+        return 0;
+    }
+    if (exists_locally(self) || last_seen(self, span_of_string(self->key), true) != 0) {
+        fprintf(stderr, "cairn: %s stands for the prefix \"%s\"\n", self->shown, prefix);
+        return 0;
+    }
+    if (self->status != 0) {
+        return ctl_fail_last(self->ctl, self->status);
+    }
+    return ctl_usage("%s is a path on a mount, but there is no such directory; to use it anyway, "
+                     "pass --path or the prefix \"%s\"",
+                     self->shown, prefix);
+}
+
 /* --- The argument */
 
-static int replace_argument(struct translation *self)
+static int replace_text(struct translation *self)
 {
+    const struct ctl_command *command = self->ctl->command;
     struct mount_path *path = &self->path;
     bool is_directory = path->kind == MOUNT_PATH_DIRECTORY;
     if (strlen(path->key) != path->key_size ||
@@ -354,48 +451,51 @@ static int replace_argument(struct translation *self)
     }
     if ((is_directory || adds_slash) && !self->takes_prefix) {
         return ctl_usage("%s is a directory, and `cairn %s` takes one file", self->shown,
-                         self->ctl->command->name);
+                         command->name);
     }
-    if (!self->takes_path) {
-        char key[PAST_KEY_TEXT_BYTES];
-        return ctl_usage("%s is a path on a mount, and `cairn %s` takes a prefix; for the mount's "
-                         "files, pass \"%s%s\"; for keys that begin with \"%s\", put -- before "
-                         "the arguments and after the options",
-                         self->shown, self->ctl->command->name,
-                         ctl_escape(path->key, path->key_size, key, sizeof key),
-                         adds_slash ? "/" : "", self->shown);
+    self->key = mem_printf("%s%s", path->key, adds_slash ? "/" : "");
+    if (self->takes_path && !command->reads_directory) {
+        return 0;
     }
-    self->ctl->path_key = mem_printf("%s%s", path->key, adds_slash ? "/" : "");
-    self->ctl->path = self->typed;
-    self->ctl->argv[self->index] = self->ctl->path_key;
-    return 0;
+    char shown[PAST_KEY_TEXT_BYTES];
+    size_t size = strlen(self->key);
+    ctl_escape(self->key, size, shown, sizeof shown);
+    if (size > 0 && self->key[size - 1] != '/') { /* as a prefix, "log" would include "login" */
+        return ctl_usage("%s is not a directory, and `cairn %s` takes a prefix; its key is \"%s\"",
+                         self->shown, command->name, shown);
+    }
+    return self->takes_path ? confirm_read(self, shown) : confirm_change(self, shown);
 }
 
 static int translate(struct translation *self, const struct mount_path_table *table)
 {
-    enum mount_path_status found = mount_path_find(table, self->typed, &self->path);
-    if (found == MOUNT_PATH_ELSEWHERE) {
-        return 0;
-    }
+    struct ctl *ctl = self->ctl;
+    enum mount_path_status found =
+        self->typed[0] ? mount_path_find(table, self->typed, &self->path) : MOUNT_PATH_ELSEWHERE;
     const char *reason = mount_path_status_text(found);
-    int exit_code = self->takes_path ? use_mount_endpoints(self) : 0;
+    if (found == MOUNT_PATH_ELSEWHERE) {
+        return self->is_declared ? ctl_usage("cannot use the path \"%s\": %s", self->shown, reason)
+                                 : 0;
+    }
+    /* A script's prefix must not lead a change to another cluster. */
+    bool may_switch = !ctl->cairn && (self->takes_path || self->is_declared || can_ask());
+    int exit_code = may_switch ? use_mount_endpoints(self) : 0;
     if (exit_code) {
         return exit_code;
     }
-    if (has_similar_keys(self) || names_keys(self)) {
-        ctl_warn("\"%s\" is taken as a key, not as a path on the mount, because the cluster has "
-                 "such a key or rule",
-                 self->shown);
-        return 0;
+    if (self->is_declared) {
+        exists(self, span_of_string("/"), false, NULL); /* check_cluster needs an answer */
+    } else if (has_similar_keys(self) || names_keys(self)) {
+        return keep_key(self);
     }
     if (self->status != 0) {
-        return ctl_fail_last(self->ctl, self->status);
+        return ctl_fail_last(ctl, self->status);
     }
     if (found != MOUNT_PATH_OK) {
         return ctl_usage("cannot use the path %s: %s", self->shown, reason);
     }
-    exit_code = self->takes_path ? check_cluster(self) : 0;
-    return exit_code ? exit_code : replace_argument(self);
+    exit_code = check_cluster(self);
+    return exit_code ? exit_code : replace_text(self);
 }
 
 /* For "f" in a directory of a mount, which stays a key. The cluster is asked first, so that a
@@ -406,7 +506,7 @@ static void hint_at_path(struct translation *self, const struct mount_path_table
     struct cairn_commit commit;
     self->timeout_ms = self->timeout_ms < HINT_MS ? self->timeout_ms : HINT_MS;
     if (!self->typed[0] || cairn_commit_parse(self->typed, &commit) ||
-        !mount_path_has_working_directory(table) || names_keys(self) ||
+        !mount_path_has_working_directory(table) || names_keys(self) || self->status != 0 ||
         mount_path_find(table, self->typed, &self->path) != MOUNT_PATH_OK) {
         return;
     }
@@ -415,8 +515,7 @@ static void hint_at_path(struct translation *self, const struct mount_path_table
         return; /* at the top of a mount of all keys, it makes no difference */
     }
     bool is_absent = self->path.kind == MOUNT_PATH_ABSENT;
-    if (faccessat(AT_FDCWD, self->typed, F_OK, AT_SYMLINK_NOFOLLOW) == 0 ||
-        last_seen(self, key, !is_absent) != 0 ||
+    if (exists_locally(self) || last_seen(self, key, !is_absent) != 0 ||
         (is_absent && self->takes_key && was_directory(self))) {
         ctl_warn("\"%s\" is taken as a key; for the path on the mount, write %s%s%s", self->shown,
                  looks_like_path ? "" : "./", self->shown, self->is_literal ? " without --" : "");
@@ -429,58 +528,87 @@ static bool is_spelled_as_path(const char *text)
     return dots <= 2 && (text[dots] == '/' || (dots > 0 && text[dots] == '\0'));
 }
 
-/* Without a slash, a mere prefix is never a path: `del --prefix .` means the hidden keys. */
 static int read_text(struct translation *self)
 {
     bool looks_like_path = is_spelled_as_path(self->typed);
-    bool may_be_path =
-        looks_like_path && !self->is_literal && (self->takes_path || strchr(self->typed, '/'));
-    if (!may_be_path && !self->takes_path) {
-        return 0;
-    }
     struct mount_path_table table;
     int exit_code = 0;
     self->timeout_ms = self->ctl->timeout_ms;
     ctl_escape(self->typed, strlen(self->typed), self->shown, sizeof self->shown);
     mount_path_table_init(&table);
-    if (may_be_path) {
+    if (self->is_declared || (looks_like_path && !self->is_literal)) {
         exit_code = translate(self, &table);
-    } else {
+    } else if (self->takes_path) {
         hint_at_path(self, &table, looks_like_path);
+    }
+    if (exit_code == CTL_USAGE_EXIT && !self->is_declared) {
+        fprintf(stderr,
+                "cairn: for keys that begin with \"%s\", put -- before the arguments and after the "
+                "options\n",
+                self->shown);
     }
     mount_path_table_fini(&table);
     free(self->catalog);
     return exit_code;
 }
 
-static int read_argument(struct ctl *ctl)
+static int read_argument(struct ctl *ctl, int index, bool is_declared)
 {
-    int index = argument_of(ctl->command);
-    if (index < 0 || index >= ctl->argc) {
-        return 0;
-    }
-    return read_text(&(struct translation){
+    struct translation translation = {
         .ctl = ctl,
-        .index = index,
         .typed = ctl->argv[index],
         .takes_key = ctl_has_placeholder(ctl->command, index, "KEY"),
         .takes_prefix = ctl_has_placeholder(ctl->command, index, "PREFIX"),
         .takes_path = ctl_has_placeholder(ctl->command, index, "PATH"),
         .is_literal = index >= ctl->literal_from,
-    });
-}
-
-int path_translate(struct ctl *ctl)
-{
-    int exit_code = read_argument(ctl);
-    for (size_t i = 0; i < ctl->given_count && exit_code == 0; i++) {
-        if (is_prefix_option(&ctl->command->options[ctl->given[i].option])) {
-            exit_code =
-                read_text(&(struct translation){ .ctl = ctl,
-                                                 .typed = ctl->given[i].value,
-                                                 .takes_prefix = true,
-                                                 .is_literal = ctl->literal_from != INT_MAX });
-        }
+        .is_declared = is_declared,
+    };
+    int exit_code = read_text(&translation);
+    if (translation.key) {
+        ctl->path = translation.typed;
+        ctl->argv[index] = ctl->path_key = translation.key;
     }
     return exit_code;
+}
+
+static int read_option(struct ctl *ctl, struct ctl_given *given, bool is_declared)
+{
+    struct translation translation = { .ctl = ctl,
+                                       .typed = given->value,
+                                       .takes_prefix = true,
+                                       .is_literal = ctl->literal_from != INT_MAX,
+                                       .is_declared = is_declared };
+    int exit_code = read_text(&translation);
+    if (translation.key) {
+        given->value = given->path_key = translation.key;
+    }
+    ctl->values[given->option] = given->value; /* the last one counts */
+    return exit_code;
+}
+
+int path_translate(struct ctl *ctl, bool is_declared)
+{
+    int index = argument_of(ctl->command);
+    bool has_prefix = index >= 0 && index < ctl->argc;
+    int exit_code = has_prefix ? read_argument(ctl, index, is_declared) : 0;
+    for (size_t i = 0; i < ctl->given_count && exit_code == 0; i++) {
+        if (is_prefix_option(&ctl->command->options[ctl->given[i].option])) {
+            exit_code = read_option(ctl, &ctl->given[i], is_declared);
+            has_prefix = true;
+        }
+    }
+    if (is_declared && !has_prefix) {
+        return ctl_usage("--path applies to a PREFIX, and this command line has none; see `cairn "
+                         "help %s`",
+                         ctl->command->name);
+    }
+    return exit_code;
+}
+
+void path_free(struct ctl *ctl)
+{
+    mem_free(ctl->path_key);
+    for (size_t i = 0; i < ctl->given_count; i++) {
+        mem_free(ctl->given[i].path_key);
+    }
 }

@@ -1,7 +1,8 @@
 /* Paths on a mount in place of prefixes and keys (docs/reference/paths.md).
  *
- * Commands need not ask for this. Before the command runs, a path is replaced by its key where help
- * shows PATH, and refused where it shows only PREFIX or NEW. */
+ * Commands need not ask for this. Before the command runs, a path is replaced by its key in every
+ * argument and option value that help shows as PATH, PREFIX or NEW. Where help does not show PATH,
+ * the user must confirm that, so a new command is safe by default. */
 #ifndef TOOLS_CTL_PATH_H
 #define TOOLS_CTL_PATH_H
 
@@ -10,10 +11,14 @@
 
 /* Whether the command has an argument that may be a path. */
 bool path_is_accepted(const struct ctl_command *command);
+/* Whether it has a prefix that may be a path only with the user's confirmation. */
+bool path_needs_confirmation(const struct ctl_command *command);
 
-/* Reads all prefixes, and may set the endpoints. Call it before the handle is opened.
- * Returns 0, or prints an error and returns the exit code. */
-int path_translate(struct ctl *ctl);
+/* Reads all prefixes, and may set the endpoints. Call it before the handle is opened. `is_declared`
+ * says that the user passed --path. Returns 0, or prints an error and returns the exit code. */
+int path_translate(struct ctl *ctl, bool is_declared);
+/* Frees the keys that have replaced paths. */
+void path_free(struct ctl *ctl);
 
 /* Two steps of that, for the working directory. The first takes its mount's endpoints unless others
  * are configured. The second fails if the mount shows another cluster; a node must have answered
