@@ -36,6 +36,7 @@
 #include "fuse/sys/rescuer.h"
 #include "fuse/sys/spill.h"
 #include "fuse/names/name_cache.h"
+#include "mount_cluster.h"
 #include "mount_options.h"
 #include "fuse/notify/notify.h"
 #include "fuse/ops/tick.h"
@@ -201,6 +202,11 @@ static uint32_t timeout_of(const struct mount_options *options)
 static int connect_cluster(struct daemon *daemon, struct cairn **out)
 {
     char text[256] = "";
+    struct err err;
+    if (mount_cluster_complete(&daemon->options, &err) != 0) {
+        fprintf(stderr, "cairn-fuse: %s (%s)\n", err.text, cairn_error(err.code)->name);
+        return cairn_error(err.code)->exit_code;
+    }
     struct cairn_options options = {
         .endpoints = endpoints_of(&daemon->options),
         .program = "cairn-fuse",

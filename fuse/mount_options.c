@@ -18,8 +18,9 @@ const char mount_options_usage[] =
     "usage: cairn-fuse [-f] [-d] [-o OPTIONS] [SOURCE] MOUNTPOINT\n"
     "\n"
     "Mounts the keys of a Cairn cluster as files. SOURCE is HOST:PORT[,HOST:PORT…][/PREFIX].\n"
-    "The default is CAIRN_ENDPOINTS, or else 127.0.0.1:7400. With a PREFIX, only the keys below\n"
-    "it are shown. Unmount with `fusermount3 -u MOUNTPOINT`.\n"
+    "The default is CAIRN_ENDPOINTS, then the client file, then 127.0.0.1:7400. With a PREFIX,\n"
+    "only the keys below it are shown; :/PREFIX uses the default endpoints. Unmount with\n"
+    "`fusermount3 -u MOUNTPOINT`.\n"
     "\n"
     "  -f               stay in the foreground\n"
     "  -d               like -f, and print each request from the kernel\n"
@@ -30,6 +31,10 @@ const char mount_options_usage[] =
     "  -o uid=N,gid=N   owner of keys that have no stored owner (default: the mounting user)\n"
     "  -o umask=OCTAL   for keys that have no stored mode: the bits to clear from 0666 (files)\n"
     "                   and 0777 (directories) (default: 022)\n"
+    "  -o client_file=FILE\n"
+    "                   take the endpoints and credentials from FILE, as `cairn join` writes it\n"
+    "                   (default: CAIRN_CLIENT_FILE, ~/.config/cairn/client.env,\n"
+    "                   /etc/cairn/client.env)\n"
     "  -o tls_ca=FILE,tls_cert=FILE,tls_key=FILE\n"
     "                   use TLS with this CA, client certificate and key (default:\n"
     "                   CAIRN_TLS_CA, CAIRN_TLS_CERT, CAIRN_TLS_KEY)\n"
@@ -120,6 +125,10 @@ static bool parse_source(const char *source, struct mount_options *out, char *er
         memcpy(out->mapping.prefix, prefix, size);
         out->mapping.prefix[size] = '/';
         out->mapping.prefix_size = size + 1;
+    }
+    if (strncmp(source, ":/", 2) == 0) {
+        out->endpoints[0] = 0;
+        return true;
     }
     return check_endpoints(out->endpoints, error);
 }
@@ -273,7 +282,7 @@ static bool hand_on(const char *option, struct mount_options *out, char *error)
     return true;
 }
 
-/* True when the option names a file of TLS's, or the token's. */
+/* True when the option names a TLS file, the token's file or the client file. */
 static bool take_file(const char *option, struct mount_options *out)
 {
     const struct {
@@ -282,7 +291,8 @@ static bool take_file(const char *option, struct mount_options *out)
     } files[] = { { "tls_ca=", out->tls_ca },
                   { "tls_cert=", out->tls_cert },
                   { "tls_key=", out->tls_key },
-                  { "credentials=", out->credentials } };
+                  { "credentials=", out->credentials },
+                  { "client_file=", out->client_file } };
     for (size_t i = 0; i < sizeof files / sizeof *files; i++) {
         size_t size = strlen(files[i].name);
         if (strncmp(option, files[i].name, size) == 0) {

@@ -47,6 +47,7 @@ struct mount_options {
     char tls_ca[MOUNT_OPTIONS_TEXT_MAX], tls_cert[MOUNT_OPTIONS_TEXT_MAX],
         tls_key[MOUNT_OPTIONS_TEXT_MAX];
     char credentials[MOUNT_OPTIONS_TEXT_MAX]; /* file of the user's token; "" when not given */
+    char client_file[MOUNT_OPTIONS_TEXT_MAX]; /* "" when not given */
 };
 
 /* False: a text is in error (MOUNT_OPTIONS_ERROR_MAX bytes). Called as mount.SOMETHING, -f means

@@ -233,6 +233,10 @@ int ctl_open_snapshot(struct ctl *ctl)
 int ctl_open_handle(const struct ctl *ctl, const struct cairn_options *options, struct cairn **out,
                     char *error_text)
 {
+    if (ctl->client_file_error) {
+        snprintf(error_text, sizeof((struct err *)NULL)->text, "%s", ctl->client_file_error);
+        return CAIRN_USAGE;
+    }
     int status = cairn_open(options, out, error_text);
     if (status) {
         return status;

@@ -63,6 +63,9 @@ struct ctl {
     const char *endpoints; /* as resolved; owned */
     struct cairn_tls tls;  /* the same; ca NULL: plain text */
     struct cairn_identity identity; /* the same: who asks */
+    char *client_file;         /* path of the client file that applies; owned; NULL: none */
+    char *client_file_error;   /* why it is unusable, for commands that need a cluster; owned */
+    unsigned from_client_file; /* bits 1 << CTL_ENDPOINTS and so on: the settings taken from it */
     uint32_t timeout_ms;
     enum cairn_consistency consistency; /* of reads */
     uint64_t max_staleness_ms;          /* 0: any */
@@ -161,8 +164,10 @@ int ctl_describe_json(const char *name);
 /* What names the cluster and how it is spoken to, in the order of ctl_find_cluster's options. */
 enum { CTL_ENDPOINTS, CTL_TLS_CA, CTL_TLS_CERT, CTL_TLS_KEY, CTL_TOKEN_FILE, CTL_TOKEN, CTL_USER, CTL_CLUSTER_OPTIONS };
 /* Sets ctl->endpoints, ctl->tls and ctl->identity: each from its option (NULL: not given), else its variable (CAIRN_ENDPOINTS, CAIRN_TLS_CA and so on); where
- * neither names endpoints, from .cairn/env of this or a parent folder, or the default. An empty option or variable means none. */
+ * neither names endpoints, from .cairn/env of this or a parent folder, the client file, or the default. An empty option or variable means none. */
 void ctl_find_cluster(struct ctl *ctl, const char *const options[CTL_CLUSTER_OPTIONS]);
+/* Replaces what ctl_find_cluster has found by the settings of this client file alone. */
+void ctl_use_client_file(struct ctl *ctl, const char *path);
 void ctl_free_cluster(struct ctl *ctl);
 /* Lets programs that are started from here find the same cluster's certificates, and ask as the same user. */
 void ctl_export_credentials(const struct ctl *ctl);
@@ -279,6 +284,9 @@ int ctl_clients(struct ctl *ctl);
 int ctl_node_list(struct ctl *ctl);
 int ctl_partition_list(struct ctl *ctl);
 int ctl_topology_show(struct ctl *ctl);
+int ctl_init(struct ctl *ctl);
+int ctl_invite(struct ctl *ctl);
+int ctl_join(struct ctl *ctl);
 int ctl_node_drain(struct ctl *ctl);
 int ctl_node_remove(struct ctl *ctl);
 int ctl_compact(struct ctl *ctl);

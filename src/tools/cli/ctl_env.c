@@ -1,6 +1,9 @@
 /* Which cluster is meant when no option says it: the variables CAIRN_…, else the file .cairn/env of the working folder or of the nearest parent
  * that has one. The file is parsed, never executed, and only believed when it belongs to the caller: a stranger's folder must not lead anybody's
- * keys to a stranger's nodes. Certificates are taken from the file together with the endpoints, never alone: they are that cluster's. */
+ * keys to a stranger's nodes. Certificates are taken from the file together with the endpoints, never alone: they are that cluster's.
+ *
+ * If none of these names endpoints, the client file does (fsformat/client_file.h). A client file
+ * that CAIRN_CLIENT_FILE names comes before .cairn/env. */
 #include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
@@ -9,6 +12,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "fsformat/client_file.h"
 #include "tools/cli/ctl.h"
 
 static const char *const variables[CTL_CLUSTER_OPTIONS] = {
@@ -105,12 +109,43 @@ static char *absolute(const char *path)
                : out;
 }
 
+/* Fills the gaps in `found` from the client file. Its token would override another certificate, so
+ * its certificate, key and token are taken together or not at all. */
+static void take_client_file(struct ctl *ctl, const char *const options[CTL_CLUSTER_OPTIONS],
+                             char *found[CTL_CLUSTER_OPTIONS])
+{
+    struct client_file file;
+    struct err err;
+    ctl->client_file = ctl->client_file_error = NULL;
+    ctl->from_client_file = 0;
+    if (client_file_find(found[CTL_ENDPOINTS], &file, &err) != 0) {
+        ctl->client_file_error = strdup(err.text);
+        return;
+    }
+    bool has_identity = found[CTL_TLS_CERT] || found[CTL_TLS_KEY];
+    const char *const values[CTL_CLUSTER_OPTIONS] = {
+        [CTL_ENDPOINTS] = file.endpoints,
+        [CTL_TLS_CA] = file.ca,
+        [CTL_TLS_CERT] = has_identity ? NULL : file.cert,
+        [CTL_TLS_KEY] = has_identity ? NULL : file.key,
+        [CTL_TOKEN_FILE] = has_identity ? NULL : file.token_file,
+    };
+    for (int i = 0; i < CTL_CLUSTER_OPTIONS; i++) {
+        if (values[i] && !found[i] && !options[i]) {
+            found[i] = strdup(values[i]);
+            ctl->from_client_file |= 1u << i;
+        }
+    }
+    ctl->client_file = file.path ? strdup(file.path) : NULL;
+    client_file_fini(&file);
+}
+
 void ctl_find_cluster(struct ctl *ctl, const char *const options[CTL_CLUSTER_OPTIONS])
 {
     char *found[CTL_CLUSTER_OPTIONS] = { NULL };
     const char *endpoints =
         options[CTL_ENDPOINTS] ? options[CTL_ENDPOINTS] : getenv(variables[CTL_ENDPOINTS]);
-    if (!endpoints || (!options[CTL_ENDPOINTS] && !endpoints[0])) {
+    if ((!endpoints || (!options[CTL_ENDPOINTS] && !endpoints[0])) && !client_file_is_named()) {
         find_env_file(found);
     }
     for (int i = 0; i < CTL_CLUSTER_OPTIONS; i++) {
@@ -121,6 +156,7 @@ void ctl_find_cluster(struct ctl *ctl, const char *const options[CTL_CLUSTER_OPT
             found[i] = !is_file(i) ? strdup(given) : given[0] ? absolute(given) : NULL;
         }
     }
+    take_client_file(ctl, options, found);
     ctl->has_endpoints = found[CTL_ENDPOINTS] != NULL;
     ctl->endpoints = found[CTL_ENDPOINTS] ? found[CTL_ENDPOINTS] : strdup("127.0.0.1:7400");
     ctl->tls = (struct cairn_tls){ found[CTL_TLS_CA], found[CTL_TLS_CERT], found[CTL_TLS_KEY] };
@@ -136,6 +172,17 @@ void ctl_find_cluster(struct ctl *ctl, const char *const options[CTL_CLUSTER_OPT
                                              .user = found[CTL_USER] };
 }
 
+void ctl_use_client_file(struct ctl *ctl, const char *path)
+{
+    const char *const none[CTL_CLUSTER_OPTIONS] = { NULL };
+    for (int i = 0; i < CTL_CLUSTER_OPTIONS; i++) {
+        unsetenv(variables[i]);
+    }
+    setenv(CLIENT_FILE_VARIABLE, path, 1);
+    ctl_free_cluster(ctl);
+    ctl_find_cluster(ctl, none);
+}
+
 void ctl_free_cluster(struct ctl *ctl)
 {
     const char *const owned[] = { ctl->endpoints,    ctl->tls.ca,         ctl->tls.cert,
@@ -144,6 +191,8 @@ void ctl_free_cluster(struct ctl *ctl)
     for (size_t i = 0; i < sizeof owned / sizeof owned[0]; i++) {
         free((void *)(uintptr_t)owned[i]);
     }
+    free(ctl->client_file);
+    free(ctl->client_file_error);
 }
 
 void ctl_export_credentials(const struct ctl *ctl)
@@ -154,7 +203,8 @@ void ctl_export_credentials(const struct ctl *ctl)
         [CTL_TOKEN] = ctl->identity.token, [CTL_USER] = ctl->identity.user,
     };
     for (int i = CTL_TLS_CA; i < CTL_CLUSTER_OPTIONS; i++) {
-        if (values[i]) {
+        /* The program reads the client file itself, so that it keeps to that file's endpoints. */
+        if (values[i] && !(ctl->from_client_file & 1u << i)) {
             setenv(variables[i], values[i], 1);
         } else {
             unsetenv(variables[i]);

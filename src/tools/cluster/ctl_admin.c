@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/units.h"
+#include "base/mem.h"
 #include "tools/cluster/ctl_cluster.h"
 
 /* An array: whole with -o json, a line an element with -o jsonl. */
@@ -388,7 +389,9 @@ static char *fuse_program(void)
 int ctl_mount(struct ctl *ctl)
 {
     char **arguments = calloc((size_t)ctl->argc + 3, sizeof *arguments);
-    int positionals = 0, last = 0;
+    char *source = NULL;
+    int positionals = 0, first = 0;
+    bool names_client_file = false;
     for (int i = 1; arguments && i < ctl->argc; i++) {
         if (strcmp(ctl->argv[i], "--help") == 0 || strcmp(ctl->argv[i], "-h") == 0) {
             ctl_print_help(ctl->command);
@@ -397,25 +400,33 @@ int ctl_mount(struct ctl *ctl)
         }
         if (ctl->argv[i][0] == '-') {
             i += strcmp(ctl->argv[i], "-o") == 0;
-        } else {
-            positionals++;
-            last = i;
+            names_client_file |= i < ctl->argc && strstr(ctl->argv[i], "client_file=");
+        } else if (positionals++ == 0) {
+            first = i;
         }
     }
     if (!arguments || positionals < 1 || positionals > 2) {
         free(arguments);
         return ctl_usage("mount needs a mount point: cairn mount %s", ctl->command->arguments);
     }
+    /* cairn-fuse reads a client file itself, which may be another one than this command's. */
+    bool is_from_file = names_client_file || ctl->client_file_error;
     int count = 0;
     arguments[count++] = fuse_program();
     for (int i = 1; i < ctl->argc; i++) {
-        if (positionals == 1 && i == last) {
-            arguments[count++] = (char *)(uintptr_t)ctl->endpoints;
+        if (positionals == 1 && i == first) {
+            source = mem_printf("%s", is_from_file ? ":/" : ctl->endpoints);
+            arguments[count++] = source;
+        } else if (i == first && !is_from_file && strncmp(ctl->argv[i], ":/", 2) == 0) {
+            source = mem_printf("%s%s", ctl->endpoints, ctl->argv[i] + 1);
+            arguments[count++] = source;
+            continue;
         }
         arguments[count++] = ctl->argv[i];
     }
     ctl_export_credentials(ctl);
     int exit_code = run_program(arguments);
+    mem_free(source);
     free(arguments[0]);
     free(arguments);
     return exit_code;

@@ -285,7 +285,8 @@ void lock_mounts_warn(struct lock_mounts *mounts)
         snprintf(endpoints, sizeof endpoints, "%.*s", (int)strcspn(source, "/"), source);
         at->is_given_up = at->delivered == 0;
         if (at->is_given_up && explain(at) != NULL &&
-            path_share_endpoint(endpoints, mounts->endpoints)) {
+            (mount_path_hides_endpoints(at->mount) ||
+             path_share_endpoint(endpoints, mounts->endpoints))) {
             ctl_warn("if the lock is lost, %s may still store the command's writes: %s",
                      at->mount->mountpoint, explain(at));
         }

@@ -2,7 +2,7 @@
  *
  * Besides the working directory's mount, it registers only with mounts whose line in the mount table
  * has an endpoint of the cluster. A mount of another cluster is never touched: the undo could not cover it, and it may
- * be hung. */
+ * be hung. The exception is a line without endpoints (":/PREFIX"): that mount is asked for them. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -78,7 +78,7 @@ static const char *explain(int error)
 static bool is_of_cluster(const struct run *run, const struct mount_path_entry *mount)
 {
     char endpoints[MOUNT_SOURCE_BYTES_MAX];
-    snprintf(endpoints, sizeof endpoints, "%.*s", (int)strcspn(mount->source, "/"), mount->source);
+    mount_path_endpoints(mount, endpoints);
     return mount->is_cairn &&
            (path_share_endpoint(endpoints, run->ctl->endpoints) ||
             (run->is_on_mount && path_share_endpoint(endpoints, run->directory.endpoints)));

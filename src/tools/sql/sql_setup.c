@@ -146,9 +146,40 @@ static int setup_table(struct session *session)
     return exit_code;
 }
 
+/* The server opens the key itself. A key from the client file was not chosen with that in mind, and
+ * is usually in a private directory. Only a superuser may test it. */
+static int check_key(struct session *session, const struct ctl *ctl)
+{
+    if (!(ctl->from_client_file & 1u << CTL_TLS_KEY) ||
+        count_rows(session, "SELECT 1 WHERE current_setting('is_superuser') = 'on'") != 1) {
+        return 0;
+    }
+    char *path =
+        session->pq.PQescapeLiteral(session->connection, ctl->tls.key, strlen(ctl->tls.key));
+    if (!path) {
+        return fail_sql(session, "PostgreSQL");
+    }
+    char *query = mem_printf("SELECT pg_read_binary_file(%s, 0, 0)", path);
+    PGresult *result = session->pq.PQexec(session->connection, query);
+    bool is_readable = session->pq.PQresultStatus(result) == PGRES_TUPLES_OK;
+    session->pq.PQclear(result);
+    session->pq.PQfreemem(path);
+    mem_free(query);
+    return is_readable ? 0
+                       : ctl_fail(CAIRN_FAILED,
+                                  "the PostgreSQL server cannot read %s; run `cairn join` with a "
+                                  "token from `cairn invite --client USER`, and then this command, "
+                                  "on the server's machine as the user postgres",
+                                  ctl->tls.key);
+}
+
 static int setup_all(struct session *session, const struct ctl *ctl)
 {
-    int exit_code = setup_extension(session);
+    int exit_code = ctl->client_file_error ? ctl_usage("%s", ctl->client_file_error)
+                                           : check_key(session, ctl);
+    if (exit_code == 0) {
+        exit_code = setup_extension(session);
+    }
     if (exit_code == 0) {
         exit_code = setup_server(session, ctl);
     }

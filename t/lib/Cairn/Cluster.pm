@@ -35,6 +35,9 @@ our @EXPORT_OK = qw(run_command wait_until free_ports bin known_level scaled dat
 my @clusters;    # to be ended whatever happens
 my $owner = $$;
 
+# A test must never reach the cluster in the developer's own client file.
+$ENV{CAIRN_CLIENT_FILE} = '/dev/null';
+
 # Lengthens a timeout by the factor CAIRN_TIME_SCALE, which is set under emulation.
 sub scaled { return $_[0] * ($ENV{CAIRN_TIME_SCALE} // 1) }
 

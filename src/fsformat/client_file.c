@@ -1,0 +1,230 @@
+/* Finds and parses the client file; see client_file.h. */
+#include "fsformat/client_file.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <pwd.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+
+enum { FILE_BYTES_MAX = 32 << 10 };
+
+static const char no_file[] = "/dev/null";
+static const char blanks[] = " \t";
+
+/* Cuts the quotes, or a comment, off a value. Returns NULL if a quote is not closed, or if other
+ * text follows. */
+static char *take_value(char *text)
+{
+    bool is_quoted = *text == '"' || *text == '\'';
+    char *end = is_quoted ? strchr(text + 1, *text) : text + strcspn(text, blanks);
+    if (!end) {
+        return NULL;
+    }
+    const char *rest = end + is_quoted;
+    rest += strspn(rest, blanks);
+    if (*rest != '\0' && *rest != '#') {
+        return NULL;
+    }
+    *end = '\0';
+    return text + is_quoted;
+}
+
+/* Returns NULL, or what is wrong with the line. The answer never quotes the line, which could be a
+ * secret in the wrong place. */
+static const char *take_line(struct client_file *file, char *line)
+{
+    const struct {
+        const char *start;
+        char **to;
+    } fields[] = {
+        { "CAIRN_ENDPOINTS=", &file->endpoints },   { "CAIRN_TLS_CA=", &file->ca },
+        { "CAIRN_TLS_CERT=", &file->cert },         { "CAIRN_TLS_KEY=", &file->key },
+        { "CAIRN_TOKEN_FILE=", &file->token_file },
+    };
+    line += strspn(line, blanks);
+    if (*line == '\0' || *line == '#') {
+        return NULL;
+    }
+    line += strncmp(line, "export ", strlen("export ")) == 0 ? strlen("export ") : 0;
+    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
+        if (strncmp(line, fields[i].start, strlen(fields[i].start)) != 0) {
+            continue;
+        }
+        const char *value = take_value(line + strlen(fields[i].start));
+        if (!value) {
+            return "a value with spaces needs a pair of quotes";
+        }
+        bool is_relative = fields[i].to != &file->endpoints && value[0] != '/';
+        int directory_size = is_relative ? (int)(strrchr(file->path, '/') + 1 - file->path) : 0;
+        mem_free(*fields[i].to);
+        *fields[i].to = value[0] ? mem_printf("%.*s%s", directory_size, file->path, value) : NULL;
+        return NULL;
+    }
+    return "expected CAIRN_ENDPOINTS=, CAIRN_TLS_CA=, CAIRN_TLS_CERT=, CAIRN_TLS_KEY= or "
+           "CAIRN_TOKEN_FILE=";
+}
+
+static int parse(struct client_file *file, char *text, struct err *err)
+{
+    static const char byte_order_mark[] = "\xef\xbb\xbf";
+    text += strncmp(text, byte_order_mark, 3) == 0 ? 3 : 0;
+    for (int number = 1; text; number++) {
+        char *line = strsep(&text, "\n");
+        size_t size = strlen(line);
+        if (size > 0 && line[size - 1] == '\r') {
+            line[size - 1] = '\0';
+        }
+        const char *fault = take_line(file, line);
+        if (fault) {
+            return err_set(err, ERR_USAGE, "line %d: %s", number, fault);
+        }
+    }
+    return file->endpoints ? 0 : err_set(err, ERR_USAGE, "it does not set CAIRN_ENDPOINTS");
+}
+
+static bool is_trusted_owner(const struct stat *file)
+{
+    return file->st_uid == geteuid() || file->st_uid == 0;
+}
+
+/* `text` has FILE_BYTES_MAX zeroes and one more. */
+static int load(int fd, char *text, struct err *err)
+{
+    struct stat file;
+    if (fd < 0 || fstat(fd, &file) != 0) {
+        return err_set(err, ERR_USAGE, "%s", strerror(errno));
+    }
+    if (!S_ISREG(file.st_mode) || file.st_size > FILE_BYTES_MAX) {
+        return err_set(err, ERR_USAGE, "it is not a regular file, or is too large");
+    }
+    if (!is_trusted_owner(&file)) {
+        return err_set(err, ERR_USAGE, "it must belong to you or to root");
+    }
+    if (file.st_mode & (S_IWGRP | S_IWOTH)) {
+        return err_set(err, ERR_USAGE, "other users may write it (run chmod go-w on it)");
+    }
+    ssize_t size = read(fd, text, FILE_BYTES_MAX);
+    if (size < 0) {
+        return err_set(err, ERR_USAGE, "%s", strerror(errno));
+    }
+    return strlen(text) == (size_t)size
+               ? 0
+               : err_set(err, ERR_USAGE, "it is not text; save it as UTF-8");
+}
+
+int client_file_read(const char *path, struct client_file *out, struct err *err)
+{
+    char *directory = path[0] == '/' ? NULL : getcwd(NULL, 0);
+    *out = (struct client_file){ .path =
+                                     path[0] == '/'
+                                         ? mem_strdup(path)
+                                         : mem_printf("%s/%s", directory ? directory : ".", path) };
+    free(directory);
+    char *text = mem_zalloc(FILE_BYTES_MAX + 1);
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    int status = load(fd, text, err);
+    status = status ? status : parse(out, text, err);
+    if (fd >= 0) {
+        close(fd);
+    }
+    mem_free(text);
+    if (status) {
+        err_prefix(err, "cannot use the client file %.100s", path);
+        client_file_fini(out);
+    }
+    return status;
+}
+
+/* Another user's file is not a mistake: `sudo -E` keeps HOME, and the system's file is often for
+ * root alone. */
+static bool is_for_caller(const char *path)
+{
+    struct stat file;
+    return stat(path, &file) == 0 &&
+           (file.st_uid == geteuid() ||
+            (file.st_uid == 0 && faccessat(AT_FDCWD, path, R_OK, AT_EACCESS) == 0));
+}
+
+/* Returns NULL if there is none. The caller frees the path. */
+static char *find_path(void)
+{
+    static const char system_file[] = CLIENT_FILE_SYSTEM_DIRECTORY "/" CLIENT_FILE_NAME;
+    const char *named = getenv(CLIENT_FILE_VARIABLE);
+    if (named && named[0]) {
+        return strcmp(named, no_file) == 0 ? NULL : mem_strdup(named);
+    }
+    const char *home = client_file_home();
+    char *own =
+        home ? mem_printf("%s/" CLIENT_FILE_HOME_DIRECTORY "/" CLIENT_FILE_NAME, home) : NULL;
+    if (own && is_for_caller(own)) {
+        return own;
+    }
+    mem_free(own);
+    return is_for_caller(system_file) ? mem_strdup(system_file) : NULL;
+}
+
+int client_file_find(const char *endpoints, struct client_file *out, struct err *err)
+{
+    char *path = find_path();
+    *out = (struct client_file){ 0 };
+    int status = path ? client_file_read(path, out, err) : 0;
+    mem_free(path);
+    if (endpoints && !client_file_lists(out, endpoints)) {
+        client_file_fini(out);
+    }
+    return endpoints ? 0 : status;
+}
+
+bool client_file_is_named(void)
+{
+    const char *named = getenv(CLIENT_FILE_VARIABLE);
+    return named && named[0] && strcmp(named, no_file) != 0;
+}
+
+static bool has_item(const char *list, const char *item, size_t size)
+{
+    for (const char *at = list; *at; at += strspn(at, ",")) {
+        size_t listed = strcspn(at, ",");
+        if (listed == size && strncmp(at, item, size) == 0) {
+            return true;
+        }
+        at += listed;
+    }
+    return false;
+}
+
+bool client_file_lists(const struct client_file *file, const char *endpoints)
+{
+    bool is_listed = file->endpoints && endpoints[0];
+    for (const char *at = endpoints; is_listed && *at; at += strspn(at, ",")) {
+        size_t size = strcspn(at, ",");
+        is_listed = has_item(file->endpoints, at, size);
+        at += size;
+    }
+    return is_listed;
+}
+
+const char *client_file_home(void)
+{
+    const char *home = getenv("HOME");
+    if (home && home[0] == '/') {
+        return home;
+    }
+    const struct passwd *account = getpwuid(geteuid()); /* systemd sets no HOME for a mount */
+    return account && account->pw_dir[0] == '/' ? account->pw_dir : NULL;
+}
+
+void client_file_fini(struct client_file *file)
+{
+    char *const owned[] = { file->path, file->endpoints, file->ca,
+                            file->cert, file->key,       file->token_file };
+    for (size_t i = 0; i < sizeof owned / sizeof *owned; i++) {
+        mem_free(owned[i]);
+    }
+    *file = (struct client_file){ 0 };
+}
