@@ -100,6 +100,7 @@ SIBLINGS_tools/lock       := cli history/ctl_path.h
 SIBLINGS_tools/restore    := backup cli history index standby/ctl_standby.h transfer watch
 SIBLINGS_tools/run        := cli history lock/job.h
 SIBLINGS_tools/security   := cli
+SIBLINGS_tools/setup      := cli dev/dev_process.h security/certificate.h
 SIBLINGS_tools/sql        := cli
 SIBLINGS_tools/standby    := backup cli restore/ctl_restore_users.h transfer watch
 SIBLINGS_tools/transfer   := cli history index watch

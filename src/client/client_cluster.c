@@ -7,11 +7,13 @@
  * to the caller, which frees them with free(3). */
 #include <stdio.h>
 
+#include "base/hlc.h"
 #include "client/client_private.h"
 #include "client/clients.h"
 #include "client/core_private.h"
 #include "client/overview.h"
 #include "client/status.h"
+#include "client/trouble.h"
 #include "proto/client.pb-c.h"
 
 static void topology_done(void *arg, int status, const struct frame *frame)
@@ -48,6 +50,11 @@ const char *cairn_locate(struct cairn *cairn, const void *key, size_t key_size)
         snprintf(cairn->located, sizeof cairn->located, "%s", node->name);
     }
     return cairn->located;
+}
+
+uint64_t client_cluster_time_us(const struct cairn *cairn)
+{
+    return hlc_to_us(cairn->core->time);
 }
 
 static void status_done(void *arg, int status, const struct frame *frame)

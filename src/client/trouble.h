@@ -1,6 +1,7 @@
 /* For programs that report an outage, or read through it, while their requests are still waiting.
  *
- * The mount and the command line use them. client.c and scan/client_scan.c implement them. */
+ * The mount and the command line use them. client.c, client_cluster.c and scan/client_scan.c
+ * implement them. */
 #ifndef CLIENT_TROUBLE_H
 #define CLIENT_TROUBLE_H
 
@@ -9,6 +10,10 @@
 /* The last failure on any connection of the handle, such as "db1:7400: Connection refused"; "" if
  * there was none. Valid until the next call on the handle. */
 const char *client_trouble(struct cairn *cairn);
+
+/* The newest cluster time that a node has reported, in microseconds since 1970; 0 if none has. A
+ * node reports it in its greeting, even to a client that is no user. */
+uint64_t client_cluster_time_us(const struct cairn *cairn);
 
 /* While this is on, the handle's CAIRN_LINEARIZABLE gets and scans are sent as CAIRN_STALE, including
  * the retries of those that are waiting, and cairn_look is unavailable. */

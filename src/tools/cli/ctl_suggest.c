@@ -83,7 +83,7 @@ int ctl_unknown_command(const char *word)
     if (family[0]) {
         return ctl_usage(
             "\"%s\" needs a subcommand: %s%s", word, family,
-            strcmp(word, "node") == 0 ? "; to add a node, start it with `cairnd --join`" : "");
+            strcmp(word, "node") == 0 ? "; to add a node, use `cairn invite`, or start it with `cairnd --join`" : "");
     }
     const char *meant = ctl_synonym(word) ? ctl_synonym(word) : nearest.name;
     if (meant) {

@@ -33,7 +33,8 @@ static int ctl_inspect(struct ctl *ctl)
 const struct ctl_option ctl_globals[] = {
     { "endpoints", 0, "HOST:PORT,…",
       "nodes to contact first (default: $CAIRN_ENDPOINTS, then the file .cairn/env in this or a "
-      "parent directory, then 127.0.0.1:7400)" },
+      "parent directory, then the client file that `cairn init` or `cairn join` wrote, then "
+      "127.0.0.1:7400)" },
     { "timeout", 0, "DURATION", "give up after this long without progress (default: 5s)" },
     { "consistency", 0, "LEVEL",
       "for reads: linearizable (the default), lease (faster, but relies on the nodes' clock "
@@ -56,7 +57,7 @@ const struct ctl_option ctl_globals[] = {
       "$CAIRN_USER)" },
     { "tls-ca", 0, "FILE",
       "use TLS, and trust the CA certificates in this PEM file (default: $CAIRN_TLS_CA, which "
-      ".cairn/env may also set)" },
+      ".cairn/env or the client file may also set)" },
     { "tls-cert", 0, "FILE", "client certificate (default: $CAIRN_TLS_CERT)" },
     { "tls-key", 0, "FILE", "private key of the client certificate (default: $CAIRN_TLS_KEY)" },
     { "help", 'h', NULL, "show help for the command" },
@@ -94,6 +95,10 @@ const struct ctl_option ctl_globals[] = {
 #define CA_DIR                                                                                     \
     { "dir", 0, "DIR",                                                                             \
       "directory with the CA, and for the new files (default: the current directory)" }
+#define SET                                                                                        \
+    { "set", 0, "NAME=VALUE",                                                                      \
+      "put this option of cairnd into the node's configuration, such as zone=a or "                \
+      "data=/srv/cairn; may be repeated" }
 #define SAVE                                                                                       \
     { "save", 0, "FILE",                                                                           \
       "write the token to FILE, readable only by its owner, instead of printing it" }
@@ -873,12 +878,14 @@ const struct ctl_command ctl_commands[] = {
         .is_raw = true,
         .details =
             "Runs cairn-fuse. SOURCE is HOST:PORT[,HOST:PORT…][/PREFIX]; the default is all keys "
-            "at this command's endpoints. Global options must come before the word \"mount\".\n\n"
+            "at this command's endpoints, and :/PREFIX is a prefix at those endpoints. Global "
+            "options must come before the word \"mount\".\n\n"
             "  -f          stay in the foreground (default: run in the background)\n"
             "  -o OPTIONS  mount options, separated by commas, such as ro or allow_other\n\n"
             "`cairn-fuse --help` lists all mount options and their defaults.",
         .examples = {
             "mkdir -p mnt && cairn mount mnt",
+            "cairn mount :/app /mnt/app",
             "cairn mount -o ro 127.0.0.1:7401/config /mnt/config",
         },
     },
@@ -1306,6 +1313,88 @@ const struct ctl_command ctl_commands[] = {
             "before and after. A node serves meanwhile. Its disk needs room for a copy of the data "
             "in use. Interrupting the command does not stop the node that is compacting.",
         .examples = { "cairn compact", "cairn compact n2", "cairn compact --cancel" },
+    },
+    {
+        .name = "init",
+        .group = group_cluster,
+        .summary = "make this machine the first node of a new cluster",
+        .arguments = "[NAME]",
+        .arguments_max = 1,
+        .run = ctl_init,
+        .options = {
+            { "address", 0, "HOST[:PORT]",
+              "where other machines reach the node (default: NAME, port 7400)" },
+            { "dir", 0, "DIR",
+              "keep all files in DIR and run the node in the background, without root and "
+              "systemd" },
+            SET,
+        },
+        .details =
+            "Creates a certificate authority (CA), a node with TLS, and the administrator admin, "
+            "and starts the service cairnd. Clients without a user's certificate are refused. "
+            "NAME is the node's name; the default is the machine's host name.\n\n"
+            "The node's files go to /etc/cairn. The CA and the administrator's client file go to "
+            "~/.config/cairn of the user who ran sudo, whose commands then use the new cluster. A "
+            "CA that is already there is used.\n\n"
+            "The command replaces only the package's unedited configuration, and only if that "
+            "node has no keys. If it fails, it changes nothing. It is safe to repeat.",
+        .examples = { "sudo cairn init", "cairn init n1 --dir n1 --address 127.0.0.1:7401" },
+    },
+    {
+        .name = "invite",
+        .group = group_cluster,
+        .summary = "print a token with which a node or a client can join",
+        .arguments = "NAME",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_invite,
+        .options = {
+            { "address", 0, "HOST[:PORT]",
+              "where other machines reach the new node (default: NAME, port 7400)" },
+            { "client", 0, NULL, "invite a client of the existing user NAME, instead of a node" },
+            { "dir", 0, "DIR", "use the CA and the client file of `cairn init --dir DIR`" },
+        },
+        .details =
+            "Issues a certificate, and prints it as a token for `cairn join`, together with its "
+            "private key and the cluster's addresses. Run it as the user who ran `cairn init`, "
+            "without sudo: it needs the file ca.key beside the CA's certificate.\n\n"
+            "The token is as secret as that key, and is valid for 825 days. A node's token gives "
+            "administrator rights. The command prints a fingerprint for `cairn cert revoke` on "
+            "standard error, and keeps the certificate in the directory issued beside the CA. If "
+            "standard output is a file, it makes that file private.\n\n"
+            "A token for a node or a client that has already joined renews its certificate.",
+        .examples = {
+            "cairn invite db2 | ssh db2 sudo cairn join",
+            "cairn invite --client app | ssh web1 cairn join",
+        },
+    },
+    {
+        .name = "join",
+        .group = group_cluster,
+        .summary = "make this machine a node or a client, with a token",
+        .arguments = "[FILE|-]",
+        .arguments_max = 1,
+        .run = ctl_join,
+        .options = {
+            { "dir", 0, "DIR",
+              "keep all files in DIR; a node then runs in the background, without root and "
+              "systemd" },
+            SET,
+            { "no-wait", 0, NULL, "do not wait until the node has received its replicas" },
+            { "ignore-clock", 0, NULL,
+              "join even if this machine's clock differs from the cluster's by more than 2s" },
+        },
+        .details =
+            "Reads a token of `cairn invite` from FILE or standard input. The token cannot be an "
+            "argument, because other users can see those.\n\n"
+            "With a node's token, it writes the node's files to /etc/cairn, starts the service "
+            "cairnd, and waits for the node's replicas. It replaces only the package's unedited "
+            "configuration, and only if that node has no keys.\n\n"
+            "With a client's token, it writes a certificate and a client file to ~/.config/cairn, "
+            "or for root to /etc/cairn.\n\n"
+            "If it is refused, it changes nothing. It is safe to repeat, and then continues an "
+            "interrupted join.",
+        .examples = { "sudo cairn join db2.token", "cairn join --dir n2 < n2.token" },
     },
     {
         .name = "node drain",

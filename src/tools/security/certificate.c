@@ -101,7 +101,7 @@ int certificate_make(const struct certificate *certificate, struct err *err)
         .purpose = certificate->purpose,
         .name = certificate->name,
         .hosts = certificate->hosts,
-        .from_us = now_us - 3600 * second_us, /* allows for clock skew */
+        .from_us = now_us - CERTIFICATE_EARLY_S * second_us,
         .to_us = now_us + certificate->days * 86400 * second_us,
     };
     struct buf signer_cert = { 0 }, signer_key = { 0 }, cert = { 0 }, key = { 0 };

@@ -11,6 +11,12 @@
 #include "base/err.h"
 #include "wire/tls_issue.h"
 
+enum {
+    CERTIFICATE_DAYS = 825, /* the default lifetime */
+    CERTIFICATE_AUTHORITY_DAYS = 3650,
+    CERTIFICATE_EARLY_S = 3600, /* it is valid this long before it is made, for clock skew */
+};
+
 struct certificate {
     enum tls_purpose purpose;
     const char *dir;

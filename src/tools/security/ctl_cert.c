@@ -17,7 +17,7 @@
 #include "wire/tls.h"
 #include "wire/tls_certificate.h"
 
-enum { AUTHORITY_DAYS = 3650, DAYS = 825, DAYS_MAX = 36500 };
+enum { DAYS_MAX = 36500 };
 
 static int make(const struct ctl *ctl, struct certificate *certificate, uint64_t days)
 {
@@ -45,7 +45,7 @@ int ctl_cert_ca(struct ctl *ctl)
 {
     struct certificate certificate = { .purpose = TLS_AUTHORITY,
                                        .name = ctl->argc ? ctl->argv[0] : "Cairn" };
-    return make(ctl, &certificate, AUTHORITY_DAYS);
+    return make(ctl, &certificate, CERTIFICATE_AUTHORITY_DAYS);
 }
 
 int ctl_cert_node(struct ctl *ctl)
@@ -54,7 +54,7 @@ int ctl_cert_node(struct ctl *ctl)
                                        .name = ctl->argv[0],
                                        .hosts = ctl->argv[1],
                                        .is_renewal = ctl_flag(ctl, "renew") };
-    return make(ctl, &certificate, DAYS);
+    return make(ctl, &certificate, CERTIFICATE_DAYS);
 }
 
 int ctl_cert_client(struct ctl *ctl)
@@ -62,7 +62,7 @@ int ctl_cert_client(struct ctl *ctl)
     struct certificate certificate = { .purpose = TLS_CLIENT,
                                        .name = ctl->argv[0],
                                        .is_renewal = ctl_flag(ctl, "renew") };
-    return make(ctl, &certificate, DAYS);
+    return make(ctl, &certificate, CERTIFICATE_DAYS);
 }
 
 /* --- Revocations */
