@@ -17,6 +17,8 @@
  *
  * A client of 0.1.0 sends no sequence numbers. It gets name hashes for recalls, holds only
  * directories, and takes every successful response for a renewal. */
+#include <sys/param.h>
+
 #include "base/level.h"
 #include "replica/cache_leases.h"
 #include "request/request_private.h"
@@ -49,20 +51,38 @@ static int check_level(const struct request *request, const char **text)
 
 /* --- The verb promise */
 
+static bool is_planned_on(const struct topology_partition *plan, uint64_t node_id)
+{
+    for (int i = 0; i < plan->replica_count; i++) {
+        if (plan->replicas[i].node_id == node_id) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Returns the number of nodes whose lease a holder can do without. Every majority of every group
- * still includes a node from which it has a lease. */
+ * still includes a node from which it has a lease.
+ *
+ * A growing group has fewer members than planned. The holder then has a lease from one of its
+ * planned nodes, and uses the least number that any node reports. So such a node must count only
+ * the members that it is sure of, and none before it has opened its replica. */
 static uint32_t count_spare(const struct request *request)
 {
     const struct groups *groups = request->host->groups;
     uint32_t spare = LIMIT_NODES;
     for (size_t i = 1; i < groups->topology->partition_count; i++) {
-        uint32_t of = (uint32_t)groups->topology->partitions[i].replica_count / 2;
-        spare = of < spare ? of : spare;
+        const struct topology_partition *plan = &groups->topology->partitions[i];
+        bool is_missing =
+            !groups_find(groups, plan->group) && is_planned_on(plan, request->host->node_id);
+        spare = MIN(spare, is_missing ? 0 : (uint32_t)plan->replica_count / 2);
     }
-    for (size_t i = 1; i < groups->count; i++) { /* a group may have fewer members than planned */
-        const struct replica *replica = groups->replicas[i];
-        uint32_t of = replica ? (uint32_t)replica_raft(replica)->config.replica_count / 2 : spare;
-        spare = of < spare ? of : spare;
+    for (size_t i = 1; i < groups->count; i++) {
+        if (groups->replicas[i]) {
+            const struct raft *raft = replica_raft(groups->replicas[i]);
+            int members = MIN(raft->config.replica_count, raft_members_committed(raft)->count);
+            spare = MIN(spare, (uint32_t)members / 2);
+        }
     }
     return spare;
 }
