@@ -134,6 +134,11 @@ bool survival_find(const json_t *cluster, struct survival *out)
             restrict_to(&layout, members | target, behind, &found);
             restrict_to(&layout, target, behind, &found);
         }
+        /* New members are added one at a time, in any order. */
+        uint64_t coming = target & ~members & layout.working;
+        for (uint64_t some = coming; some != 0; some = (some - 1) & coming) {
+            restrict_to(&layout, members | some, behind, &found);
+        }
     }
     if (json_array_size(groups) == 0 || found.nodes < 0) {
         return false;

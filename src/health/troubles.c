@@ -155,10 +155,12 @@ static void add_partitions(json_t *troubles, const json_t *cluster, size_t count
  * Absent replicas alone do not count; add_outages reports those. */
 static bool lacks_durable_majority(const json_t *cluster, const json_t *partition)
 {
-    const json_t *replicas = json_object_get(partition, "replicas");
+    const json_t *members = json_object_get(partition, "members");
+    const json_t *replicas = members ? members : json_object_get(partition, "replicas");
     size_t lost = 0, intact = 0;
     for (size_t i = 0; i < json_array_size(replicas); i++) {
-        const char *name = cluster_text(json_array_get(replicas, i), "node");
+        const json_t *replica = json_array_get(replicas, i);
+        const char *name = members ? json_string_value(replica) : cluster_text(replica, "node");
         bool is_lost = cluster_number(counters_of(cluster, name), "data_directory_lost") > 0;
         lost += is_lost;
         intact += !is_lost && cluster_node(cluster, name);
@@ -279,7 +281,15 @@ static bool is_paused(const json_t *cluster)
     return json_is_true(json_object_get(cluster, "moves_paused"));
 }
 
-/* Whether replicas are moving, or a node is still to get its first replica or to lose its last. */
+/* Whether a pause holds the partition back. It does not while a planned replica is missing. */
+static bool is_held_by_pause(const json_t *partition)
+{
+    return json_is_true(json_object_get(partition, "moving")) &&
+           json_array_size(json_object_get(partition, "members")) >=
+               json_array_size(json_object_get(partition, "replicas"));
+}
+
+/* Whether replicas wait to move, or a node is to get its first replica or to lose its last. */
 static bool are_moves_due(const json_t *cluster)
 {
     const json_t *partitions = json_object_get(cluster, "partitions");
@@ -297,7 +307,12 @@ static bool are_moves_due(const json_t *cluster)
             return true;
         }
     }
-    return cluster_count_moving(cluster) > 0;
+    for (i = 1; i < json_array_size(partitions); i++) {
+        if (is_held_by_pause(json_array_get(partitions, i))) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* --- Users */

@@ -115,6 +115,17 @@ static void every_step_of_a_move_counts(void **state)
         ONE ", or any host|losing zone c" COSTS);
 }
 
+/* The fourth member shares a zone, and the fifth has not been added yet. */
+static void every_step_of_a_raise_counts(void **state)
+{
+    const char *three = "[\"1\", \"2\", \"3\"]";
+    check(with(cluster_of("abcab", "12345", "12345"), "partitions", 1, "members", three),
+          ONE ", or any host|losing zone a" COSTS "|losing zone b" COSTS);
+    check(with(with(cluster_of("abcde", "12345", "12345"), "partitions", 1, "members", three),
+               "nodes", 4, "error", "\"ERR_CONNECT\""),
+          ONE ", or any host, or any zone");
+}
+
 static void nothing_is_claimed_without_a_primary_or_a_majority(void **state)
 {
     check(NULL, "-");
@@ -129,6 +140,7 @@ int main(void)
         cmocka_unit_test(a_host_is_configured_or_taken_from_the_address),
         cmocka_unit_test(only_working_replicas_count),
         cmocka_unit_test(every_step_of_a_move_counts),
+        cmocka_unit_test(every_step_of_a_raise_counts),
         cmocka_unit_test(nothing_is_claimed_without_a_primary_or_a_majority),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
