@@ -464,12 +464,6 @@ static bool even_primaries(struct plan *plan)
 
 /* --- The control group */
 
-/* What a group survives with a majority. */
-struct tolerance {
-    int nodes;
-    bool zone, host; /* any one of them */
-};
-
 /* Restricts `out` to what a group on the nodes `on` survives. */
 static void restrict_to(const struct plan *plan, uint64_t on, struct tolerance *out)
 {
@@ -480,6 +474,15 @@ static void restrict_to(const struct plan *plan, uint64_t on, struct tolerance *
         out->zone &= __builtin_popcountll(on & node->zone) <= spare;
         out->host &= __builtin_popcountll(on & node->host) <= spare;
     }
+}
+
+static struct tolerance find_tolerance(const struct plan *plan)
+{
+    struct tolerance all = { LIMIT_REPLICAS, true, true };
+    for (size_t i = 1; i < plan->topology->partition_count; i++) {
+        restrict_to(plan, plan->on[i], &all);
+    }
+    return all;
 }
 
 static bool tolerates(const struct plan *plan, uint64_t on, struct tolerance wanted)
@@ -546,20 +549,24 @@ static uint64_t choose_control(struct plan *plan, uint64_t on, struct tolerance 
 }
 
 /* Makes the control group survive what every partition survives. Below LEVEL_0_4 it keeps its five
- * replicas, because a primary of an earlier release would add them again. */
-static void place_control(struct plan *plan)
+ * replicas, because a primary of an earlier release would add them again.
+ *
+ * What the greedy search finds depends on which nodes are away, and on their sizes. So a group that
+ * is safe is left alone, unless the partitions are being rebalanced too. */
+static void place_control(struct plan *plan, bool is_rebalancing)
 {
     const struct topology *topology = plan->topology;
     struct tolerance wanted = { 0 };
     if (topology->feature_level >= LEVEL_0_4) {
-        wanted = (struct tolerance){ LIMIT_REPLICAS, true, true };
-        for (size_t i = 1; i < topology->partition_count; i++) {
-            restrict_to(plan, plan->on[i], &wanted);
-        }
+        wanted = find_tolerance(plan);
     }
     uint64_t kept = plan->on[0];
     for (size_t i = 0; i < topology->node_count; i++) {
         kept &= ~((uint64_t)(plan->nodes[i].weight == 0) << i);
+    }
+    if (!is_rebalancing && topology->feature_level >= LEVEL_0_4 && kept == plan->on[0] &&
+        tolerates(plan, kept, wanted)) {
+        return;
     }
     /* Repeat until the next plan would agree. After the first round, the group can only grow. */
     uint64_t on = choose_control(plan, kept, wanted);
@@ -623,7 +630,7 @@ bool plan_maintain(struct topology *topology, const uint64_t *bytes, uint64_t aw
     while (plan.usable > 0 && even_primaries(&plan)) {
     }
     if (plan.usable > 0) {
-        place_control(&plan);
+        place_control(&plan, is_due);
     }
     end(&plan);
     return plan.is_changed;
@@ -644,6 +651,16 @@ void plan_note_nodes(const struct topology *before, struct topology *changed)
                                   (share_of(old) > 0 && (strcmp(old->zone, now->zone) != 0 ||
                                                          strcmp(old->host, now->host) != 0));
     }
+}
+
+struct tolerance plan_tolerance(const struct topology *topology)
+{
+    struct topology copy = *topology; /* it is only read */
+    struct plan plan = { .topology = &copy };
+    begin(&plan);
+    struct tolerance tolerance = find_tolerance(&plan);
+    end(&plan);
+    return tolerance;
 }
 
 enum plan_move plan_move(struct topology *topology, size_t partition, size_t from, size_t to)

@@ -39,6 +39,15 @@ bool plan_maintain(struct topology *topology, const uint64_t *bytes, uint64_t aw
 /* Sets needs_balance in `changed` if a node has another share, zone or host than in `before`. */
 void plan_note_nodes(const struct topology *before, struct topology *changed);
 
+/* What a group survives with a majority. */
+struct tolerance {
+    int nodes;
+    bool zone, host; /* any one of them */
+};
+
+/* Returns what every partition survives once its replicas are where the topology names them. */
+struct tolerance plan_tolerance(const struct topology *topology);
+
 /* plan_move moves one replica at an operator's request. `partition`, `from` and `to` are positions
  * in the topology. It refuses if `from` has no replica (PLAN_HAS_NONE), if `to` has one
  * (PLAN_HAS_ONE), or if more replicas would share a zone or a host (PLAN_IS_CROWDED). */

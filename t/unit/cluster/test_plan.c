@@ -545,6 +545,62 @@ static void the_control_group_survives_what_every_partition_survives(void **stat
     assert_true(survivors > 1000);
 }
 
+/* Here the search finds three voters or five, depending on which nodes are away. */
+static void an_outage_does_not_resize_the_control_group(void **state)
+{
+    static const char hosts[] = "acbccce";
+    struct topology topology;
+    make_zones(&topology, "cbadaea", 3);
+    for (size_t i = 0; i < topology.node_count; i++) {
+        topology.nodes[i].host = place_names[hosts[i] - 'a'];
+    }
+    topology.nodes[4].weight = 0;
+    plan(&topology, NULL);
+    for (uint64_t away = 0; away < 1U << topology.node_count; away++) {
+        assert_false(plan_maintain(&topology, NULL, away));
+    }
+    done(&topology);
+}
+
+/* --- Raising the number of replicas */
+
+static struct tolerance raise_to(struct topology *topology, uint32_t replicas)
+{
+    topology->replicas = replicas;
+    topology->epoch++;
+    assert_true(plan_maintain(topology, NULL, 0));
+    assert_false(plan_maintain(topology, NULL, 0));
+    assert_int_equal(topology->partitions[1].replica_count, replicas);
+    return plan_tolerance(topology);
+}
+
+static void a_raise_only_adds_replicas(void **state)
+{
+    struct topology topology;
+    make_zones(&topology, "aaaaaaa", 3);
+    uint64_t first_new = topology.next_replica_id;
+    assert_int_equal(raise_to(&topology, 5).nodes, 2);
+    assert_even(&topology, 5);
+    assert_int_equal(topology.next_replica_id - first_new, 2 * 16);
+    assert_int_equal(raise_to(&topology, 7).nodes, 3);
+    assert_int_equal(topology.partitions[0].replica_count, 7);
+    done(&topology);
+}
+
+static void a_raise_can_make_a_zone_vital(void **state)
+{
+    static const char *const layouts[] = { "abccc", "abbcc" };
+    for (int i = 0; i < 2; i++) {
+        struct topology topology;
+        make_zones(&topology, layouts[i], 3);
+        plan(&topology, NULL);
+        assert_true(plan_tolerance(&topology).zone);
+        assert_int_equal(raise_to(&topology, 5).zone, i == 1);
+        assert_int_equal(topology.partitions[0].replica_count, 5);
+        done(&topology);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -562,6 +618,9 @@ int main(void)
         cmocka_unit_test(copies_lie_on_different_hosts),
         cmocka_unit_test(any_cluster_gets_a_sound_plan),
         cmocka_unit_test(the_control_group_survives_what_every_partition_survives),
+        cmocka_unit_test(an_outage_does_not_resize_the_control_group),
+        cmocka_unit_test(a_raise_only_adds_replicas),
+        cmocka_unit_test(a_raise_can_make_a_zone_vital),
         cmocka_unit_test(the_largest_cluster_takes_less_than_a_second),
         cmocka_unit_test(few_partitions_get_a_sound_plan),
     };
