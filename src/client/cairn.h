@@ -2104,6 +2104,8 @@ int cairn_status_json(struct cairn *cairn, const char *node, char **out);
  *   TOPOLOGY_PLAN             "NODE=WEIGHT,..." or "": show what would move with these weights
  *   TOPOLOGY_APPLY            the same, and carry it out
  *   PARTITION_MOVE            "PARTITION FROM TO": move one replica to another node
+ *   REPLICAS_PLAN             "N": show what raising the number of replicas to N would copy
+ *   REPLICAS_RAISE            the same, and carry it out; it does not check the nodes' free space
  *   CERT_REVOKE, _UNREVOKE    "KEY CERTIFICATE NAME", see below
  *   CERT_LIST                 "": one line per certificate, with STATE, FINGERPRINT and NAME
  *                             separated by tabs
@@ -2119,12 +2121,14 @@ enum cairn_node_change {
     CAIRN_TOPOLOGY_PLAN,
     CAIRN_TOPOLOGY_APPLY,
     CAIRN_PARTITION_MOVE,
+    CAIRN_REPLICAS_PLAN,
+    CAIRN_REPLICAS_RAISE,
     CAIRN_CERT_REVOKE = 40,
     CAIRN_CERT_UNREVOKE,
     CAIRN_CERT_LIST,
     /* flag: proceed even if partitions are harmed; the text says how */
     CAIRN_CHANGE_FORCED = 1 << 8,
-    CAIRN_CHANGE_JSON = 1 << 9    /* flag for PLAN, APPLY and MOVE: the text is a JSON object */
+    CAIRN_CHANGE_JSON = 1 << 9    /* flag for PLAN, APPLY, MOVE and RAISE: the text is JSON */
 };
 
 /* Blocking. Sends an admin request; `change` may have flags added. It returns when the cluster has

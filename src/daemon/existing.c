@@ -19,13 +19,19 @@ static int refuse_standalone(struct config *config, const struct data_directory 
                    config->data, directory->name, directory->cluster, directory->node_count);
 }
 
-static void compare_number(struct config *config, int index, uint64_t wanted, uint64_t has,
-                           const char *cluster)
+static void compare_numbers(struct config *config, const struct data_directory *directory)
 {
-    if (config->sources[index] != CONFIG_DEFAULT && wanted != has) {
-        config_warn(config, "--%s %llu is ignored: the cluster '%s' was formed with %llu",
-                    config_rows[index].name, (unsigned long long)wanted, cluster,
-                    (unsigned long long)has);
+    if (config->sources[CONFIG_partitions] != CONFIG_DEFAULT &&
+        config->partitions != directory->partitions) {
+        config_warn(config, "--partitions %lu is ignored: the cluster '%s' was formed with %u",
+                    config->partitions, directory->cluster, directory->partitions);
+    }
+    if (config->sources[CONFIG_replicas] != CONFIG_DEFAULT &&
+        config->replicas != directory->replicas) {
+        config_warn(config,
+                    "--replicas %lu is ignored: the cluster '%s' had %u when this node last ran, "
+                    "and only `cairn topology replicas` raises that number",
+                    config->replicas, directory->cluster, directory->replicas);
     }
 }
 
@@ -61,10 +67,7 @@ int existing_check(struct env *env, struct config *config, bool *exists, struct 
         config_warn(config, "--cluster-name %s is ignored: the cluster was formed as '%s'",
                     config->cluster_name, directory.cluster);
     }
-    compare_number(config, CONFIG_partitions, config->partitions, directory.partitions,
-                   directory.cluster);
-    compare_number(config, CONFIG_replicas, config->replicas, directory.replicas,
-                   directory.cluster);
+    compare_numbers(config, &directory);
     data_directory_fini(&directory);
     return status;
 }

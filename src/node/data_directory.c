@@ -23,8 +23,8 @@ static void take_nodes(struct data_directory *out, Cairn__Control__Node *const *
     out->node_count = count;
 }
 
-/* Reads the current members. It also reads the node's name, which may have changed since the
- * cluster was formed. */
+/* Reads what may have changed since the cluster was formed: the members, the node's name and the
+ * number of replicas. */
 static void read_topology(struct env *env, const char *data, uint64_t id,
                           struct data_directory *out)
 {
@@ -35,6 +35,7 @@ static void read_topology(struct env *env, const char *data, uint64_t id,
             cairn__control__topology__unpack(NULL, content.size, content.data);
         if (topology) {
             take_nodes(out, topology->nodes, topology->n_nodes);
+            out->replicas = topology->replicas;
             for (size_t i = 0; i < topology->n_nodes; i++) {
                 if (topology->nodes[i]->id == id) {
                     mem_free(out->name);

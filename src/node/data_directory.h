@@ -15,7 +15,7 @@ struct data_directory {
     char *nodes;          /* "n1=HOST:PORT,…": the members that the node last knew */
     size_t node_count;
     bool began_alone;              /* the cluster was formed with only this node */
-    uint32_t partitions, replicas; /* at the time the cluster was formed */
+    uint32_t partitions, replicas; /* as the node last knew them */
 };
 
 /* Returns 0, ERR_NOT_FOUND if no cluster has been formed yet, or the error from reading the file.

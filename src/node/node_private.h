@@ -364,8 +364,15 @@ int admin_check_leave(const struct node *node, uint64_t id, struct err *err);
 
 /* admin_plan.c */
 
-/* Appends what moves between the present topology and `changed`, for people or as a JSON object. */
-void admin_report_plan(const struct node *node, const struct topology *changed, const uint64_t *sizes, bool as_json, struct buf *text);
+enum plan_report {
+    PLAN_REPORT_JSON,
+    PLAN_REPORT_MOVES,  /* text: the moves, and then the totals */
+    PLAN_REPORT_TOTALS, /* text: only what each node will hold, and how much is copied */
+};
+
+/* Appends what moves between the present topology and `changed`. */
+void admin_report_plan(const struct node *node, const struct topology *changed,
+                       const uint64_t *sizes, enum plan_report form, struct buf *text);
 
 /* salvage.c */
 

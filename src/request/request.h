@@ -278,6 +278,8 @@ void request_check(const struct requests *requests);
  * this call (for errors that are found at once). */
 void request_start(struct requests *requests, struct request_origin *origin,
                    const struct frame *frame);
+/* Whether the admin request only asks, and proposes no topology. */
+bool request_is_admin_query(const Cairn__V1__NodeRequest *asked);
 /* Admits a client that has said who it is. Returns 0, or an error of share_judge. */
 int requests_add_client(struct requests *requests, struct request_origin *origin,
                         struct request_client *client, struct err *err);

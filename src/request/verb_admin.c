@@ -135,13 +135,18 @@ static void add_node_id(ProtobufCBinaryData *ids, uint64_t id)
     ids->len += 8;
 }
 
+/* Leaves out a member whose addition is not committed, because a failure could still undo it. */
 static void add_members(struct request *request, Cairn__V1__GroupStatus *group,
                         const struct replica *replica)
 {
     const struct topology_partition *members = replica_topology(replica);
+    const struct raft_members *committed = raft_members_committed(replica_raft(replica));
     group->members.data = request_take(request, (size_t)2 * NODE_IDS_BYTES);
     group->behind.data = group->members.data + NODE_IDS_BYTES;
     for (int i = 0; i < members->replica_count; i++) {
+        if (!raft_members_find(committed, members->replicas[i].id)) {
+            continue;
+        }
         add_node_id(&group->members, members->replicas[i].node_id);
         if (replica_is_far_ahead_of(replica, members->replicas[i].id)) {
             add_node_id(&group->behind, members->replicas[i].node_id);
@@ -311,7 +316,7 @@ static void audit_order(struct request *request, const Cairn__V1__NodeRequest *a
         [CHANGE(NODE_DRAIN)] = "node_drain",         [CHANGE(NODE_FILL)] = "node_fill",
         [CHANGE(NODE_REMOVE)] = "node_remove",       [CHANGE(TOPOLOGY_APPLY)] = "topology_apply",
         [CHANGE(PARTITION_MOVE)] = "partition_move", [CHANGE(CERT_REVOKE)] = "cert_revoke",
-        [CHANGE(CERT_UNREVOKE)] = "cert_unrevoke",
+        [CHANGE(CERT_UNREVOKE)] = "cert_unrevoke",   [CHANGE(REPLICAS_RAISE)] = "replicas_raise",
     };
     size_t change = (size_t)asked->change;
     if (change == CHANGE(STANDBY_ROLE)) {
@@ -324,6 +329,13 @@ static void audit_order(struct request *request, const Cairn__V1__NodeRequest *a
                       asked->is_forced ? "yes" : "no", AUDIT_TEXT(span_of_string(asked->node)));
     }
 #undef CHANGE
+}
+
+bool request_is_admin_query(const Cairn__V1__NodeRequest *asked)
+{
+    return asked->change == CAIRN__V1__NODE_CHANGE__TOPOLOGY_PLAN ||
+           asked->change == CAIRN__V1__NODE_CHANGE__REPLICAS_PLAN ||
+           asked->change == CAIRN__V1__NODE_CHANGE__CERT_LIST;
 }
 
 static void start_node(struct request *request, const struct frame *frame)
@@ -345,8 +357,7 @@ static void start_node(struct request *request, const struct frame *frame)
     buf_append(&text, "", 1);
     if (status != 0) {
         request_fail(request, status, told.text);
-    } else if (asked->change == CAIRN__V1__NODE_CHANGE__TOPOLOGY_PLAN ||
-               asked->change == CAIRN__V1__NODE_CHANGE__CERT_LIST) {
+    } else if (request_is_admin_query(asked)) {
         answer_order(request, (const char *)text.data);
     } else {
         audit_order(request, asked);

@@ -1,5 +1,5 @@
 /* Admin requests: draining, refilling or removing a node, setting weights, moving a replica by
- * hand, and pausing moves.
+ * hand, pausing moves, and raising the number of replicas.
  *
  * The topology is the cluster's map of nodes and replicas, and the control group is the Raft group
  * that stores it. On that group's primary, request/verb_admin.c calls admin_handle, which edits a
@@ -263,7 +263,106 @@ static int plan(struct admin *admin, bool is_by_hand)
     uint64_t *sizes = balance_sizes(admin->node);
     int status = is_by_hand ? take_move(admin) : take_weights(admin, sizes);
     if (status == 0) {
-        admin_report_plan(admin->node, &admin->changed, sizes, admin->request->wants_json,
+        admin_report_plan(admin->node, &admin->changed, sizes,
+                          admin->request->wants_json ? PLAN_REPORT_JSON : PLAN_REPORT_MOVES,
+                          admin->text);
+    }
+    mem_free(sizes);
+    return status;
+}
+
+/* --- The number of replicas */
+
+/* Parses "N", and checks what no --force overrides. */
+static int take_replicas(struct admin *admin)
+{
+    struct topology *changed = &admin->changed;
+    uint64_t replicas;
+    size_t usable = 0;
+    if (!units_parse_number(admin->request->node, &replicas) || replicas < 1 ||
+        replicas > LIMIT_REPLICAS) {
+        return err_set(admin->err, ERR_USAGE, "'%.80s' is not a number of replicas from 1 to %d",
+                       admin->request->node, LIMIT_REPLICAS);
+    }
+    if (changed->feature_level < LEVEL_0_4) {
+        return err_set(admin->err, ERR_UNSUPPORTED,
+                       "raising the number of replicas needs feature level %d, but the cluster "
+                       "uses %u: upgrade all nodes, and remove their --feature-level-max",
+                       LEVEL_0_4, changed->feature_level);
+    }
+    if (replicas < changed->replicas) {
+        return err_set(admin->err, ERR_USAGE,
+                       "cannot lower the number of replicas from %u to %lu: restore a backup into "
+                       "a new cluster instead",
+                       changed->replicas, replicas);
+    }
+    for (size_t i = 0; i < changed->node_count; i++) {
+        usable += changed->nodes[i].weight > 0 && !changed->nodes[i].is_replaced;
+    }
+    if (usable < replicas) {
+        return err_set(admin->err, ERR_FAILED,
+                       "%lu replicas need %lu nodes that can hold data, but the cluster has %zu: "
+                       "first add a node, bring one back, or end a drain",
+                       replicas, replicas, usable);
+    }
+    changed->replicas = (uint32_t)replicas;
+    return 0;
+}
+
+/* A raise cannot be undone, so it must not leave the cluster worse off. More replicas can survive
+ * less: in the zones a, b, c, c, c, five need zone c for their majority, and three do not. */
+static int check_raised(struct admin *admin)
+{
+    const struct topology *changed = &admin->changed;
+    struct tolerance before = plan_tolerance(admin->node->groups.topology);
+    struct tolerance after = plan_tolerance(changed);
+    int status = 0;
+    for (size_t i = 0; i < changed->node_count && status == 0; i++) {
+        const struct topology_node *of = &changed->nodes[i];
+        if (of->weight > 0 && !of->is_replaced && !node_is_connected(admin->node, of->id)) {
+            err_set(admin->err, ERR_FAILED,
+                    "%s is unreachable, so no replica can be created there. Bring it back or "
+                    "remove it first",
+                    of->name);
+            status = refuse_unless_forced(admin);
+        }
+    }
+    if (status == 0 && changed->replicas % 2 == 0) {
+        err_set(admin->err, ERR_FAILED,
+                "%u replicas keep a majority through no more failures than %u, and the number "
+                "cannot be lowered again. Choose an odd number",
+                changed->replicas, changed->replicas - 1);
+        status = refuse_unless_forced(admin);
+    }
+    if (status == 0 && ((before.zone && !after.zone) || (before.host && !after.host))) {
+        const char *place = before.zone && !after.zone ? "zone" : "host";
+        err_set(admin->err, ERR_FAILED,
+                "the cluster would no longer survive the loss of any one %s, because one would "
+                "hold more than %u of a partition's %u replicas. Add nodes to other %ss first",
+                place, (changed->replicas - 1) / 2, changed->replicas, place);
+        status = refuse_unless_forced(admin);
+    }
+    return status;
+}
+
+/* A request for the present number succeeds, so that it is safe to repeat. */
+static int raise_replicas(struct admin *admin)
+{
+    struct topology *changed = &admin->changed;
+    int status = take_replicas(admin);
+    if (status != 0) {
+        return status;
+    }
+    uint64_t *sizes = balance_sizes(admin->node);
+    if (changed->partitions[1].replica_count < (int)changed->replicas) {
+        plan_maintain(changed, sizes, balance_away(admin->node, changed));
+    }
+    if (changed->replicas > admin->node->groups.topology->replicas) {
+        status = check_raised(admin);
+    }
+    if (status == 0) {
+        admin_report_plan(admin->node, changed, sizes,
+                          admin->request->wants_json ? PLAN_REPORT_JSON : PLAN_REPORT_TOTALS,
                           admin->text);
     }
     mem_free(sizes);
@@ -304,6 +403,9 @@ static int change(struct admin *admin)
         return plan(admin, false);
     case CAIRN__V1__NODE_CHANGE__PARTITION_MOVE:
         return plan(admin, true);
+    case CAIRN__V1__NODE_CHANGE__REPLICAS_PLAN:
+    case CAIRN__V1__NODE_CHANGE__REPLICAS_RAISE:
+        return raise_replicas(admin);
     case CAIRN__V1__NODE_CHANGE__STANDBY_ROLE:
         return node_change_role(&admin->changed, admin->request->node, admin->text, admin->err);
     case CAIRN__V1__NODE_CHANGE__CHECK_REPORT:
@@ -344,8 +446,7 @@ int admin_handle(void *ctx, const Cairn__V1__NodeRequest *request, struct buf *t
     admin.changed.partitions =
         mem_dup(topology->partitions, topology->partition_count * sizeof *topology->partitions);
     int status = change(&admin);
-    if (status == 0 && request->change != CAIRN__V1__NODE_CHANGE__TOPOLOGY_PLAN &&
-        request->change != CAIRN__V1__NODE_CHANGE__CERT_LIST &&
+    if (status == 0 && !request_is_admin_query(request) &&
         !node_propose_topology(node, &admin.changed)) {
         status = err_set(err, ERR_BUSY, "another topology change is in progress: try again");
     }

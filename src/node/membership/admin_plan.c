@@ -13,7 +13,7 @@ enum { MOVES_MAX = 100 }; /* the text report lists at most this many */
 struct report {
     const struct topology *before, *after;
     const uint64_t *sizes;
-    bool as_json;
+    enum plan_report form;
     struct buf *text;
     size_t moves, copies; /* all moves; moves that create a replica */
     uint64_t bytes;
@@ -55,7 +55,7 @@ static void report_move(struct report *report, size_t partition, uint64_t from, 
     uint32_t group = after->partitions[partition].group;
     uint64_t bytes = to ? report->sizes[partition] : 0;
     char size[UNITS_TEXT_BYTES];
-    if (report->as_json) {
+    if (report->form == PLAN_REPORT_JSON) {
         buf_printf(report->text, "%s{\"partition\":%u,\"bytes\":%lu", report->moves ? "," : "",
                    group, bytes);
         if (from) {
@@ -65,7 +65,7 @@ static void report_move(struct report *report, size_t partition, uint64_t from, 
             buf_printf(report->text, ",\"to\":\"%s\"", name_of(after, to));
         }
         buf_printf(report->text, "}");
-    } else if (report->moves < MOVES_MAX) {
+    } else if (report->form == PLAN_REPORT_MOVES && report->moves < MOVES_MAX) {
         buf_printf(report->text, "partition %u: %s -> %s, %s\n", group,
                    from ? name_of(after, from) : "new replica", to ? name_of(after, to) : "gone",
                    units_format_bytes(bytes, size));
@@ -105,7 +105,7 @@ static void report_nodes(const struct report *report)
             bytes[0] += had ? report->sizes[j] : 0;
             bytes[1] += has ? report->sizes[j] : 0;
         }
-        if (report->as_json) {
+        if (report->form == PLAN_REPORT_JSON) {
             buf_printf(report->text,
                        "%s{\"name\":\"%s\",\"partitions\":%zu,\"bytes\":%lu,"
                        "\"partitions_then\":%zu,\"bytes_then\":%lu}",
@@ -119,11 +119,11 @@ static void report_nodes(const struct report *report)
 }
 
 void admin_report_plan(const struct node *node, const struct topology *changed,
-                       const uint64_t *sizes, bool as_json, struct buf *text)
+                       const uint64_t *sizes, enum plan_report form, struct buf *text)
 {
-    struct report report = { node->groups.topology, changed, sizes, as_json, .text = text };
+    struct report report = { node->groups.topology, changed, sizes, form, .text = text };
     char size[UNITS_TEXT_BYTES];
-    if (as_json) {
+    if (form == PLAN_REPORT_JSON) {
         buf_printf(text, "{\"moves\":[");
         report_moves(&report);
         buf_printf(text, "],\"nodes\":[");
@@ -132,7 +132,7 @@ void admin_report_plan(const struct node *node, const struct topology *changed,
         return;
     }
     report_moves(&report);
-    if (report.moves > MOVES_MAX) {
+    if (form == PLAN_REPORT_MOVES && report.moves > MOVES_MAX) {
         buf_printf(text, "… and %zu more\n", report.moves - MOVES_MAX);
     }
     if (report.moves == 0) {
