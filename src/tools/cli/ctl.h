@@ -293,6 +293,7 @@ int ctl_compact(struct ctl *ctl);
 int ctl_topology_pause(struct ctl *ctl);
 int ctl_topology_plan(struct ctl *ctl);
 int ctl_topology_apply(struct ctl *ctl);
+int ctl_topology_replicas(struct ctl *ctl);
 int ctl_partition_move(struct ctl *ctl);
 int ctl_locate(struct ctl *ctl);
 int ctl_mount(struct ctl *ctl);

@@ -1477,6 +1477,28 @@ const struct ctl_command ctl_commands[] = {
         .examples = { "cairn topology apply --wait n4=2" },
     },
     {
+        .name = "topology replicas",
+        .group = group_cluster,
+        .summary = "raise the number of replicas of each partition",
+        .arguments = "N",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_topology_replicas,
+        .options = {
+            { "dry-run", 0, NULL, "show what each node would hold, and change nothing" },
+            { "force", 0, NULL, "proceed in spite of the checks below" },
+            NO_WAIT,
+        },
+        .details =
+            "The number cannot be lowered again. It needs feature level 15, and at least N nodes "
+            "that can hold data. The cluster keeps serving, and the command waits until all "
+            "replicas exist. If you interrupt it, the copying continues; repeat the command to "
+            "wait again.\n\n"
+            "Without --force, it refuses if a node is unreachable or lacks space, if N is even, "
+            "or if the cluster would no longer survive the loss of a zone or a host.",
+        .examples = { "cairn topology replicas --dry-run 5", "cairn topology replicas 5" },
+    },
+    {
         .name = "topology pause",
         .group = group_cluster,
         .summary = "pause automatic rebalancing",

@@ -7,6 +7,7 @@
 #ifndef TOOLS_CTL_CLUSTER_H
 #define TOOLS_CTL_CLUSTER_H
 
+#include "base/bytes.h"
 #include "health/cluster_view.h"
 #include "health/troubles.h"
 #include "tools/cli/ctl.h"
@@ -20,5 +21,9 @@ void cluster_name_broken(struct ctl *ctl, json_t *cluster);
 /* Whether `cairn topology pause` is in effect, and the message that tells the user so. */
 bool cluster_is_paused(const json_t *cluster);
 extern const char cluster_paused_text[];
+/* Prints what may be delaying the moves: paused rebalancing, or an unreachable or full node other
+ * than `except`. *printed holds the previous text, so that the same text is not printed twice in a
+ * row. The caller releases it. */
+void cluster_report_blockers(const json_t *status, const char *except, struct buf *printed);
 
 #endif

@@ -37,10 +37,7 @@ static long long count_replicas(const json_t *status, const char *name, bool *is
     return !is_member ? -1 : (long long)json_array_size(json_object_get(node, "groups"));
 }
 
-/* Prints what may be delaying the moves: paused rebalancing, or an unreachable node other than
- * `except`. *printed holds the previous text, so that the same text is not printed twice in a
- * row. */
-static void report_blockers(const json_t *status, const char *except, struct buf *printed)
+void cluster_report_blockers(const json_t *status, const char *except, struct buf *printed)
 {
     struct buf text = { 0 };
     size_t i;
@@ -57,6 +54,13 @@ static void report_blockers(const json_t *status, const char *except, struct buf
                        "the moves may be waiting for %s, which does not answer: start it, or run "
                        "`cairn node remove %s`\n",
                        name, name);
+        }
+        const json_t *counters = json_object_get(cluster_node(status, name), "counters");
+        if (strcmp(name, except) != 0 &&
+            (cluster_number(counters, "disk_full") || cluster_number(counters, "store_full"))) {
+            buf_printf(&text,
+                       "the moves may be waiting for %s, which is full: see `cairn health`\n",
+                       name);
         }
     }
     if (!span_equal(buf_span(&text), buf_span(printed)) && text.size > 0) {
@@ -97,7 +101,7 @@ static int wait_for_moves(struct ctl *ctl, const char *name, bool leaves)
                                      cluster_count_unseen(status) == 0;
         long long left = is_up ? held : (long long)moving;
         if (!is_done) {
-            report_blockers(status, name, &blockers);
+            cluster_report_blockers(status, name, &blockers);
         }
         bool was_cancelled = is_cancelled(status, name, leaves);
         json_decref(status);
