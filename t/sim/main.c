@@ -10,7 +10,7 @@
  * --calendar: each run is so many days of snapshot schedules (scenarios/calendar.c).
  * --skip RULE,…: leaves these rules unchecked (mount/README.md; here only `clocks`).
  * --like: all runs get the nodes, settings, workloads and kinds of faults of that seed.
- * --partitions: all runs have so few, except with the bias `health`.
+ * --partitions: all runs have so few, except with the biases `health` and `replicas`.
  * --trouble: how long faults strike, virtual, in place of what is drawn; --least: no run is shorter, in
  * all. --seconds is elapsed time, --cpu processor time of all runs, --patience what one run may take of it.
  * --jobs: runs at a time, one a core by default. --twice runs every seed twice and compares the

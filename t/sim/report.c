@@ -57,6 +57,9 @@ void report_add(struct report *report, const struct world_report *run, double cp
                                   : report->log_percent_max;
     report->flushes_hung += run->flushes_hung;
     report->waits += run->waits;
+    report->raises += run->raises;
+    report->raises_refused += run->raises_refused;
+    report->raises_survived += run->raises_survived;
     report->closes += run->closes;
     report->hurried += run->hurried;
     report->congestions += run->congestions;
@@ -236,6 +239,10 @@ void report_print(const struct report *report)
         printf("shares: %lu requests waited for their turn\n", report->waits);
         printf("compactions: %lu finished, %lu cut short by the end of the process\n",
                report->compactions, report->compactions_cut);
+    }
+    if (report->raises + report->raises_survived > 0) {
+        printf("replicas: %lu raises during faults, %lu refusals, %lu losses of nodes survived\n",
+               report->raises, report->raises_refused, report->raises_survived);
     }
     if (report->closes > 0) {
         printf("closes: %lu links to live nodes; %lu elections without a timeout\n", report->closes,

@@ -10,6 +10,7 @@
  *   world_faults.c  what strikes
  *   world_disks.c   the same, of disks that lose what they held
  *   world_members.c a node that comes and goes
+ *   world_replicas.c the number of replicas is raised
  *   world_history.c the ledger of runs with history
  *   world_judge.c   what must be true
  *
@@ -124,7 +125,7 @@ const char *world_bias_name(enum world_bias bias)
         "txns",     "snapshots", "watches",   "expiry",  "chunks", "kept",    "lost",   "looks",
         "restarts", "members",   "handovers", "leaps",   "pins",   "rejoins", "ranges", "history",
         "distance", "compact",   "rowlocks",  "indexes", "shares", "congestion", "health", "locks",
-        "patches",  "wal",       "closes",    "files"
+        "patches",  "wal",       "closes",    "files",   "replicas"
     };
     return names[bias];
 }
@@ -251,7 +252,7 @@ bool world_run_until(struct world *world, uint64_t until_us, bool (*is_done)(str
         if (node->server) {
             checker_step(&world->checker, node->number, server_node(node->server));
             note_flush(world, node);
-            if (world->guest.node) {
+            if (world->guest.node || world->bias == BIAS_REPLICAS) {
                 world_judge_following(node);
             }
             if (world->reigns.until_us > schedule->now_us) {
@@ -854,7 +855,11 @@ static void live(struct world *world)
     }
     schedule_add(schedule, &world->strike,
                  schedule->now_us + random_delay(&world->nemesis, world->fault_interval_us));
-    world_run_until(world, schedule->now_us + world->trouble_us, NULL);
+    if (world->bias == BIAS_REPLICAS) {
+        world_raise_replicas(world, schedule->now_us + world->trouble_us);
+    } else {
+        world_run_until(world, schedule->now_us + world->trouble_us, NULL);
+    }
     schedule_remove(schedule, &world->strike);
     world_end_starving(world); /* an image of many allocations may never find them all */
     world_end_guest(world);    /* nor is a node ever whole whose replicas go on changing */
@@ -924,6 +929,10 @@ static void live(struct world *world)
     }
     if (world->report->violations == 0) {
         world->report->undecided = workload_judge(&world->workload);
+    }
+    if (world->bias == BIAS_REPLICAS && world->report->violations == 0) {
+        world_judge_replicas(world);
+        return; /* nodes are lost for good */
     }
     bool has_numbers = world->partitions <= LIMIT_PARTITIONS_BASE; /* of groups, for the checker */
     if (world->guest.node && world->report->violations == 0 && has_numbers &&

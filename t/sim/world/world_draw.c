@@ -428,6 +428,9 @@ static void bend_run(struct world *world, struct random *draw)
     case BIAS_HEALTH:
         world_bend_health(world, draw);
         return;
+    case BIAS_REPLICAS:
+        world_bend_replicas(world, draw);
+        return;
     case BIAS_CLOSES:
         bend_closes(world, draw);
         return;
@@ -551,10 +554,11 @@ static void draw_slow_ways(struct world *world)
 static void draw_builds(struct world *world)
 {
     struct random draw = shape_stream(world, 4); /* the others are what they were */
-    uint32_t level = world->bias == BIAS_CLOSES ? LEVEL_0_3 : LEVEL_FIRST;
+    bool is_from_0_3 = world->bias == BIAS_CLOSES || world->bias == BIAS_REPLICAS;
+    uint32_t level = is_from_0_3 ? LEVEL_0_3 : LEVEL_FIRST;
     if (random_percent(&draw, OLDER_PERCENT) &&
         (world->bias < BIAS_TXNS || world->bias == BIAS_MEMBERS || world->bias == BIAS_RANGES ||
-         world->bias == BIAS_CLOSES)) {
+         is_from_0_3)) {
         for (uint32_t i = 0; i < world->node_count; i++) {
             world->nodes[i].known_level = random_percent(&draw, 70) ? level : 0;
         }
@@ -584,7 +588,7 @@ static uint32_t draw_rate(struct world *world)
         return INDEXES_RATE;
     }
     if (world->bias == BIAS_ROW_LOCKS || world->bias == BIAS_CONGESTION ||
-        world->bias == BIAS_CLOSES) {
+        world->bias == BIAS_CLOSES || world->bias == BIAS_REPLICAS) {
         return ROW_LOCKS_RATE;
     }
     return (uint32_t)(world->scans_large ? rate / SCANS_LARGE_FACTOR : rate);
@@ -771,7 +775,8 @@ static void draw_few_partitions(struct world *world)
     uint64_t like = world->options->like ? world->options->like : world->options->seed;
     uint32_t drawn = like >= RANGES_SEED && like % 17 == 14 ? counts[like / 17 % 5] : 0;
     uint32_t few = world->options->few_partitions ? world->options->few_partitions : drawn;
-    if (few != 0 && world->bias != BIAS_HEALTH) { /* its probes are made for 16 */
+    /* Their probes are made for 16. */
+    if (few != 0 && world->bias != BIAS_HEALTH && world->bias != BIAS_REPLICAS) {
         world->partitions = few;
     }
 }
@@ -811,7 +816,9 @@ void world_init(struct world *world)
         draw_builds(world);
     }
     struct random guests = shape_stream(world, 3); /* runs without one are what they were */
-    if (!is_plain && world->node_count > 1 && world->bias != BIAS_RESTARTS &&
+    /* The guest may be lost for good, which fewer than three replicas do not survive. */
+    bool is_thin = world->bias == BIAS_REPLICAS && world->replicas < 3;
+    if (!is_plain && world->node_count > 1 && world->bias != BIAS_RESTARTS && !is_thin &&
         (random_percent(&guests, GUEST_PERCENT) || world->bias == BIAS_MEMBERS ||
          world->bias == BIAS_REJOINS)) {
         world_init_guest(world);
@@ -825,7 +832,7 @@ void world_init(struct world *world)
         /* Clients find one that moved by what the others tell. */
         world->mover = &world->nodes[random_below(&world->draw, world->node_count)];
     }
-    if (!is_plain) {
+    if (!is_plain && world->bias != BIAS_REPLICAS) { /* its operator has the watchers' machine */
         draw_watchers(world);
     }
     world->congestion.next.run = world_run_congestion;

@@ -523,7 +523,8 @@ static bool strike(struct world *world, enum world_fault fault)
     case FAULT_SLOW_FLUSH:
         return strike_slow_flush(world);
     case FAULT_ABSENCE:
-        return world->bias == BIAS_LOST ? strike_pair(world) : strike_absence(world);
+        return world->bias == BIAS_LOST || world->raise.strikes_pairs ? strike_pair(world)
+                                                                      : strike_absence(world);
     case FAULT_RESTART:
         return strike_restart(world);
     case FAULT_PAUSE:

@@ -473,7 +473,7 @@ void world_end_guest(struct world *world)
 {
     world->guest.is_over = true;
     end_stall(world);
-    if (!world->guest.node) {
+    if (!world->guest.node && world->bias != BIAS_REPLICAS) {
         judge_placement(world);
     }
 }

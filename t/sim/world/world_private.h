@@ -104,7 +104,13 @@ struct world {
     bool may_strike[FAULT_COUNT];
     uint64_t starves_every
         [MEM_KINDS]; /* so many allocations per one that fails; 0: none does by itself */
-    uint32_t partitions, replicas;
+    uint32_t partitions, replicas; /* in the nodes' configuration, whatever is raised later */
+    struct {
+        uint32_t goal;      /* the number of replicas at the end of the run */
+        uint32_t seen;      /* the highest that a node has had so far */
+        uint64_t epoch;     /* of the topology in which that was first seen */
+        bool strikes_pairs; /* absences strike two nodes, as with BIAS_LOST */
+    } raise;
     struct world_node *slow; /* whose disk is, in live_on_a_slow_disk */
     uint64_t slow_batches;   /* of its log: then it has measured that */
     uint64_t waited_us; /* when a group was last seen to lack a majority until an image arrives */
@@ -190,7 +196,7 @@ bool world_run_until(struct world *world, uint64_t until_us, bool (*is_done)(str
 
 /* --- world_follow.c */
 
-/* After a step of a running node, in a run with a guest. */
+/* After a step of a running node, in a run with a guest or with BIAS_REPLICAS. */
 void world_judge_following(struct world_node *of);
 
 /* --- world_draw.c */
@@ -279,6 +285,15 @@ void world_bend_health(struct world *world, struct random *draw);
 void world_live_health(struct world *world);
 /* After network_fini. */
 void world_fini_probes(struct world *world);
+
+/* --- world_replicas.c: with BIAS_REPLICAS */
+
+/* Draws the nodes and the numbers of replicas. */
+void world_bend_replicas(struct world *world, struct random *draw);
+/* Runs until `until_us`, and meanwhile tries to raise the number of replicas. */
+void world_raise_replicas(struct world *world, uint64_t until_us);
+/* After all other checks: completes the raise, and takes away the nodes that it must survive. */
+void world_judge_replicas(struct world *world);
 
 /* --- world_disks.c */
 
