@@ -94,6 +94,7 @@ SIBLINGS_tools/bench      := cli
 SIBLINGS_tools/cluster    := cli dev/dev_process.h
 SIBLINGS_tools/dev        := cli security sql
 SIBLINGS_tools/history    := cli index/index_duplicates.h
+SIBLINGS_tools/import     := cli index transfer watch
 SIBLINGS_tools/index      := cli history/ctl_past.h
 SIBLINGS_tools/keys       := cli history transfer
 SIBLINGS_tools/lock       := cli history/ctl_path.h

@@ -24,7 +24,7 @@
 #include "open_files.h"
 #include "refusal.h"
 
-enum { NAME_BYTES_MAX = 256, LIST_BYTES_MAX = 256 * 1024, ATTEMPTS_MAX = 32 };
+enum { NAME_BYTES_MAX = 256, ATTEMPTS_MAX = 32 };
 
 enum xattr_verb { XATTR_GET, XATTR_LIST, XATTR_SET, XATTR_REMOVE };
 
@@ -193,7 +193,7 @@ static void write_list(struct xattr *self, const uint8_t *list, size_t size, uin
         .version = version,
         .attributes = { .mask = CAIRN_ATTR_FLAGS, .flags = CAIRN_FLAG_DIRECTORY },
     };
-    if (new_size > LIST_BYTES_MAX) {
+    if (new_size > XATTR_LIST_BYTES_MAX) {
         free(bytes);
         op_fail(&self->op, ENOSPC);
     } else if (new_size > size && is_overcharged(self)) {

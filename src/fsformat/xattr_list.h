@@ -10,7 +10,7 @@
 
 /* Where all of it stands, hidden from the listing of the top. */
 #define XATTRS_FOLDER ".cairn-xattrs"
-enum { XATTR_KEY_BYTES = 64 };
+enum { XATTR_KEY_BYTES = 64, XATTR_LIST_BYTES_MAX = 256 * 1024 };
 /* By what a record with extended attributes names them, in its flags; 0: it has none. */
 uint32_t xattr_id(const struct cairn_meta *meta);
 /* Makes an id for a new record from a random number. Another file may have it already. */

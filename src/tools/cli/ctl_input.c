@@ -103,18 +103,31 @@ static const char *find_other_kind(struct span begin)
 {
     static const char packed[] =
         "the file is compressed; unpack it first, or pipe it in from a program such as zcat";
+    static const char archive[] = "the file is a tar archive; unpack it, and import the directory";
+    static const char consul[] = "the file is a snapshot of Consul; use `consul kv export` instead";
+    static const char etcd[] = "the file is a database or snapshot of etcd; export its keys with "
+                               "`etcdctl get --prefix '' -w json` instead";
     static const char workbook[] = "the file is a workbook or an archive; save the sheet as CSV";
     static const struct {
+        size_t offset;
         const char *magic, *text;
     } kinds[] = {
-        { "\x1f\x8b", packed },           /* gzip */
-        { "\x28\xb5\x2f\xfd", packed },   /* zstd */
-        { "\3757zXZ", packed },           /* xz */
-        { "PK\3\4", workbook },           /* zip: xlsx, ods */
-        { "\xd0\xcf\x11\xe0", workbook }, /* xls */
+        { 0, "\x1f\x8b", packed },           /* gzip */
+        { 0, "\x28\xb5\x2f\xfd", packed },   /* zstd */
+        { 0, "\3757zXZ", packed },           /* xz */
+        { 0, "PK\3\4", workbook },           /* zip: xlsx, ods */
+        { 0, "\xd0\xcf\x11\xe0", workbook }, /* xls */
+        { 16, "\xed\xda\x0c\xed", etcd },    /* bbolt */
     };
+    enum { TAR_MAGIC_AT = 257, TAR_NAME_BYTES = 100 };
+    if (begin.size > TAR_MAGIC_AT + 5 && memcmp(begin.data + TAR_MAGIC_AT, "ustar", 5) == 0 &&
+        memchr(begin.data, 0, TAR_NAME_BYTES)) {
+        return memcmp(begin.data, "meta.json", sizeof "meta.json") == 0 ? consul : archive;
+    }
     for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
-        if (span_has_prefix(begin, span_of_string(kinds[i].magic))) {
+        size_t offset = kinds[i].offset;
+        if (begin.size > offset && span_has_prefix(span_of(begin.data + offset, begin.size - offset),
+                                                   span_of_string(kinds[i].magic))) {
             return kinds[i].text;
         }
     }
@@ -341,6 +354,11 @@ static json_t *refuse_json(const struct input *input, const json_error_t *error,
 {
     if (json_error_code(error) == json_error_invalid_utf8) {
         refuse_text(input, line, err);
+    } else if (json_error_code(error) == json_error_numeric_overflow) {
+        err_set(err, ERR_USAGE,
+                "line %" PRIu64 ": %.100s; if this comes from Consul or etcd, use `cairn import` "
+                "with --format consul or --format etcd",
+                line, error->text);
     } else {
         err_set(err, ERR_USAGE, "%s: line %" PRIu64 ": %.150s", what, line, error->text);
     }

@@ -1135,33 +1135,44 @@ const struct ctl_command ctl_commands[] = {
     {
         .name = "import",
         .group = group_backup,
-        .summary = "store keys from a JSON Lines or CSV file",
-        .arguments = "FILE",
+        .summary = "store keys from a directory, Consul, etcd, JSON Lines or CSV",
+        .arguments = "FILE|DIR",
         .arguments_min = 1,
         .arguments_max = 1,
         .run = ctl_import,
         .has_literal_prefix = true,
         .options = {
             { "format", 0, "FORMAT",
-              "jsonl or csv (default: from the file name, or else from the content)" },
-            { "check", 0, NULL, "only check the file; store nothing" },
+              "jsonl, csv, consul or etcd (default: from the file's name and content)" },
+            { "check", 0, NULL, "only list what would not fit; store nothing" },
             { "prefix", 0, "PREFIX", "put PREFIX before each key" },
+            { "strip-prefix", 0, "TEXT",
+              "remove TEXT from the start of each key of Consul or etcd, such as /" },
+            { "exclude", 0, "GLOB",
+              "leave out the files and directories in DIR that match; may be repeated" },
+            { "accept", 0, "KIND,…",
+              "succeed despite problems of these kinds, such as acl or lease, and only count them" },
             { "from-line", 0, "N",
-              "start at line N, to continue an interrupted import (default: 1)" },
+              "start at line N, to continue an import of JSON Lines or CSV (default: 1)" },
             { "key", 0, "COLUMN", "name of the CSV column that has the keys (default: key)" },
             { "value", 0, "COLUMN",
               "name of the CSV column that has the values (default: value)" },
             ENCODING,
         },
         .details =
-            "Reads the output of `cairn export` and `cairn scan -o jsonl`, and CSV from a "
-            "spreadsheet with the column names in the first row. Use - as FILE for standard "
-            "input.\n\n"
-            "Existing keys are overwritten and get new versions. Modes, owners and times are "
-            "taken from the file if it has them. Times may be in the format of `cairn export`, "
-            "PostgreSQL or `date`, such as 2026-01-31 12:34:56+01.",
+            "FILE is the output of `cairn export`, `cairn scan -o jsonl`, `consul kv export` or "
+            "`etcdctl get --prefix '' -w json`, or CSV from a spreadsheet with the column names in "
+            "the first row. Use - for standard input. The contents of DIR are stored with their "
+            "modes, owners, times, links and extended attributes, as a mount would store them.\n\n"
+            "Existing keys are overwritten and get new versions; no key is deleted. Modes, owners "
+            "and times are taken from FILE if it has them. Times may be in the format of `cairn "
+            "export`, PostgreSQL or `date`, such as 2026-01-31 12:34:56+01.\n\n"
+            "From a directory, Consul or etcd, the import stores all that fits. It lists the rest, "
+            "such as long paths, reserved names, ACLs and huge files, and then exits with 1. If it "
+            "is interrupted, repeat it.",
         .examples = {
-            "cairn import --check config.csv",
+            "cairn import --check --prefix volumes/app/ /mnt/nfs/app",
+            "consul kv export | cairn import -",
             "cairn import --prefix staging/ config.csv",
         },
     },

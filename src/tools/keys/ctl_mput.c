@@ -30,6 +30,10 @@ struct mput {
  * `number` give its position for errors, such as "line 3". Returns 0 or an exit code. */
 static int add_object(struct mput *mput, const json_t *object, const char *what, uint64_t number)
 {
+    const char *foreign = table_find_foreign(object);
+    if (foreign) {
+        return ctl_usage("%s %llu: %s", what, (unsigned long long)number, foreign);
+    }
     size_t key_size = 0, value_size = 0;
     char *key = json_is_object(object) ? ctl_json_take(object, "key", &key_size) : NULL;
     char *value = key ? ctl_json_take(object, "value", &value_size) : NULL;

@@ -6,6 +6,7 @@
 #include <strings.h>
 #include <sys/stat.h>
 
+#include "base/base64.h"
 #include "base/mem.h"
 #include "base/units.h"
 #include "tools/transfer/csv_formula.h"
@@ -246,14 +247,21 @@ static int take_names(struct table_reader *reader, struct err *err)
 
 int table_open(struct table_reader *reader, FILE *file, enum table_format format, struct err *err)
 {
+    int code = table_open_input(reader, file, err);
+    return code ? code : table_begin(reader, format, err);
+}
+
+int table_open_input(struct table_reader *reader, FILE *file, struct err *err)
+{
     /* The longest line is a 1 GiB value with every byte escaped ("\u0000"), plus a margin. */
     reader->input = (struct input){ .file = file,
                                     .encoding = reader->encoding,
                                     .line_bytes_max = (size_t)7 << 30 };
-    int code = input_open(&reader->input, err);
-    if (code != 0) {
-        return code;
-    }
+    return input_open(&reader->input, err);
+}
+
+int table_begin(struct table_reader *reader, enum table_format format, struct err *err)
+{
     if (format == TABLE_UNKNOWN) {
         format = input_begins_with(&reader->input, '{') || input_begins_with(&reader->input, '[')
                      ? TABLE_JSONL
@@ -262,14 +270,15 @@ int table_open(struct table_reader *reader, FILE *file, enum table_format format
     reader->format = format;
     if (format == TABLE_JSONL && input_begins_with(&reader->input, '[')) {
         return err_set(err, ERR_USAGE,
-                       "the file is one JSON array; load it with `cairn mput --format json`, or "
-                       "convert it to lines with `jq -c .[]`");
+                       "the file is one JSON array; if its values are base64, as Consul writes "
+                       "them, pass --format consul, and otherwise load it with `cairn mput "
+                       "--format json`");
     }
     if (format == TABLE_JSONL) {
         return 0;
     }
     csv_begin(&reader->csv, &reader->input);
-    code = take_names(reader, err);
+    int code = take_names(reader, err);
     return code < 0 ? code : 0;
 }
 
@@ -443,6 +452,33 @@ int table_take_attributes(const json_t *row, struct cairn_attributes *out, json_
                : 0;
 }
 
+static bool is_base64(const json_t *value)
+{
+    struct span text = span_of(json_string_value(value), json_string_length(value));
+    struct buf bytes = { 0 };
+    bool is_valid = text.size > 0 && text.size % 4 == 0 && base64_decode(text, &bytes);
+    buf_fini(&bytes);
+    return is_valid;
+}
+
+const char *table_find_foreign(const json_t *row)
+{
+    if (json_is_number(json_object_get(row, "flags")) &&
+        is_base64(json_object_get(row, "value"))) {
+        return "it is an entry of a Consul export, whose value is base64; use `cairn import "
+               "--format consul`, or remove \"flags\" to store the text as it is";
+    }
+    if (json_is_array(json_object_get(row, "kvs")) && !json_object_get(row, "key")) {
+        return "it is an export of etcd; use `cairn import --format etcd`";
+    }
+    if (json_object_get(row, "create_revision") && json_object_get(row, "mod_revision") &&
+        is_base64(json_object_get(row, "key"))) {
+        return "it is an entry of an etcd export, whose key and value are base64; use `cairn "
+               "import --format etcd`, or remove \"mod_revision\" to store the text as it is";
+    }
+    return NULL;
+}
+
 void table_warn_unknown(const json_t *row, uint64_t line, json_t **reported)
 {
     enum { REPORTED_MAX = 10 };
@@ -527,8 +563,11 @@ int table_next(struct table_reader *reader, struct table_row *row, struct err *e
     if (code != 1) {
         return code;
     }
-    table_warn_unknown(object, reader->line, &reader->unknown);
-    code = take_row(reader, object, row, err);
+    const char *foreign = table_find_foreign(object);
+    if (!foreign) {
+        table_warn_unknown(object, reader->line, &reader->unknown);
+    }
+    code = foreign ? refuse(reader, err, foreign) : take_row(reader, object, row, err);
     json_decref(object);
     return code;
 }

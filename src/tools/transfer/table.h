@@ -1,10 +1,10 @@
 /* Reads and writes keys as rows of a text file, for export and import. The formats are JSON lines,
  * as `cairn scan -o jsonl` prints them, and CSV with the same field names in a header row.
  *
- * ctl_export.c calls table_write_head and then table_write for each key. ctl_import.c calls
- * table_open, table_next for each row, and table_fini. The caller owns the file, and frees each row
- * with table_row_fini, even after an error. A key or value that is not UTF-8 is written in base64,
- * so any bytes survive an export and import. Nothing here contacts the cluster. */
+ * ctl_export.c calls table_write_head and then table_write for each key. ctl_import.c opens
+ * the table, and calls table_next for each row, and table_fini. The caller owns the file, and frees
+ * each row with table_row_fini, even after an error. A key or value that is not UTF-8 is written in
+ * base64, so any bytes survive an export and import. Nothing here contacts the cluster. */
 #ifndef TOOLS_TABLE_H
 #define TOOLS_TABLE_H
 
@@ -58,6 +58,9 @@ struct table_row {
 /* With TABLE_UNKNOWN, detects the format from the content. Set key_name, value_name, encoding and
  * from_line first. Returns 0, or ERR_USAGE with a text. */
 int table_open(struct table_reader *reader, FILE *file, enum table_format format, struct err *err);
+/* The two halves of table_open, for a caller that looks at reader->input between them. */
+int table_open_input(struct table_reader *reader, FILE *file, struct err *err);
+int table_begin(struct table_reader *reader, enum table_format format, struct err *err);
 /* Returns 1 with a row, 0 at the end, or ERR_USAGE with a text that names the line. */
 int table_next(struct table_reader *reader, struct table_row *row, struct err *err);
 /* Returns the number of bytes of the file that have been consumed. */
@@ -66,6 +69,9 @@ uint64_t table_position(const struct table_reader *reader);
  * ERR_USAGE with a text that names the field. */
 int table_take_attributes(const json_t *row, struct cairn_attributes *out, json_t **xattrs,
                           struct err *err);
+/* Returns why the object must be refused if it comes from Consul or etcd, and otherwise NULL. As a
+ * row, it would store base64 in place of its value. */
+const char *table_find_foreign(const json_t *row);
 /* Warns once about each unknown field. *reported starts as NULL; the caller frees it with
  * json_decref. */
 void table_warn_unknown(const json_t *row, uint64_t line, json_t **reported);

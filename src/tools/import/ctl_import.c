@@ -1,5 +1,6 @@
-/* `cairn import`: reads keys from a text file. Rows are stored as they are read, so after an
- * invalid row the user can fix it and continue with --from-line.
+/* `cairn import`: decides what kind of source it is given, and imports tables (JSON lines and CSV).
+ * import_sources.h has the other kinds. Rows are stored as they are read, so after an invalid row
+ * the user can fix it and continue with --from-line.
  *
  * main calls ctl_import through the command table and exits with its result. table.h parses the
  * rows, and ctl_load.h copies them into batches and stores them. An import is not atomic. After a
@@ -9,6 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 #include <sys/stat.h>
 
 #include "base/hash.h"
@@ -18,6 +20,7 @@
 #include "tools/transfer/ctl_load.h"
 #include "tools/cli/ctl_progress.h"
 #include "query/generation_list.h"
+#include "tools/import/import_sources.h"
 #include "tools/index/index_duplicates.h"
 #include "tools/transfer/table.h"
 #include "tools/transfer/table_definition.h"
@@ -26,7 +29,7 @@
 struct import {
     struct ctl *ctl;
     const char *prefix;
-    struct table_reader reader;
+    struct table_reader *reader;
     struct load load;
     struct index_check indexes;
     struct buf definition; /* of a published table, with --prefix */
@@ -73,7 +76,7 @@ static int store(struct import *import, const struct table_row *row)
     char key[CAIRN_KEY_BYTES_MAX];
     if (prefix_size + row->put.key_size > sizeof key) {
         return ctl_fail(CAIRN_KEY_TOO_LONG, "line %llu: with the prefix, %s",
-                        (unsigned long long)import->reader.line,
+                        (unsigned long long)import->reader->line,
                         cairn_error(CAIRN_KEY_TOO_LONG)->text);
     }
     memcpy(key, import->prefix, prefix_size);
@@ -86,7 +89,7 @@ static int store(struct import *import, const struct table_row *row)
         span_has_prefix(span_of(key, put.key_size), span_of_string(INTERNAL_LOCKS))) {
         return 0;
     }
-    import->open_line = import->open_line ? import->open_line : import->reader.line;
+    import->open_line = import->open_line ? import->open_line : import->reader->line;
     index_check_note_key(&import->indexes, span_of(key, put.key_size));
     if (prefix_size > 0 && generation_key_is_possible(span_of(key, put.key_size))) {
         buf_clear(&import->definition);
@@ -113,10 +116,10 @@ static int store_all(struct import *import, struct err *err)
 {
     struct table_row row;
     int exit_code = 0, got = 0;
-    while (exit_code == 0 && (got = table_next(&import->reader, &row, err)) == 1) {
+    while (exit_code == 0 && (got = table_next(import->reader, &row, err)) == 1) {
         exit_code = store(import, &row);
         table_row_fini(&row);
-        progress_update(&import->progress, table_position(&import->reader));
+        progress_update(&import->progress, table_position(import->reader));
         if (follow_is_over() && exit_code == 0) {
             exit_code = ctl_fail(CAIRN_CANCELLED, "interrupted");
         }
@@ -129,11 +132,11 @@ static int store_all(struct import *import, struct err *err)
         exit_code = exit_code ? exit_code : flushed;
     }
     if (got < 0) {
-        import->open_line = import->open_line ? import->open_line : import->reader.line;
+        import->open_line = import->open_line ? import->open_line : import->reader->line;
         return ctl_fail(got, "%s", err->text);
     }
     if (exit_code && !import->open_line) {
-        import->open_line = import->reader.line + 1; /* the line after the last one read */
+        import->open_line = import->reader->line + 1; /* the line after the last one read */
     }
     return exit_code;
 }
@@ -147,7 +150,7 @@ static uint64_t size_of(FILE *file)
 static int run(struct import *import, FILE *file, enum table_format format)
 {
     struct err err;
-    int code = table_open(&import->reader, file, format, &err);
+    int code = table_begin(import->reader, format, &err);
     if (code != 0) {
         return ctl_fail(code, "%s", err.text);
     }
@@ -173,31 +176,23 @@ static int run(struct import *import, FILE *file, enum table_format format)
     return exit_code;
 }
 
-int ctl_import(struct ctl *ctl)
+static int import_table(struct ctl *ctl, struct table_reader *reader, enum table_format format)
 {
-    const char *path = ctl->argv[0], *from = ctl_option(ctl, "from-line"),
-               *prefix = ctl_option(ctl, "prefix");
+    const char *from = ctl_option(ctl, "from-line"), *prefix = ctl_option(ctl, "prefix");
     struct import import = { .ctl = ctl,
                              .prefix = prefix ? prefix : "",
+                             .reader = reader,
                              .is_check = ctl_flag(ctl, "check") };
-    enum table_format format;
-    if (!table_choose(ctl_option(ctl, "format"), path, &format) ||
-        (from && !ctl_parse_u64("--from-line", from, &import.reader.from_line))) {
+    if (from && !ctl_parse_u64("--from-line", from, &reader->from_line)) {
         return CTL_USAGE_EXIT;
     }
-    import.reader.key_name = ctl_option(ctl, "key");
-    import.reader.value_name = ctl_option(ctl, "value");
-    import.reader.encoding = ctl_option(ctl, "encoding");
-    FILE *file = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
-    if (!file) {
-        return ctl_fail(errno == ENOENT ? CAIRN_NOT_FOUND : -4, "opening %s: %s", path,
-                        strerror(errno));
-    }
+    reader->key_name = ctl_option(ctl, "key");
+    reader->value_name = ctl_option(ctl, "value");
     import.links = json_object();
     follow_until_signal();
     load_begin(&import.load, ctl);
     import.load.over = LOAD_AS_TYPE;
-    int exit_code = run(&import, file, format);
+    int exit_code = run(&import, reader->input.file, format);
     int duplicates = index_check_end(&import.indexes);
     exit_code = exit_code ? exit_code : duplicates;
     exit_code = ctl_print_count(ctl, import.is_check ? "rows" : "stored",
@@ -205,7 +200,93 @@ int ctl_import(struct ctl *ctl)
     load_fini(&import.load);
     buf_fini(&import.definition);
     json_decref(import.links);
-    table_fini(&import.reader);
+    return exit_code;
+}
+
+/* --- The kind of source */
+
+enum source { TABLE = 1, EXPORT = 2, TREE = 4 };
+
+/* Refuses an option that would have no effect. */
+static int check_options(const struct ctl *ctl, enum source source)
+{
+    static const struct {
+        const char *name;
+        unsigned sources;
+    } options[] = {
+        { "format", TABLE | EXPORT }, { "encoding", TABLE | EXPORT },
+        { "from-line", TABLE },       { "key", TABLE },
+        { "value", TABLE },           { "strip-prefix", EXPORT },
+        { "exclude", TREE },          { "accept", EXPORT | TREE },
+    };
+    for (size_t i = 0; i < sizeof options / sizeof *options; i++) {
+        if (ctl_option(ctl, options[i].name) && !(options[i].sources & source)) {
+            return ctl_usage("--%s does not apply to %s", options[i].name,
+                             source == TREE     ? "a directory"
+                             : source == EXPORT ? "an export of Consul or etcd"
+                                                : "JSON lines or CSV");
+        }
+    }
+    return 0;
+}
+
+static int parse_format(const struct ctl *ctl, enum table_format *table, enum kv_format *export)
+{
+    const char *option = ctl_option(ctl, "format"), *name = option ? option : "";
+    *table = TABLE_UNKNOWN;
+    *export = strcasecmp(name, "consul") == 0 ? KV_CONSUL
+              : strcasecmp(name, "etcd") == 0 ? KV_ETCD
+                                              : KV_NONE;
+    if (*export != KV_NONE) {
+        return 0;
+    }
+    if (option && strcasecmp(name, "jsonl") != 0 && strcasecmp(name, "csv") != 0) {
+        return ctl_usage("--format: \"%s\" is not valid; use jsonl, csv, consul or etcd", option);
+    }
+    return table_choose(option, ctl->argv[0], table) ? 0 : CTL_USAGE_EXIT;
+}
+
+static int import_file(struct ctl *ctl, FILE *file, enum table_format table, enum kv_format export)
+{
+    struct table_reader reader = { .encoding = ctl_option(ctl, "encoding") };
+    struct err err;
+    int exit_code = table_open_input(&reader, file, &err);
+    if (exit_code != 0) {
+        exit_code = ctl_print_count(ctl, ctl_flag(ctl, "check") ? "rows" : "stored", 0,
+                                    ctl_fail(exit_code, "%s", err.text));
+    } else if (!ctl_option(ctl, "format")) {
+        export = kv_export_detect(&reader.input);
+    }
+    exit_code = exit_code ? exit_code : check_options(ctl, export == KV_NONE ? TABLE : EXPORT);
+    if (exit_code == 0) {
+        exit_code = export == KV_NONE ? import_table(ctl, &reader, table)
+                                      : import_export(ctl, &reader, export, size_of(file));
+    }
+    table_fini(&reader);
+    return exit_code;
+}
+
+int ctl_import(struct ctl *ctl)
+{
+    const char *path = ctl->argv[0];
+    bool is_stdin = strcmp(path, "-") == 0;
+    struct stat found;
+    if (!is_stdin && stat(path, &found) == 0 && S_ISDIR(found.st_mode)) {
+        int exit_code = check_options(ctl, TREE);
+        return exit_code ? exit_code : import_tree(ctl, path);
+    }
+    enum table_format table;
+    enum kv_format export;
+    int exit_code = parse_format(ctl, &table, &export);
+    if (exit_code != 0) {
+        return exit_code;
+    }
+    FILE *file = is_stdin ? stdin : fopen(path, "re");
+    if (!file) {
+        return ctl_fail(errno == ENOENT ? CAIRN_NOT_FOUND : -4, "opening %s: %s", path,
+                        strerror(errno));
+    }
+    exit_code = import_file(ctl, file, table, export);
     fclose(file);
     return exit_code;
 }
