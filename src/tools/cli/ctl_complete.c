@@ -22,7 +22,7 @@ static const struct {
     { NULL, "output", "table|json|jsonl|raw" },
     { "mput", "format", "tsv|jsonl|json" },
     { "export", "format", "jsonl|csv" },
-    { "import", "format", "jsonl|csv" },
+    { "import", "format", "jsonl|csv|consul|etcd" },
     { "bench", "distribution", "uniform|zipfian|sequential|latest" },
     { "restore", "at", "" }, /* a backup, not a snapshot */
     { "restore", "into", "PREFIX" },
