@@ -118,11 +118,11 @@ void ctl_print_help(const struct ctl_command *command)
 void ctl_print_everyday(void)
 {
     static const struct {
-        const char *title, *names[8];
+        const char *title, *names[6];
     } groups[] = {
-        { "Set up", { "dev" } },
-        { "Use", { "put", "get", "ls", "del", "watch", "mount", "import" } },
-        { "Check and recover", { "health", "backup", "log", "undo" } },
+        { "Set up", { "dev", "init", "invite", "join" } },
+        { "Use", { "put", "get", "ls", "del", "mount" } },
+        { "Check and recover", { "health", "backup", "undo" } },
     };
     printf("usage: cairn COMMAND [OPTIONS] [ARGUMENTS]\n");
     for (size_t i = 0; i < sizeof groups / sizeof *groups; i++) {
