@@ -1858,8 +1858,8 @@ const struct ctl_command ctl_commands[] = {
         .run = ctl_completion,
         .details =
             "The script completes commands, options, keys and the names of snapshots. The packages "
-            "and `make install` install it for all three shells. Otherwise, add one of the "
-            "examples to the shell's startup file; in zsh, put it after compinit.",
+            "and `make install` install it for all three shells. If a shell does not find it, "
+            "add one of the examples to its startup file; in zsh, put it after compinit.",
         .examples = {
             "source <(cairn completion bash)",
             "source <(cairn completion zsh)",
