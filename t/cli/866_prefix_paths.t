@@ -78,6 +78,8 @@ subtest 'what --path refuses' => sub {
     sh('touch tm; ln -s old link');
     refused("del --path --prefix $_", 'is not a directory') for qw(tm link);
     refused("del --path --yes --prefix $_", 'not on a Cairn mount') for "''", $scratch;
+    refused('del --path --prefix old/typo/..', 'does not exist');
+    is(sh('mkdir old/sub; cd old; cairn del --path --prefix ../old/sub'), "1\n", 'but not every ..');
     refused('del --path ./tm', 'applies to a PREFIX');
     my $past = Cairn::Mount->new(source => $cluster->endpoints . '/app', options => 'at=s,timeout=30s');
     refused('del --path --prefix ' . $past->path('old'), 'read-only mount');

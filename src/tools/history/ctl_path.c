@@ -381,6 +381,19 @@ static int keep_key(const struct translation *self)
     return 0;
 }
 
+/* Whether a ".." follows a name that is no directory. mount_path_find allows that, for the sake of
+ * deleted paths, but rm(1) would not take "typo/.." for the working directory. */
+static bool leaves_absent_directory(const char *path)
+{
+    bool is_found = false;
+    for (const char *at = path; !is_found && (at = strstr(at, "/..")); at += strlen("/..")) {
+        char *head = mem_printf("%.*s/", (int)(at - path), path);
+        is_found = (at[3] == '/' || at[3] == '\0') && access(head, F_OK) != 0;
+        mem_free(head);
+    }
+    return is_found;
+}
+
 /* For a command that deletes, overwrites or grants. A read-only mount may show the past, and another
  * user's mount may claim any prefix. */
 static int confirm_change(const struct translation *self, const char *prefix)
@@ -390,6 +403,10 @@ static int confirm_change(const struct translation *self, const char *prefix)
     struct statvfs about;
     char answer[16];
     bool is_foreign = mount->owner != 0 && mount->owner != geteuid();
+    if (leaves_absent_directory(self->typed)) {
+        return ctl_usage("cannot use the path %s: the directory before .. does not exist",
+                         self->shown);
+    }
     if (is_foreign || statvfs(mount->mountpoint, &about) != 0 || (about.f_flag & ST_RDONLY)) {
         return ctl_usage("%s is on %s mount; to run `cairn %s` on its keys, pass the prefix \"%s\"",
                          self->shown, is_foreign ? "another user's" : "a read-only", command,
