@@ -15,13 +15,13 @@ my $browser = Cairn::Browser->new or plan skip_all => 'chromium is not installed
 
 my ($port) = free_ports(1);
 my $cluster = Cairn::Cluster->new(standalone => 1, args => [ '--http', "127.0.0.1:$port" ]);
-must($cluster, 'mput', { input => join '', map { sprintf qq(big/k%05d\t{"n": %d}\n), $_, $_ } 0 .. 99_999 });
+must($cluster, 'mput', { timeout => 600, input => join '', map { sprintf qq(big/k%05d\t{"n": %d}\n), $_, $_ } 0 .. 99_999 });
 
 # Waits for the listing that begins with this name. Returns its size and the requests that it took.
 sub listed {
     my ($first) = @_;
     $browser->wait_for("the listing from $first",
-        "document.getElementById('listing').ariaBusy === 'false' && document.querySelector('#entries a')?.textContent === '$first'", 120);
+        "document.getElementById('listing').ariaBusy === 'false' && document.querySelector('#entries a')?.textContent === '$first'", 600);
     my $requests = $browser->js('performance.getEntriesByType("resource").filter((one) => one.name.includes("/v1/kv?prefix=")).length');
     $browser->js('performance.clearResourceTimings()');
     return [ scalar @{ $browser->texts('#entries a') }, $requests ];

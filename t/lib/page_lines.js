@@ -17,8 +17,9 @@ export default function check({ splitLines, compare, merge, toEditor, fromEditor
     ['\ufeffa\r\n', 'x\na\n', '\ufeffx\r\na\r\n'],
     ['\ufeff\ufeffa', '\ufeffb', '\ufeff\ufeffb'],
     ['', 'a\n', 'a\n'],
-  ])
+  ]) {
     expect([original, typed], fromEditor(original, typed), wanted);
+  }
 
   for (const [mine, theirs, wanted] of [
     ['A\nb\nc\n', 'a\nB\nc\n', 'A\nB\nc\n'],

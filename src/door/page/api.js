@@ -135,9 +135,9 @@ export function write(base, value, { signal, onProgress } = {}) {
     request.onloadend = () => {
       const { status, responseText } = request;
       if (status === 412) resolve(null);
-      else if (status === 201 || status === 204)
+      else if (status === 201 || status === 204) {
         resolve(versionOf(request.getResponseHeader('ETag')));
-      else reject(new Failure(status, responseText, true));
+      } else reject(new Failure(status, responseText, true));
     };
     signal?.addEventListener('abort', () => request.abort());
     request.send(value);

@@ -193,8 +193,9 @@ function drawTroubles(/** @type {string} */ id, /** @type {Trouble[]} */ trouble
   const texts = troubles.map(
     (one) => `${one.node ? `${one.node}: ` : ''}${one.trouble}. ${capitalized(one.do)}.`,
   );
-  if (at(id).textContent !== texts.join(''))
+  if (at(id).textContent !== texts.join('')) {
     at(id).replaceChildren(...texts.map((text) => element('li', {}, text)));
+  }
   at(id).hidden = !texts.length;
 }
 

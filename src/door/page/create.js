@@ -13,8 +13,9 @@ const KEY_BYTES_MAX = 511;
  */
 function checkName(name) {
   const bytes = bytesOf(name).length;
-  if (bytes > KEY_BYTES_MAX)
+  if (bytes > KEY_BYTES_MAX) {
     throw new Error(`the key has ${bytes} bytes; the limit is ${KEY_BYTES_MAX}`);
+  }
   if (isInternal(name)) throw new Error('keys that begin with .cairn- are internal');
 }
 

@@ -246,10 +246,11 @@ async function save(draft, base = draft.base) {
       draft,
       isSaved ? { base: stored, original: text, theirs: null } : { theirs: stored },
     );
-    if (isSaved)
+    if (isSaved) {
       notifyWrite(['Saved ', drawName(base.name), '.'], { key: base.name }, stored.version);
-    else if (draft !== open)
+    } else if (draft !== open) {
       notify(drawName(base.name), ' was not saved: somebody has changed it.');
+    }
   } catch (error) {
     const message = `Cannot save ${label(base.name)}: ${reasonOf(error)}. Your text is kept.`;
     if (draft === open) at('key-error').textContent = message;

@@ -39,12 +39,15 @@ async function drawDetails(change, scope) {
     { className: 'actions' },
     button('Undo…', () => openUndo(change.transaction, scope)),
   );
-  if ('prefix' in scope)
+  if ('prefix' in scope) {
     actions.append(element('a', { href: linkTo({ key: name }) }, 'Open the key'));
-  if (before)
+  }
+  if (before) {
     actions.append(element('a', { href: valuePath(name, before), download }, 'Download before'));
-  if (after)
+  }
+  if (after) {
     actions.append(element('a', { href: valuePath(name, after), download }, 'Download after'));
+  }
   const sizes = [change.old_size, change.size].map(Number).map(size);
   const other = nameOf({ key: change.other_key, key_b64: change.other_key_b64 });
   return [

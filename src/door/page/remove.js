@@ -15,7 +15,11 @@ const KEYS_SHOWN = 10;
 async function describeHistory(scope) {
   try {
     await listChanges(scope, 1);
-    return hint('History is kept here. You can undo the deletion of the keys that it covers.');
+    return hint(
+      'key' in scope
+        ? 'You can undo this, because history is kept for the key.'
+        : 'You can undo this for the keys that a history rule covers and does not exclude.',
+    );
   } catch (error) {
     return element(
       'p',
@@ -42,10 +46,11 @@ export async function openDeleteKey(stored) {
   dialog.body.append(await describeHistory(scope));
   dialog.offer('Cannot delete the key', async () => {
     if (await remove(stored).finally(announceWrite)) finish(dialog, stored.name, scope);
-    else
+    else {
       dialog.fail(
         'Nothing was deleted: the key has changed since you opened it. Look at it again.',
       );
+    }
   });
 }
 
@@ -115,9 +120,10 @@ export async function openDeleteDirectory(prefix) {
   dialog.offer('Cannot delete the keys', async () => {
     const result = await post('/v1/txn', transaction, true).finally(announceWrite);
     if (result.committed) finish(dialog, prefix, { prefix });
-    else
+    else {
       dialog.fail(
         `Nothing was deleted: ${label(names[result.failed_condition] ?? prefix)} has just changed.`,
       );
+    }
   });
 }
