@@ -101,7 +101,7 @@ function drawCharts(colours) {
     total.requestUs += load.requestUs;
   }
   setText('rate', loads.size ? perSecond(total.requests) : '…');
-  setText('latency', total.requests ? `${meanMs(total)?.toFixed(2)} ms` : '…');
+  setText('latency', total.requests ? `${meanMs(total)?.toFixed(2)} ms` : 'no requests');
 }
 
 /** @param {NodeStatus} node @param {string} colour @param {number} primaries */
@@ -271,6 +271,7 @@ export async function pollCluster() {
       const cluster = await fetchJson('/v1/status', { signal: controller.signal });
       record(cluster);
       draw(cluster);
+      at('cluster').classList.remove('outdated');
     } catch (error) {
       const isRefused = error instanceof Failure && error.status === 401;
       setText(
@@ -279,6 +280,7 @@ export async function pollCluster() {
       );
       setText('survives', '');
       at('state').className = 'down';
+      at('cluster').classList.add('outdated');
       if (isRefused) return; // each attempt would make the browser ask for a token
     }
   }
