@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that the web page changes only what the user has edited. Line ends, byte order marks, unusual
 # characters, the mode, the owner and the TTL stay. Binary and long values cannot be edited, and
-# uploads store every byte. Internal keys are hidden.
+# uploads store every byte. Internal keys are hidden, but the preview of an undo names a hard link.
 #
 # Tier: gate
 use strict;
@@ -14,6 +14,7 @@ use Test::More;
 use Cairn::Browser;
 use Cairn::Cluster qw(free_ports);
 use Cairn::HistoryAdmin qw(must);
+use Cairn::Mount;
 use Cairn::Seed;
 
 my $browser = Cairn::Browser->new or plan skip_all => 'chromium is not installed (make deps-doors)';
@@ -133,6 +134,22 @@ $browser->activate('Upload and replace');
 $browser->wait_text('dialog .error', 'raced: the key has just changed');
 is_deeply([ map { value($_) } 'crlf', 'b%26c%20100%25', 'nothing', 'raced' ], [ "new\r\n", $others{binary}, '', 'theirs' ], 'and replaces nothing else');
 is_deeply(attributes('crlf'), $before, 'the attributes stay');
+$browser->press('Escape');
+
+call('PUT', 'kv/linked', "one\n");
+call('POST', 'attributes', encode_json({ key => 'linked', attributes => { mode => 0640 } }));
+my $mount = Cairn::Mount->new(source => $cluster->endpoints);
+link $mount->path('linked'), $mount->path('second') or die "link: $!";
+$mount->unmount;
+open_key('second');
+$browser->tab_to('editor');
+$browser->press('Control+End');
+$browser->type("two\n");
+save('second');
+is(value('linked'), "one\ntwo\n", 'a hard link stays one');
+$browser->activate('Undo…');
+$browser->wait_text('dialog', '- two');
+like($browser->texts('dialog summary')->[0], qr/second and all its hard links/, 'and the preview of an undo names it');
 $browser->press('Escape');
 
 put('outage', 'a');

@@ -37,7 +37,7 @@ async function drawDetails(change, scope) {
   const actions = element(
     'div',
     { className: 'actions' },
-    button('Undo…', () => openUndo(change.transaction, scope)),
+    button('Undo…', () => openUndo(change.transaction, scope, name)),
   );
   if ('prefix' in scope) {
     actions.append(element('a', { href: linkTo({ key: name }) }, 'Open the key'));
@@ -84,12 +84,16 @@ function drawChange(change, scope) {
   );
 }
 
-/** @param {unknown} error */
-function explain(error) {
-  return error instanceof Failure && error.code === 'ERR_NO_HISTORY'
-    ? 'No history is kept here, so changes cannot be undone. An administrator can turn it on ' +
-        'with: cairn history keep PREFIX --for 30d'
-    : `Cannot list the changes: ${reasonOf(error)}.`;
+/** @param {unknown} error @param {Scope} scope */
+function explain(error, scope) {
+  if (!(error instanceof Failure && error.code === 'ERR_NO_HISTORY')) {
+    return `Cannot list the changes: ${reasonOf(error)}.`;
+  }
+  const state =
+    'key' in scope
+      ? 'No history is kept for this key, so its changes cannot be undone.'
+      : 'No history is kept for this directory as a whole. Its subdirectories may have some.';
+  return `${state} An administrator can turn it on with: cairn history keep PREFIX --for 30d`;
 }
 
 /** @param {Scope} scope @param {string} page "" for the first */
@@ -97,7 +101,7 @@ async function load(scope, page) {
   const signal = startLoading();
   let text = '';
   const { changes, nextPage } = await listChanges(scope, PAGE_CHANGES, page).catch((error) => {
-    text = explain(error);
+    text = explain(error, scope);
     return { changes: [], nextPage: page };
   });
   if (signal.aborted) return;

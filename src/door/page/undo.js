@@ -33,32 +33,52 @@ export async function notifyWrite(message, scope, version) {
     () => undefined,
   );
   if (latest?.version === (version ?? '0')) {
-    text.after(button('Undo…', () => openUndo(latest.transaction, scope)));
+    text.after(button('Undo…', () => openUndo(latest.transaction, scope, nameOf(latest))));
   }
 }
 
-/** @param {UndoStep} step @param {string} point that the undo returns to */
-function drawStep(step, point) {
-  const name = nameOf(step);
+/**
+ * A change of a file with hard links is one step on its linked inode, whose key is internal.
+ * @param {UndoStep} step
+ */
+const isLinkedFile = (step) =>
+  /^\.cairn-links\/\w+$/.test(nameOf(step)) && step.kind !== 'create' && step.kind !== 'delete';
+
+/**
+ * @param {UndoStep} step
+ * @param {string} point that the undo returns to
+ * @param {Name | null} link a name of the file if it has hard links, and one is known
+ */
+function drawStep(step, point, link) {
+  const name = (isLinkedFile(step) && link) || nameOf(step);
   const tag = element('span', { className: `tag ${step.kind}` }, VERBS[step.kind]);
-  const what = element('span', { className: 'what' }, tag, ' ', drawName(name));
+  const what = element('span', { className: 'what' }, tag, ' ');
+  what.append(isInternal(name) ? 'a file' : drawName(name));
+  if (isLinkedFile(step)) what.append(' and all its hard links');
   if (step.outside) what.append(' (the other name of a rename)');
   const points = [step.kind === 'create' ? null : '', step.kind === 'delete' ? null : point];
   return lazyDetails([what], async () => [await drawVersions(name, points)]);
 }
 
-/** @param {UndoResult} plan @param {string} point */
-function drawPlan(plan, point) {
-  const steps = plan.steps.filter((step) => !isInternal(nameOf(step)));
-  const count = Number(plan.step_count) - (plan.steps.length - steps.length);
-  const rows = steps.slice(0, ITEMS_SHOWN).map((step) => drawStep(step, point));
+/**
+ * @param {UndoResult} plan
+ * @param {string} point
+ * @param {Name | null} key whose change the user has chosen
+ */
+function drawPlan(plan, point, key) {
+  const steps = plan.steps.filter((step) => !isInternal(nameOf(step)) || isLinkedFile(step));
+  const hidden = plan.steps.length - steps.length;
+  const count = Number(plan.step_count) - hidden;
+  const link = count === 1 && plan.conflict_count === '0' ? key : null;
+  const rows = steps.slice(0, ITEMS_SHOWN).map((step) => drawStep(step, point, link));
   if (rows.length > 0) rows[0].open = true;
+  const summary =
+    count > 0 || hidden > 0
+      ? `The undo writes ${counted(count, 'key')}` +
+        (hidden > 0 ? ', and restores hard links or extended attributes:' : ':')
+      : 'The undo changes nothing.';
   return [
-    element(
-      'p',
-      {},
-      count ? `The undo writes ${counted(count, 'key')}:` : 'The undo changes nothing.',
-    ),
+    element('p', {}, summary),
     element('div', { className: 'rows' }, ...rows),
     ...(count > rows.length ? [hint(`… and ${counted(count - rows.length, 'more key')}.`)] : []),
     ...plan.kept
@@ -95,8 +115,9 @@ function drawChoices(name, choices) {
 /**
  * @param {string} transaction
  * @param {Scope} [scope] where the user may also undo all later changes
+ * @param {Name | null} key one that the transaction has changed
  */
-export function openUndo(transaction, scope) {
+export function openUndo(transaction, scope, key = null) {
   const dialog = new Dialog(['Undo'], 'Undo');
   const point = `${transaction}~`;
   const startPreview = latestOnly();
@@ -177,7 +198,7 @@ export function openUndo(transaction, scope) {
       if (signal.aborted) return;
       conflictBox.hidden = result.conflict_count === '0';
       conflicts.replaceChildren(...drawConflicts(result));
-      planned.replaceChildren(...drawPlan(result, point));
+      planned.replaceChildren(...drawPlan(result, point, key));
       if (result.step_count !== '0') dialog.offer('Cannot undo', () => run(print));
     } catch (error) {
       if (signal.aborted || dialog.closed.aborted) return;
