@@ -2,8 +2,8 @@
 # Usage: mk/deb-check.sh DIRECTORY [SUITE]
 #
 # Installs the packages in DIRECTORY into a fresh Debian and uses them: the tour, three nodes, keys, a
-# mount, SQL, a C program, and then TLS and users. Finally it removes and purges them. SUITE is the
-# release that they were built for; the default is this machine's.
+# mount, SQL, a C program, TLS and users, and `cairn init`. Finally it removes and purges them.
+# SUITE is the release that they were built for; the default is this machine's.
 #
 # It needs root, mmdebstrap and a Debian mirror. It changes nothing outside a temporary directory.
 # All processes run in their own namespaces, with their own loopback, and end with them.
@@ -27,6 +27,7 @@ if [ "${1:-}" != --inside ]; then
         "deb [trusted=yes] copy:$work/packages ./" >"$work/log" 2>&1 || { cat "$work/log"; exit 1; }
     cp "$0" "$work/root/check"
     cp "$here/deb-check-users.sh" "$work/root/check-users"
+    cp "$here/deb-check-setup.sh" "$work/root/check-setup"
     cp "$here/tour.sh" "$work/root/tour"
     cp "$work"/packages/cairn-server_*.deb "$work/root/server.deb"
     timeout 300 "$here/debian-tree.sh" run "$work/root" env DEBIAN_FRONTEND=noninteractive sh /check --inside
@@ -139,6 +140,8 @@ end_nodes
 # shellcheck source=mk/deb-check-users.sh
 . /check-users
 end_nodes
+# shellcheck source=mk/deb-check-setup.sh
+. /check-setup
 pg_ctlcluster "$pg_major" main stop
 
 apt-get remove -yq cairn-server cairn-client cairn-fuse "postgresql-$pg_major-cairn" libcairn1 >/tmp/remove.log 2>&1 || { cat /tmp/remove.log; fail 'removing'; }
