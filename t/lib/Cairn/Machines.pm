@@ -11,7 +11,7 @@ package Cairn::Machines;
 # not change. A machine ends when the test does, however the test ends (t/lib/machine/init).
 #
 # What is not real: there is no systemd and no sshd, so t/lib/machine has stand-ins for systemctl,
-# journalctl, sudo and scp. Another, for make, delivers packages of the development build. The
+# journalctl, sudo, ssh and scp. Another, for make, delivers packages of the development build. The
 # packages' dependencies are the host's, and PostgreSQL runs on db2 from the start.
 use strict;
 use warnings;
@@ -29,6 +29,7 @@ my @CLEAN = qw(env -i PATH=/usr/sbin:/usr/bin LC_ALL=C.UTF-8);
 
 my ($packages, $work);
 my %machines;    # name => { pid of its `unshare`, init: pid of its process 1, the pipes to that }
+my $generation = 0;
 my $owner = $$;
 
 # Ends all machines. Returns the number of those that still exist.
@@ -97,12 +98,15 @@ sub start_machines {
     close $hosts;
 
     create($_) for @names;
-    Cairn::Network::ip(qw(link add switch up type bridge));
+    # The links of earlier machines disappear only some time after those.
+    my $switch = 'switch' . ++$generation;
+    Cairn::Network::ip(qw(link add), $switch, qw(up type bridge));
     for my $name (@names) {
         my $machine = $machines{$name};
         (readline $machine->{output} // '') eq "ready\n" or die "$name does not start:\n", read_page("$work/$name.log");
         ($machine->{init}) = `pgrep -P $machine->{pid}` =~ /(\d+)/ or die "$name has no process 1";
-        Cairn::Network::ip(qw(link add), $name, qw(up master switch type veth peer name eth0 netns), $machine->{init});
+        Cairn::Network::ip(qw(link add), "$name-$generation", qw(up master), $switch,
+            qw(type veth peer name eth0 netns), $machine->{init});
         as_root($name, "ip link set lo up; ip address add $address{$name}/24 dev eth0; ip link set eth0 up");
     }
 }
