@@ -1,6 +1,7 @@
 #!/usr/bin/perl
 # Checks the documentation, without a build: links and anchors resolve, every page that a source
-# file names exists, and the introductory pages belong to a test that runs their commands.
+# file names exists, only the upgrade guide compares releases, and the introductory pages belong to a
+# test that runs their commands.
 #
 # Tier: check
 use strict;
@@ -67,6 +68,12 @@ for my $file (@files) {
     }
 }
 is(join("\n", @missing), '', 'every page that a file names exists');
+
+# --- The manual describes the current release. Only the upgrade guide says what was different before.
+for my $page (grep { m{^docs/} && !m{^docs/(internals/|operations/upgrade)} && read_page($_) !~ /\A\*This page is generated/ } @pages) {
+    my @remarks = (prose($page) =~ s/`[^`]*`//gr) =~ /(?<![\d.])(0\.\d+\.0(?![.\d]\d)|level(?:\]\([^)]*\))?\s+1\d\b)/g;
+    is("@remarks", '', "$page names no release or feature level");
+}
 
 # --- Each of these tests fails if its page has a command that it does not run.
 my %run_by = (
