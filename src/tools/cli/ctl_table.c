@@ -343,8 +343,8 @@ const struct ctl_command ctl_commands[] = {
         },
         .details =
             "Prints the number of keys stored. Without --atomic, a failure can leave some keys "
-            "stored and others not. A value may have up to 8 MiB; `cairn put` and `cairn import` "
-            "accept larger ones.",
+            "stored and others not. A value may then have only 8 MiB; with --atomic, and in "
+            "`cairn put` and `cairn import`, it may be larger.",
         .examples = { "printf 'stock/apples\\t10\\nstock/pears\\t4\\n' | cairn mput --atomic" },
     },
     {
