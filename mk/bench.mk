@@ -36,7 +36,7 @@ deps-bench: ## bench: install etcd, Redis, sshfs, MooseFS, GlusterFS and perf fo
 	@mk/deps.sh bench
 
 # The published figures.
-FIGURES_TOOLS := $(BENCH_LOAD) $(BENCH_TRANSFER) $(BENCH_RELAY) $(BUILD)/t/failover
+FIGURES_TOOLS := $(BENCH_LOAD) $(BENCH_TRANSFER) $(BENCH_RELAY) $(BUILD)/bench/hotpath $(BUILD)/t/failover $(BUILD)/t/tenant
 .PHONY: figures-programs
 figures-programs: ## bench: install and build what `make figures` needs, without measuring
 	@mk/deps.sh bench
@@ -55,7 +55,7 @@ $(FIGURES_PREVIOUS):
 figures-programs: $(FIGURES_PREVIOUS)
 
 .PHONY: figures
-figures: figures-programs ## bench: measure on an idle machine and write bench/RESULTS.md: 20 minutes (FIGURES_FLAGS="sql mount")
+figures: figures-programs ## bench: measure on an idle machine and write bench/RESULTS.md: 30 minutes (FIGURES_FLAGS="sql mount")
 	@BUILD=$(BUILD) bench/figures $(FIGURES_FLAGS)
 
 .PHONY: figures-smoke

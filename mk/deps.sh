@@ -47,7 +47,7 @@ for group; do
     deb) more="debhelper po-debconf" ;;
     deb-check) more="dpkg-dev mmdebstrap" ;;
     bench) more="redis-server etcd-server etcd-client sshfs openssh-sftp-server strace linux-perf git
-        moosefs-master moosefs-chunkserver moosefs-client glusterfs-server sqlite3" ;;
+        moosefs-master moosefs-chunkserver moosefs-client glusterfs-server sqlite3 valgrind" ;;
     *) echo "mk/deps.sh: unknown group $group" >&2; exit 2 ;;
     esac
     packages="$packages $more"
