@@ -1,7 +1,8 @@
 #!/usr/bin/perl
 # Shows `cairn sync`, which mirrors the keys below a prefix into a local directory. It covers file
 # names (the same as on a mount), atomic replacement of files, files that other programs put there,
-# symbolic links that point outside, outages, a killed process, and programs that use inotify.
+# symbolic links that point outside, hard links, outages, a killed process, and programs that use
+# inotify.
 #
 # Tier: gate
 use strict;
@@ -110,6 +111,23 @@ mkdir "$folder/written" or die "written: $!";
 waitpid $reader, 0;
 is($?, 0, 'files appear whole');
 becomes($m, \%expected, 'and the last one stays');
+
+# --- Hard links, whose writes the watch does not report
+
+my $links = join '', map {qq({"key":"$_","value":"one","link":"00000000000000aa"}\n)} qw(cfg/linked outside);
+is((cairn('import', '-', { input => $links }))[0], 0, 'a file with a second name outside the prefix');
+$expected{'/linked'} = 'one';
+becomes($m, \%expected, 'it is mirrored');
+for my $write ([ 'cfg/linked', 'two' ], [ 'outside', 'three' ]) {
+    cairn('put', @$write);
+    $expected{'/linked'} = $write->[1];
+    becomes($m, \%expected, "and so is a write through $write->[0]");
+}
+like((cairn(qw(watch --initial --limit 1 --key cfg/linked)))[2], qr{cfg/linked is a hard link}, '`cairn watch` warns that it misses them');
+cairn('del', 'cfg/linked');
+cairn('put', 'outside', 'four');
+delete $expected{'/linked'};
+becomes($m, \%expected, 'the deleted link goes');
 
 # --- An outage, and a killed process
 

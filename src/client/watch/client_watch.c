@@ -2,6 +2,8 @@
  *
  * A watch outlives outages, so it repeats a failed read of a linked inode or a large value. If the
  * chunks of a large value are already gone, the change is returned without its value. */
+#include "client/watch/client_watch.h"
+
 #include "base/name.h"
 #include "client/client_cursor.h"
 
@@ -159,6 +161,11 @@ int cairn_watch_next(struct cairn_watch *watch, struct cairn_change *change, int
 void cairn_watch_close(struct cairn_watch *watch)
 {
     client_cursor_close(&watch->base);
+}
+
+bool client_watch_is_at_link(const struct cairn_watch *watch)
+{
+    return watch->base.inode.state == INODE_RETURNED;
 }
 
 const char *cairn_watch_token(struct cairn_watch *watch)

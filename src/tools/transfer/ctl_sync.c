@@ -15,16 +15,18 @@
 
 #include "base/mem.h"
 #include "client/users.h"
+#include "client/watch/client_watch.h"
 #include "cluster/rights.h"
-#include "base/mem.h"
 #include "tools/cli/ctl.h"
 #include "tools/watch/ctl_follow.h"
 #include "tools/transfer/mirror.h"
+#include "tools/transfer/mirror_links.h"
 
 enum {
     POLL_MS = 250,
     SETTLE_MS = 50,       /* the --exec command runs after this long without changes, */
     SETTLE_MAX_MS = 1000, /* or at the latest this long after the first change */
+    LINKS_MS = 1000,      /* between two checks of hard-linked files */
     RETRY_S = 2,
     SILENCE_MS = 5 * 1000,
 };
@@ -32,6 +34,8 @@ enum {
 struct syncing {
     struct ctl *ctl;
     struct mirror *mirror;
+    struct mirror_links *links; /* those that the present watch has reported */
+    uint64_t links_checked_ms;
     const char *directory, *command;
     char *prefix;
     bool is_once, has_begun;    /* has_begun: the first comparison has finished */
@@ -114,7 +118,7 @@ static void check_grants(struct syncing *syncing)
     buf_fini(&list);
 }
 
-static int take(struct syncing *syncing, const struct cairn_change *change)
+static int take(struct syncing *syncing, const struct cairn_change *change, bool is_link)
 {
     if (change->kind == CAIRN_CHANGE_READY) {
         int status = mirror_end(syncing->mirror);
@@ -124,9 +128,31 @@ static int take(struct syncing *syncing, const struct cairn_change *change)
         syncing->has_begun = true;
         return status;
     }
+    mirror_links_note(syncing->links, change, is_link && change->kind != CAIRN_CHANGE_DELETE);
     return change->kind == CAIRN_CHANGE_DELETE
                ? mirror_delete(syncing->mirror, change->key, change->key_size)
                : mirror_put(syncing->mirror, change);
+}
+
+/* Takes a result of the mirror's functions. Returns false if it is an error. */
+static bool count_changes(struct syncing *syncing, int changed)
+{
+    if (changed > 0) {
+        syncing->since_ms = syncing->changed ? syncing->since_ms : now_ms();
+        syncing->changed += (uint64_t)changed;
+    }
+    return changed >= 0;
+}
+
+/* Returns as mirror_links_check does. */
+static int check_links(struct syncing *syncing)
+{
+    if (!syncing->has_begun || now_ms() - syncing->links_checked_ms < LINKS_MS) {
+        return 0;
+    }
+    int changed = mirror_links_check(syncing->links, syncing->ctl->cairn, syncing->mirror);
+    syncing->links_checked_ms = now_ms();
+    return changed;
 }
 
 /* Applies changes from the watch. Returns 0 when finished, an error of the watch, or 1 after an
@@ -135,6 +161,9 @@ static int follow(struct syncing *syncing, struct cairn_watch *watch)
 {
     struct cairn_change change;
     while (!follow_is_over()) {
+        if (!count_changes(syncing, check_links(syncing))) {
+            return 1;
+        }
         int status = cairn_watch_next(watch, &change, syncing->changed ? SETTLE_MS : POLL_MS);
         if (status < 0) {
             return status;
@@ -144,11 +173,7 @@ static int follow(struct syncing *syncing, struct cairn_watch *watch)
             report_outage(syncing, watch);
             continue;
         }
-        int taken = take(syncing, &change);
-        if (taken > 0 && syncing->changed++ == 0) {
-            syncing->since_ms = now_ms();
-        }
-        if (taken < 0) {
+        if (!count_changes(syncing, take(syncing, &change, client_watch_is_at_link(watch)))) {
             return 1;
         }
         if (change.kind == CAIRN_CHANGE_READY && syncing->is_once) {
@@ -177,7 +202,9 @@ static bool run_once(struct syncing *syncing)
     int status = cairn_watch_open(ctl_open(syncing->ctl), &options, &watch);
     if (status == 0) {
         mirror_begin(syncing->mirror);
+        syncing->links = mirror_links_new();
         status = follow(syncing, watch);
+        mirror_links_free(syncing->links);
         cairn_watch_close(watch);
     }
     if (status == 0) {

@@ -14,6 +14,7 @@
 
 #include "client/trouble.h"
 #include "base/watch_filter.h"
+#include "client/watch/client_watch.h"
 #include "tools/cli/ctl.h"
 #include "tools/watch/ctl_follow.h"
 
@@ -33,6 +34,7 @@ struct watching {
     bool is_silent; /* the warning about silence has been printed */
     bool shows_internal;
     int exit_code;
+    bool has_met_link; /* the warning about hard links has been printed */
 };
 
 static const char *const kinds[] = {
@@ -152,6 +154,19 @@ static void report_silence(struct watching *watching)
     }
 }
 
+static void warn_of_link(struct watching *watching, const struct cairn_change *change)
+{
+    char shown[200];
+    if (!watching->has_met_link && change->kind != CAIRN_CHANGE_DELETE &&
+        client_watch_is_at_link(watching->watch)) {
+        ctl_escape(change->key, change->key_size, shown, sizeof shown);
+        ctl_warn("%s is a hard link; a watch does not report writes to a hard-linked file under "
+                 "its names (`cairn sync` follows them)",
+                 shown);
+        watching->has_met_link = true;
+    }
+}
+
 static int watch_loop(struct watching *watching)
 {
     struct cairn_change change;
@@ -164,6 +179,7 @@ static int watch_loop(struct watching *watching)
         if (status == 1) {
             if (watching->shows_internal ||
                 !watch_hides_key(span_of(change.key, change.key_size))) {
+                warn_of_link(watching, &change);
                 report_change(watching, &change);
             }
             continue;
