@@ -135,10 +135,20 @@ subtest 'deleting and undoing' => sub {
     $browser->press('Tab') until $browser->js('document.activeElement.name === "on_conflict"');
     $browser->press('ArrowDown');
     preview('- later');
-    put('app/web.conf', "latest\n");
+    $browser->js(<<'END');    # holds the request that commits
+        window.fetch = ((send) => async (url, options) => {
+            if (url.endsWith('/undo') && !options.body.includes('dry_run') && !window.release) {
+                await new Promise((done) => (window.release = done));
+            }
+            return send(url, options);
+        })(fetch)
+END
     $browser->activate('Undo');
+    $browser->wait_for('the request', '!!window.release');
+    put('app/web.conf', "latest\n");
+    $browser->js('release()');
     preview('- latest');
-    is(value('app/web.conf'), "latest\n", 'also if she has chosen to overwrite');
+    is(value('app/web.conf'), "latest\n", 'also at the last moment, and if she has chosen to overwrite');
     $browser->activate('Undo');
     $browser->wait_text('#editor', 'old');
     is(value('app/web.conf'), "old\n", 'which works once she has seen it');

@@ -287,7 +287,14 @@ def history(p, a, b, c):
     check("or is skipped", [skipped["step_count"], values()], ["2", {**before, "a": "3"}])
     a.call("undo", **skipped["committed"][0])
     check("an undo is undone", values(), {**after, "a": "3"})
-    a.call("undo", prefix=p, to=front)
+    plan = a.call("undo", prefix=p, to=front, dry_run=True)["plan"]
+    a.call("txn", writes=[{"key": p + "a", "value": "4"}])
+    check("a change after the dry run blocks its plan", [a.call("undo", prefix=p, to=front, plan=plan)["blocked"], values()], [True, {**after, "a": "4"}])
+    plan = a.call("undo", prefix=p, to=front, dry_run=True)["plan"]
+    a.call("txn", writes=[{"key": p + "new", "value": "5"}])
+    check("and so does a new key", a.call("undo", prefix=p, to=front, plan=plan)["blocked"], True)
+    refused("a plan is for one transaction", "ERR_USAGE", "in_parts", a.call, "undo", prefix=p, to=front, plan=plan, in_parts=True)
+    a.call("undo", prefix=p, to=front, plan=a.call("undo", prefix=p, to=front, dry_run=True)["plan"])
     check("back to a snapshot", values(), before)
     refused("an undo needs a scope", "ERR_USAGE", "give a transaction", a.call, "undo", to=front)
     refused("and a point", "ERR_USAGE", "to is missing", a.call, "undo", prefix=p)

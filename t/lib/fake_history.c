@@ -4,6 +4,7 @@
 
 #include "client/cairn.h"
 #include "client/file_access.h"
+#include "client/history/undo_digest.h"
 
 void cairn_snapshot_close(struct cairn_snapshot *snapshot)
 {
@@ -114,8 +115,8 @@ void cairn_diff_close(struct cairn_diff *diff)
     abort();
 }
 
-int cairn_undo_submit(struct cairn *cairn, const struct cairn_undo_options *options,
-                      cairn_undo_done done, void *arg)
+int undo_submit_with_digest(struct cairn *cairn, const struct cairn_undo_options *options,
+                            struct undo_digest *digest, cairn_undo_done done, void *arg)
 {
     return CAIRN_UNSUPPORTED;
 }

@@ -1,12 +1,25 @@
 /* cairn_undo and cairn_undo_submit: wrappers of history/undo.c. */
 #include "client/client_private.h"
-#include "client/history/undo.h"
+#include "client/history/undo_private.h"
 
 int cairn_undo_submit(struct cairn *cairn, const struct cairn_undo_options *options,
                       cairn_undo_done done, void *arg)
 {
     sockets_touch(cairn->sockets);
     return core_undo(cairn->core, options, done, arg, sockets_now_us(), NULL);
+}
+
+int undo_submit_with_digest(struct cairn *cairn, const struct cairn_undo_options *options,
+                            struct undo_digest *digest, cairn_undo_done done, void *arg)
+{
+    struct undo *undo;
+    CHECK(digest->expected == 0 || !options->in_parts);
+    sockets_touch(cairn->sockets);
+    int status = core_undo(cairn->core, options, done, arg, sockets_now_us(), &undo);
+    if (status == 0) {
+        undo->digest = digest;
+    }
+    return status;
 }
 
 struct waiting_undo {

@@ -10,6 +10,7 @@
  *   undo_outside.c         cancel the writes that would lose a file outside the undone keys
  *   undo_only_copy.c       find the writes that would lose a file that came from outside
  *   undo_obstacle.c        find the names that would be both a file and a directory
+ *   undo_report.c          stop if the caller has seen other writes in a dry run
  *   undo_locks.c           refuse to give a locked file another number
  *   undo_copy.c            copy old large values to temporary keys
  *   undo_commit.c          stream the writes into a load, and commit it
@@ -73,8 +74,8 @@ static int (*const steps[])(struct undo *undo) = {
     open_snapshot,     undo_read_journal,   undo_read_receipts, undo_read_records,
     undo_trace_inodes, undo_compare,        undo_judge,         undo_apply_conflicts,
     undo_keep_markers, undo_find_obstacles, close_snapshot,     undo_complete_plan,
-    undo_measure,      undo_check_locks,    undo_check_grants,  undo_copy_values,
-    undo_commit,       undo_drop_copies,
+    undo_check_digest, undo_measure,        undo_check_locks,   undo_check_grants,
+    undo_copy_values,  undo_commit,         undo_drop_copies,
 };
 enum { STEP_APPLY_CONFLICTS = 7, STEP_CLEANUP = sizeof steps / sizeof *steps - 1 };
 

@@ -5,6 +5,7 @@
 #include "client/core_private.h"
 #include "client/large/upload.h"
 #include "client/history/undo.h"
+#include "client/history/undo_digest.h"
 #include "client/large/value_compare.h"
 
 enum {
@@ -179,6 +180,7 @@ struct undo {
     struct list node; /* in core->undos */
     struct core *core;
     struct cairn_undo_options options; /* its pointers are to `arena` */
+    struct undo_digest *digest;        /* the caller's; may be NULL */
     cairn_undo_done done;
     void *arg;
     struct arena arena;
@@ -355,6 +357,7 @@ int undo_apply_conflicts(struct undo *undo); /* undo_plan.c */
 int undo_keep_markers(struct undo *undo);    /* undo_plan.c */
 int undo_find_obstacles(struct undo *undo);  /* undo_obstacle.c */
 int undo_complete_plan(struct undo *undo);   /* undo_plan.c */
+int undo_check_digest(struct undo *undo);    /* undo_report.c */
 int undo_measure(struct undo *undo);         /* undo_commit.c */
 int undo_check_locks(struct undo *undo);     /* undo_locks.c */
 int undo_check_grants(struct undo *undo);    /* undo_grants.c */

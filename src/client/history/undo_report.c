@@ -1,6 +1,8 @@
-/* Builds the report of an undo: one allocation that holds the items, commits and strings. */
+/* Builds the report of an undo: one allocation that holds the items, commits and strings.
+ * Also computes the digest of its plan (undo_digest.h). */
 #include <stdlib.h>
 
+#include "base/hash.h"
 #include "client/history/undo_private.h"
 
 /* An internal record appears only if no key stands for it. */
@@ -128,4 +130,31 @@ struct cairn_undo_report *undo_report(struct undo *undo)
         commits[i] = undo->commits[i];
     }
     return report;
+}
+
+/* Every attempt is checked, and its writes are conditional on these versions (U1). So no change
+ * can come between the check and the commit. */
+int undo_check_digest(struct undo *undo)
+{
+    struct undo_digest *digest = undo->digest;
+    uint64_t sum = 0;
+    if (!digest) {
+        return 0;
+    }
+    for (size_t i = 0; i < undo->plan.count; i++) {
+        const struct undo_record *record = undo->plan.records[i];
+        /* A new internal record replaces nothing, and may have a random key. */
+        if (record->write != UNDO_NOTHING && (record->role == UNDO_KEY || record->has_current)) {
+            uint64_t facts[] = { record->write, record->is_busy,
+                                 record->has_current ? record->current.version : 0,
+                                 record->has_old ? record->old.version : 0 };
+            sum += hash_key(hash_bytes(facts, sizeof facts), record->key);
+        }
+    }
+    digest->found = sum | 1;
+    if (digest->expected != 0 && digest->expected != digest->found) {
+        core_set_error(undo->core, ERR_CONDITION_FAILED, "keys have changed since the dry run");
+        return ERR_CONDITION_FAILED;
+    }
+    return 0;
 }

@@ -2,7 +2,13 @@
  * client disconnects. */
 #include <stdlib.h>
 
+#include "client/history/undo_digest.h"
 #include "door/api/api.h"
+
+struct undoing {
+    struct cairn_undo_options options;
+    struct undo_digest digest;
+};
 
 static Cairn__V1__UndoStep *step_of(struct api_call *call, const struct cairn_undo_item *item)
 {
@@ -41,10 +47,12 @@ static Cairn__V1__UndoConflict *conflict_of(struct api_call *call,
 
 static void answer(struct api_call *call, bool is_blocked, const struct cairn_undo_report *report)
 {
-    const struct cairn_undo_options *options = call->state;
+    const struct undoing *undoing = call->state;
+    const struct cairn_undo_options *options = &undoing->options;
     Cairn__V1__UndoResponse response = CAIRN__V1__UNDO_RESPONSE__INIT;
 
     response.blocked = is_blocked;
+    response.plan = is_blocked ? 0 : undoing->digest.found;
     response.steps = api_alloc(call, API_CHANGES_MAX, sizeof(Cairn__V1__UndoStep *));
     response.conflicts = api_alloc(call, API_CHANGES_MAX, sizeof(Cairn__V1__UndoConflict *));
     for (size_t i = 0; i < report->item_count; i++) {
@@ -93,10 +101,11 @@ static void undone(void *arg, int status, struct cairn_undo_report *report)
 
 static void undo_begin(struct api_call *call)
 {
-    struct cairn_undo_options *options = call->state;
+    struct undoing *undoing = call->state;
 
-    options->claim = call->exchange->claim;
-    int status = cairn_undo_submit(call->cairn, options, undone, call);
+    undoing->options.claim = call->exchange->claim;
+    int status =
+        undo_submit_with_digest(call->cairn, &undoing->options, &undoing->digest, undone, call);
 
     if (status) {
         api_fail_history(call, status);
@@ -127,6 +136,9 @@ static const char *take_options(const Cairn__V1__UndoRequest *request,
     if (!is_transaction && !request->to[0]) {
         return "to is missing: give the point in the past to return to";
     }
+    if (request->plan != 0 && request->in_parts) {
+        return "plan cannot be combined with in_parts";
+    }
     options->by = request->by[0] ? request->by : NULL;
     options->is_dry_run = request->dry_run;
     options->in_parts = request->in_parts;
@@ -136,7 +148,8 @@ static const char *take_options(const Cairn__V1__UndoRequest *request,
 static void undo_run(struct api_call *call)
 {
     const Cairn__V1__UndoRequest *request = call->request;
-    struct cairn_undo_options *options = call->state = api_alloc(call, 1, sizeof *options);
+    struct undoing *undoing = call->state = api_alloc(call, 1, sizeof *undoing);
+    struct cairn_undo_options *options = &undoing->options;
     const char *mistake = take_options(request, options);
 
     if (mistake) {
@@ -157,6 +170,7 @@ static void undo_run(struct api_call *call)
         options->prefix = request->prefix.data;
         options->prefix_size = request->prefix.len;
     }
+    undoing->digest.expected = request->plan;
     options->timeout_ms = call->timeout_ms;
     api_resolve(call, request->to, &options->to, undo_begin);
 }

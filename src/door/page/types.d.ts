@@ -77,6 +77,7 @@ interface UndoStep extends Named {
 
 interface UndoResult {
   blocked: boolean;
+  plan: string;
   steps: UndoStep[];
   step_count: string;
   conflicts: (Named & { user: string; claim?: string })[];

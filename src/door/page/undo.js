@@ -1,4 +1,4 @@
-// The undo dialog. It shows a dry run, and undoes only if a second dry run still has that result.
+// The undo dialog. It shows a dry run, and the node undoes only if its writes are still the same.
 import { listChanges, membersOf, post, reasonOf } from './api.js';
 import { isInternal, label, nameOf, visible } from './bytes.js';
 import { drawVersions } from './difference.js';
@@ -148,31 +148,11 @@ export function openUndo(transaction, scope, key = null) {
   }
   dialog.body.append(conflictBox, planned);
 
-  /** Returns the request for the user's choices, its dry run, and a text that identifies both. */
-  async function plan() {
-    const choices = new FormData(dialog.form);
-    const range = choices.get('extent') === 'later' ? scope : undefined;
-    const request = {
-      ...(range ? { ...membersOf(range), to: point } : { transaction }),
-      on_conflict: choices.get('on_conflict'),
-    };
-    // A later change in the range is no conflict, and need not alter the steps.
-    const latest = range && (await listChanges(range, 1)).changes;
+  /** @param {{on_conflict: unknown, plan: string}} request with the `plan` of the preview */
+  async function run(request) {
     /** @type {UndoResult} */
-    const result = await post('/v1/undo', { ...request, dry_run: true });
-    // Without conflicts in the preview, a new one must stop the undo.
-    if (result.conflict_count === '0') request.on_conflict = 'fail';
-    return { request, result, print: JSON.stringify([request, result, latest]) };
-  }
-
-  /** @param {string} print of the preview */
-  async function run(print) {
-    const { request, print: now } = await plan();
-    if (!dialog.element.open) return;
-    /** @type {UndoResult | null} */
-    const result =
-      now === print ? await post('/v1/undo', request, true).finally(announceWrite) : null;
-    if (!result || result.blocked) {
+    const result = await post('/v1/undo', request, true).finally(announceWrite);
+    if (result.blocked) {
       await preview();
       dialog.fail(
         'Nothing was undone, because keys have changed since the preview. Check the new one.',
@@ -193,13 +173,21 @@ export function openUndo(transaction, scope, key = null) {
     dialog.action.disabled = true;
     dialog.error.textContent = '';
     planned.replaceChildren(hint('Preparing the preview…'));
+    const choices = new FormData(dialog.form);
+    const range = choices.get('extent') === 'later' ? scope : undefined;
+    const request = {
+      ...(range ? { ...membersOf(range), to: point } : { transaction }),
+      on_conflict: choices.get('on_conflict'),
+    };
     try {
-      const { result, print } = await plan();
+      /** @type {UndoResult} */
+      const result = await post('/v1/undo', { ...request, dry_run: true });
       if (signal.aborted) return;
       conflictBox.hidden = result.conflict_count === '0';
       conflicts.replaceChildren(...drawConflicts(result));
       planned.replaceChildren(...drawPlan(result, point, key));
-      if (result.step_count !== '0') dialog.offer('Cannot undo', () => run(print));
+      if (result.step_count === '0') return;
+      dialog.offer('Cannot undo', () => run({ ...request, plan: result.plan }));
     } catch (error) {
       if (signal.aborted || dialog.closed.aborted) return;
       planned.replaceChildren();
