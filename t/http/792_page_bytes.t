@@ -68,6 +68,10 @@ $browser->open("$at/");
 $browser->wait_text($_, '.profile') for '#entries', '#changes';
 unlike($browser->js('document.body.innerText'), qr/\.cairn-/, 'internal keys are hidden');
 
+$browser->js('location.hash = ".cairn-xattrs/"');
+$browser->wait_text('#path', 'xattrs');
+ok($browser->js('document.getElementById("delete-directory").hidden'), 'and their directories cannot be deleted');
+
 my $checks = do { local (@ARGV, $/) = 't/lib/page_lines.js'; <> } =~ s/export default//r;
 is_deeply($browser->js("import('/page/lines.js').then((lines) => ($checks)(lines, ${\ (1 + int rand 1e6)}))"), [], 'comparing, merging and line ends');
 
@@ -106,6 +110,14 @@ save('bom');
 is(value('bom'), "\xef\xbb\xbfXa\r\nb\r\nY\r\n", 'a new line ends like its neighbour, and a renewed TTL is no conflict');
 is_deeply(attributes('bom'), $renewed, 'the renewed TTL stays');
 
+# Deleting the b brings a CR and an LF together, which the editor must then show as one line end.
+put('joined', "a\rb\n");
+open_key('joined');
+$browser->tab_to('editor');
+$browser->press('Control+End', 'ArrowUp', 'Delete');
+save('joined');
+is_deeply([ value('joined'), @{ $browser->texts('#edit-state') } ], [ "a\r\n", '' ], 'after saving, nothing is left to save');
+
 my %others = (binary => join('', map {chr} 0 .. 255), latin1 => "gr\xfc\xdfe\n", utf16 => "a\0b\0", huge => "line\n" x 300_000);
 for my $key (sort keys %others) {
     put($key, $others{$key});
@@ -116,6 +128,14 @@ for my $key (sort keys %others) {
 }
 open_key('huge');
 ok($browser->wait_text('#preview-note', 'the first 64 KiB of'), 'a part is marked as one');
+
+call('PUT', 'kv/huge', 'theirs' x 200_000);
+$browser->choose_files('Replace', file('mine', 'mine'));
+$browser->activate('Upload and replace');
+$browser->wait_text('dialog .error', 'has changed');
+is(length value('huge'), 1_200_000, 'Replace does not replace a version that the page has not shown');
+$browser->press('Escape');
+$browser->wait_text('#preview-text', 'theirs');
 
 my $large  = pack 'N*', map { rand 2**32 } 1 .. 2_300_000;
 my $before = attributes('huge');
@@ -131,7 +151,7 @@ $browser->wait_text('dialog', 'raced');
 is_deeply($browser->texts('dialog td:last-child'), [ 'replaces 11 B', 'new', 'new', 'new' ], 'an upload says what it replaces');
 call('PUT', 'kv/raced', 'theirs');
 $browser->activate('Upload and replace');
-$browser->wait_text('dialog .error', 'raced: the key has just changed');
+$browser->wait_text('dialog .error', 'raced: the key has changed');
 is_deeply([ map { value($_) } 'crlf', 'b%26c%20100%25', 'nothing', 'raced' ], [ "new\r\n", $others{binary}, '', 'theirs' ], 'and replaces nothing else');
 is_deeply(attributes('crlf'), $before, 'the attributes stay');
 $browser->press('Escape');

@@ -12,6 +12,8 @@ export default function check({ splitLines, compare, merge, toEditor, fromEditor
     ['a\r\nb\r\n', 'a\nx\nb\n', 'a\r\nx\r\nb\r\n'],
     ['a\r\nb', 'a\nb\nc', 'a\r\nb\r\nc'],
     ['a\r\nb\nc\r', 'A\nB\nC\n', 'A\r\nB\nC\r'],
+    ['a\r\nb\n', 'a1\nb1\nnew\n', 'a1\r\nb1\nnew\n'],
+    ['a=1\r\nb=2\nc\n', 'a=3\nc\n', 'a=3\r\nc\n'],
     ['a\nb\r\nc\n', 'ab\nc\n', 'ab\r\nc\n'],
     ['a\r\nb\nc\n', 'b\nc\na\n', 'b\nc\na\r\n'],
     ['\ufeffa\r\n', 'x\na\n', '\ufeffx\r\na\r\n'],
@@ -40,6 +42,10 @@ export default function check({ splitLines, compare, merge, toEditor, fromEditor
     expect(['unedited', original], fromEditor(original, toEditor(original)), original);
     const [old, typed] = [randomText(['a', 'b', '\n', '\r\n']), randomText(['a', 'b', '\n'])];
     expect(['as typed', old, typed], toEditor(fromEditor(old, typed)), typed);
+    const numbered = splitLines(old).map((line, i) => `${'cdefghijklmnop'[i]}${line}`);
+    const edited = numbered.map((line) => line.replace(/^./, random(2) ? '$&' : '$&X')).join('');
+    const longer = fromEditor(numbered.join(''), `${toEditor(edited)}z\nz\n`);
+    expect(['edited and longer', numbered], longer.slice(0, edited.length), edited);
     const lines = splitLines(old);
     for (const { start, end, added } of compare(lines, splitLines(typed)).reverse()) {
       lines.splice(start, end - start, ...added);

@@ -58,7 +58,7 @@ async function send({ file, base, state }, signal) {
       signal,
       onProgress: (bytes) => (progress.value = bytes),
     });
-    if (!version) throw new Error('the key has just changed, so it was not replaced');
+    if (!version) throw new Error('the key has changed, so it was not replaced. Look at it again');
     state.replaceChildren('stored');
   } catch (error) {
     state.replaceChildren('failed');
@@ -71,16 +71,17 @@ async function send({ file, base, state }, signal) {
 
 /**
  * Shows which keys the files would create or replace, and then stores them one after another.
- * @param {File[]} files @param {(file: File) => Name} nameFor
+ * @param {File[]} files
+ * @param {Name | Stored} target a directory, or the version that the user has seen and replaces
  */
-export async function openUpload(files, nameFor) {
+export async function openUpload(files, target) {
   const dialog = new Dialog([`Upload ${counted(files.length, 'file')}`], 'Upload');
   const table = element('table', { className: 'uploads' });
   dialog.body.append(table);
   /** @type {Upload[]} */
   const waiting = [];
   for (const file of files) {
-    const name = nameFor(file);
+    const name = typeof target === 'string' ? target + nameOfText(file.name) : target.name;
     try {
       checkName(name);
       await file
@@ -89,7 +90,7 @@ export async function openUpload(files, nameFor) {
         .catch(() => {
           throw new Error('it is a directory, or cannot be read');
         });
-      const base = await read(name, { bytesMax: 1 });
+      const base = typeof target === 'string' ? await read(name, { bytesMax: 1 }) : target;
       const state = element(
         'td',
         base.version ? { className: 'degraded' } : {},

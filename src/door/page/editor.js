@@ -236,12 +236,15 @@ async function save(draft, base = draft.base) {
   }
   const text = fromEditor(draft.original, draft.typed);
   at('key-error').textContent = '';
+  const sent = draft.typed;
   notify();
   draft.isSaving = true;
   track(draft);
   try {
     const { stored, isSaved } = await store(base, text);
-    // The user may have typed on meanwhile, so `typed` stays.
+    // The user may have typed on meanwhile. Otherwise the editor shows what was stored, which can
+    // differ: a CR and an LF that have come together are one line end.
+    if (isSaved && draft.typed === sent) draft.typed = toEditor(text);
     Object.assign(
       draft,
       isSaved ? { base: stored, original: text, theirs: null } : { theirs: stored },

@@ -117,10 +117,40 @@ export function merge(base, mine, theirs) {
 export const toEditor = (text) => withLineFeeds(text.startsWith(BOM) ? text.slice(1) : text);
 
 /**
+ * Compares edited lines by characters, to find out which of their ends the user has left alone.
+ * @param {string[]} lines with their own ends @param {string[]} added which replace them
+ * @returns {(string | undefined)[]} for each added line, the end that it keeps
+ */
+function findKeptEnds(lines, added) {
+  if (new Set(lines.map(endOf)).size < 2) return [];
+  /** @type {string[]} */
+  const chars = lines.join('').match(/\r\n|[^]/g) ?? [];
+  const hunks = compare(chars.map(withLineFeeds), added.join('').split(''));
+  const ends = [];
+  let done = 0;
+  let line = 0;
+  for (const hunk of hunks) {
+    for (const char of chars.slice(done, hunk.start).filter(endOf)) {
+      ends.push(char);
+      line++;
+    }
+    const removed = chars.slice(hunk.start, hunk.end).filter(endOf);
+    const count = hunk.added.filter(endOf).length;
+    // Both halves of a split line have its end.
+    for (let i = 0; i < count; i++) ends.push(removed[0] ? undefined : endOf(lines[line]));
+    // If nothing is left of the following lines, they were deleted and not joined to this one.
+    if (removed[0] && count === 0 && endOf(chars[hunk.end])) chars[hunk.end] = removed[0];
+    line += removed.length;
+    done = hunk.end;
+  }
+  return ends.concat(chars.slice(done).filter(endOf));
+}
+
+/**
  * Returns the value to store, after the user has changed toEditor(original) into `typed`.
  *
- * The byte order mark stays, and so do the ends of lines that are unchanged or only moved. An
- * edited line gets the end of the line that it replaces, and a new one that of its neighbour.
+ * The byte order mark stays, and so do the ends of lines that are unchanged, edited or only moved.
+ * A new line gets the end of the line that it replaces, or else that of its neighbour.
  * @param {string} original @param {string} typed
  */
 export function fromEditor(original, typed) {
@@ -138,11 +168,12 @@ export function fromEditor(original, typed) {
   }
   for (const hunk of hunks) {
     const { start, end, added } = hunk;
+    const keptEnds = findKeptEnds(lines.slice(start, end), added);
     hunk.added = added.map((line, i) => {
       // Counted from the hunk's end, because two joined lines keep the second one's end.
       const replaced = start === end ? start - 1 : Math.max(start, end - added.length + i);
       const lineEnd = endOf(lines[replaced]) ?? endOf(lines[Math.max(0, replaced - 1)]) ?? '\n';
-      return removed.get(line)?.pop() ?? line.replace('\n', lineEnd);
+      return removed.get(line)?.pop() ?? line.replace('\n', keptEnds[i] ?? lineEnd);
     });
   }
   return mark + applyHunks(lines, hunks);

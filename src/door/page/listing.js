@@ -139,7 +139,7 @@ function drawPath(directory) {
       element('a', { href: linkTo({ directory: parts.slice(0, i + 1).join('') }) }, drawName(part)),
     ),
   );
-  at('delete-directory').hidden = !directory;
+  at('delete-directory').hidden = !directory || isInternal(directory);
 }
 
 /** @param {Place} place */

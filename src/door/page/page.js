@@ -1,6 +1,5 @@
 // The entry point of the web page: follows the URL, and connects the buttons and the shortcuts.
 // README.md describes the modules.
-import { nameOfText } from './bytes.js';
 import { pollCluster } from './cluster.js';
 import { openNewKey, openUpload } from './create.js';
 import { at, element, notify, typed } from './dom.js';
@@ -43,10 +42,7 @@ function chooseFiles(use, multiple) {
 }
 
 /** @param {File[]} files */
-function uploadIntoDirectory(files) {
-  const { directory } = currentPlace();
-  openUpload(files, (file) => directory + nameOfText(file.name));
-}
+const uploadIntoDirectory = (files) => openUpload(files, currentPlace().directory);
 
 /** Whether the keys are visible, and no dialog covers them. */
 const canAct = () => !at('keys').hidden && !document.querySelector('dialog[open]');
@@ -56,7 +52,7 @@ at('upload').onclick = () => chooseFiles(uploadIntoDirectory, true);
 at('delete-directory').onclick = () => openDeleteDirectory(currentPlace().directory);
 at('replace').onclick = () => {
   const stored = openVersion();
-  if (stored) chooseFiles((files) => openUpload(files, () => stored.name), false);
+  if (stored) chooseFiles((files) => openUpload(files, stored), false);
 };
 at('delete').onclick = () => {
   const stored = openVersion();
