@@ -58,7 +58,7 @@ show "psql -X -c \"INSERT INTO kv (key, value) VALUES ('tour/row', 'from SQL')\"
 show "cairn get tour/row; echo"
 
 echo
-echo "== Read a key over HTTP. The status page is at $CAIRN_URL/"
+echo "== Read a key over HTTP. The web page is at $CAIRN_URL/"
 # shellcheck disable=SC2016 # the command is shown with its variable unexpanded
 show 'curl -sS $CAIRN_URL/v1/kv/tour/hello; echo'
 

@@ -1,6 +1,6 @@
 #!/usr/bin/perl
 # Shows the age of the last backup, a silent backup and a standby's lag in `cairn health`, the metrics
-# and the status page. CAIRN_PICTURES=DIR saves screenshots.
+# and the web page. CAIRN_PICTURES=DIR saves screenshots.
 #
 # Tier: gate
 use strict;

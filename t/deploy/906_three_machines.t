@@ -192,7 +192,7 @@ like(on_db1('cairn status'), qr/\A(?!.*db5)/s, 'the cluster has not admitted it'
 
 # --- Routine work
 
-follow($MONITORING, 'Check the cluster', 'Probes and metrics', 'Open the status page');
+follow($MONITORING, 'Check the cluster', 'Probes and metrics', 'Open the web page');
 SKIP: {
     if (system('command -v prometheus >/dev/null') != 0) {
         @steps = grep { $_->{page} ne $MONITORING } @steps;

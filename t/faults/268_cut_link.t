@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# Shows that `cairn health`, /readyz and the status page's data distinguish a cut link from a lost
+# Shows that `cairn health`, /readyz and the web page's data distinguish a cut link from a lost
 # majority, and name the nodes. Each node runs in its own network namespace, and the test drops
 # packets between them.
 #
@@ -38,7 +38,7 @@ becomes(sub { get($_->[0], '/readyz') }, qr/^ok\nwarning: n$_->[0] cannot reach 
 is(get(3, '/readyz'), "ok\n200", 'n3 has nothing to report');
 like(($cluster->cairn('status'))[1], qr/^n1 .* cannot reach n2$/m, 'cairn status names the peer');
 becomes(sub { my $page = page(3); join ': ', $page->{status}, map { $_->{trouble} } @{ $page->{troubles} } },
-    qr/^degraded: n1 and n2 cannot reach each other$/, 'the status page agrees');
+    qr/^degraded: n1 and n2 cannot reach each other$/, 'the web page agrees');
 
 cut(1, 3);
 becomes(\&health, qr/^1 degraded[^\n]*\nn1 cannot reach n2, n3;/, 'one node cut off: still degraded');

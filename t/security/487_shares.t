@@ -187,7 +187,7 @@ subtest 'what a user sees' => sub {
     my $alice = $site->begin('alice', 'watches', 1);
     wait_until('the metrics', sub { $site->http('root', '/metrics') =~ /^cairn_user_held\{user="alice",resource="watches"\} 1$/m });
     like($site->http('root', '/metrics'), qr/^cairn_user_writes_total\{user="bob"\} [1-9]/m, 'root sees all users in the metrics');
-    like($site->http('root', '/v1/status'), qr/^(?=.*"name":"alice").*"name":"bob"/, 'and on the status page');
+    like($site->http('root', '/v1/status'), qr/^(?=.*"name":"alice").*"name":"bob"/, 'and on the web page');
     for my $seen ($site->http('bob', '/v1/status'), $site->http('bob', '/metrics'),
         map { $site->must('bob', @$_) } [qw(clients)], [qw(status -o json)], [qw(top)]) {
         ok($seen =~ /\bbob\b/ && $seen !~ /\balice\b|\broot\b/, 'bob sees only himself') or diag $seen;
