@@ -1171,8 +1171,7 @@ const struct ctl_command ctl_commands[] = {
             "such as long paths, reserved names, ACLs and huge files, and then exits with 1. If it "
             "is interrupted, repeat it.",
         .examples = {
-            "cairn import --check --prefix volumes/app/ /mnt/nfs/app",
-            "consul kv export | cairn import -",
+            "cairn import --check --prefix volumes/app/ .",
             "cairn import --prefix staging/ config.csv",
         },
     },
