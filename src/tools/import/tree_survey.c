@@ -131,9 +131,12 @@ static int check_root(struct target *target)
 static int scan_prefix(struct survey *survey)
 {
     struct target *target = survey->target;
+    /* Following a hard link would cost a round trip. Its file is stored again in any case, so the
+     * size does not matter. */
     struct cairn_scan_options options = { .prefix = target->prefix.data,
                                           .prefix_size = target->prefix.size,
                                           .meta_only = true,
+                                          .references = true,
                                           .page_entries = PAGE_ENTRIES };
     struct cairn_scan *scan;
     struct cairn_entry entry;

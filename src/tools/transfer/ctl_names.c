@@ -28,13 +28,18 @@ struct named {
     struct cairn_request *writes;
     size_t write_count;
     const struct cairn_request *release;
-    struct replaced *replaced; /* one for each put */
+    struct replaced *replaced;
+    size_t replaced_count;
     struct cairn_check *checks;
     size_t check_count;
 };
 
-/* The keys that show whether the file that a put replaces is locked. */
+/* A file that a put replaces, and the keys that show whether it is locked. */
 struct replaced {
+    struct span key;
+    bool is_link;
+    bool is_skipped; /* its inode is gone, or the user may not read it */
+    struct cairn_meta file;
     char inode[CAIRN_CONTENT_KEY_BYTES];
     char table[INTERNAL_KEY_BYTES];
 };
@@ -114,14 +119,78 @@ static int ask_counts(struct ctl *ctl, struct named *named)
 
 /* --- Locks */
 
-static int read_meta(struct ctl *ctl, const char *key, struct cairn_meta *meta)
+/* Lists the files that have or get hard links. Their keys are about to lead to other files, which a
+ * second host could lock. */
+static void list_replaced(struct named *named, const struct cairn_request *puts,
+                          const struct cairn_meta *there, size_t count)
 {
-    struct cairn_request get = { .verb = CAIRN_GET_META, .key = key, .key_size = strlen(key) };
-    struct cairn_result result = { 0 };
-    int status = cairn_call(ctl_open(ctl), &get, &result);
-    *meta = result.meta;
-    cairn_result_free(&result);
+    for (size_t i = 0; i < count; i++) {
+        bool is_link = there[i].attributes.form == CAIRN_NAME;
+        if (there[i].version == 0 || !(is_link || puts[i].attributes.form == CAIRN_NAME)) {
+            continue;
+        }
+        struct replaced *replaced = &named->replaced[named->replaced_count++];
+        *replaced = (struct replaced){ .key = span_of(puts[i].key, puts[i].key_size),
+                                       .is_link = is_link,
+                                       .file = there[i] };
+        if (is_link) {
+            cairn_content_key(&there[i], replaced->inode);
+        }
+    }
+}
+
+static struct cairn_request ask_meta(const char *key)
+{
+    return (struct cairn_request){ .verb = CAIRN_GET_META, .key = key, .key_size = strlen(key) };
+}
+
+/* Sends the lookups together. Returns the first status that is neither an answer nor a denial. */
+static int read_metas(struct ctl *ctl, const struct cairn_request *asks, size_t count,
+                      struct cairn_result *found)
+{
+    if (count == 0 || cairn_call_many(ctl_open(ctl), asks, count, found) == 0) {
+        return 0;
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (!err_is_answer(found[i].status) && found[i].status != CAIRN_DENIED) {
+            return found[i].status;
+        }
+    }
+    return 0;
+}
+
+static int read_inodes(struct ctl *ctl, struct named *named, struct cairn_request *asks,
+                       struct cairn_result *found)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < named->replaced_count; i++) {
+        if (named->replaced[i].is_link) {
+            asks[count++] = ask_meta(named->replaced[i].inode);
+        }
+    }
+    int status = read_metas(ctl, asks, count, found);
+    for (size_t i = 0; i < named->replaced_count; i++) {
+        struct replaced *replaced = &named->replaced[i];
+        if (replaced->is_link) {
+            replaced->is_skipped = found->status != 0;
+            replaced->file = found->meta;
+            cairn_result_free(found++);
+        }
+    }
     return status;
+}
+
+/* See fuse/file/lock_place.c. */
+static void find_table(struct ctl *ctl, struct replaced *replaced)
+{
+    char list[XATTR_KEY_BYTES];
+    struct span place = replaced->is_link ? span_of_string(replaced->inode) : replaced->key;
+    if (xattr_id(&replaced->file) != 0) {
+        xattr_key(xattr_id(&replaced->file), list);
+        place = span_of_string(list);
+    }
+    internal_key_of_place(place, replaced->table);
+    file_access_note_lock_place(ctl_open(ctl), place.data, place.size);
 }
 
 static void add_check(struct named *named, const char *key, uint64_t version)
@@ -133,60 +202,61 @@ static void add_check(struct named *named, const char *key, uint64_t version)
                               .version = version };
 }
 
-/* The key is about to lead to another file, which a second host could lock. Returns NAMES_LOCKED if
- * its present file has a lock table (fuse/file/lock_place.c). The transaction checks that again. */
-static int require_unlocked(struct ctl *ctl, struct named *named, struct span key,
-                            const struct cairn_meta *there, struct replaced *replaced)
+/* Makes the transaction check that the file is still not locked. */
+static void add_lock_checks(struct named *named, const struct replaced *replaced)
 {
-    struct cairn_meta file = *there, table;
-    char list[XATTR_KEY_BYTES];
-    bool is_link = there->attributes.form == CAIRN_NAME;
-    int status = 0;
-    if (is_link) {
-        cairn_content_key(there, replaced->inode);
-        key = span_of_string(replaced->inode);
-        status = read_meta(ctl, replaced->inode, &file);
-    }
-    if (status != 0) {
-        return status == CAIRN_NOT_FOUND || status == CAIRN_DENIED ? 0 : status;
-    }
-    if (xattr_id(&file) != 0) {
-        xattr_key(xattr_id(&file), list);
-        key = span_of_string(list);
-    }
-    internal_key_of_place(key, replaced->table);
-    file_access_note_lock_place(ctl_open(ctl), key.data, key.size);
-    status = read_meta(ctl, replaced->table, &table);
-    if (status != CAIRN_NOT_FOUND) {
-        return status == 0 ? NAMES_LOCKED : status == CAIRN_DENIED ? 0 : status;
-    }
     add_check(named, replaced->table, 0);
-    if (is_link && xattr_id(&file) == 0) { /* a first lock changes the inode */
-        add_check(named, replaced->inode, file.version);
+    if (replaced->is_link && xattr_id(&replaced->file) == 0) { /* a first lock changes the inode */
+        add_check(named, replaced->inode, replaced->file.version);
     }
-    return 0;
 }
 
-static int require_all_unlocked(struct ctl *ctl, struct named *named,
-                                const struct cairn_request *puts, const struct cairn_meta *there,
-                                size_t count)
+static int refuse_locked(struct span key)
 {
-    int status = 0;
-    for (size_t i = 0; i < count && status == 0; i++) {
-        struct span key = span_of(puts[i].key, puts[i].key_size);
-        char text[100];
-        if (there[i].version != 0 &&
-            (there[i].attributes.form == CAIRN_NAME || puts[i].attributes.form == CAIRN_NAME)) {
-            status = require_unlocked(ctl, named, key, &there[i], &named->replaced[i]);
-        }
-        if (status == NAMES_LOCKED) {
-            ctl_fail(CAIRN_EXISTS,
-                     "cannot replace %s: it is locked, and a file that has or gets hard links "
-                     "would lose its lock; release the lock and run the command again (if its "
-                     "holder is gone, lock and unlock the file once)",
-                     ctl_escape(key.data, key.size, text, sizeof text));
+    char text[100];
+    ctl_fail(CAIRN_EXISTS,
+             "cannot replace %s: it is locked, and a file that has or gets hard links "
+             "would lose its lock; release the lock and run the command again (if its "
+             "holder is gone, lock and unlock the file once)",
+             ctl_escape(key.data, key.size, text, sizeof text));
+    return NAMES_LOCKED;
+}
+
+static int read_tables(struct ctl *ctl, struct named *named, struct cairn_request *asks,
+                       struct cairn_result *found)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < named->replaced_count; i++) {
+        if (!named->replaced[i].is_skipped) {
+            find_table(ctl, &named->replaced[i]);
+            asks[count++] = ask_meta(named->replaced[i].table);
         }
     }
+    int status = read_metas(ctl, asks, count, found);
+    for (size_t i = 0; i < named->replaced_count; i++) {
+        const struct replaced *replaced = &named->replaced[i];
+        if (replaced->is_skipped) {
+            continue;
+        }
+        if (status == 0 && found->status == 0) {
+            status = refuse_locked(replaced->key);
+        } else if (found->status == CAIRN_NOT_FOUND) {
+            add_lock_checks(named, replaced);
+        }
+        cairn_result_free(found++);
+    }
+    return status;
+}
+
+/* Returns NAMES_LOCKED if a replaced file has a lock table. It takes two round trips in all. */
+static int require_unlocked(struct ctl *ctl, struct named *named)
+{
+    struct cairn_request *asks = mem_alloc((named->replaced_count + 1) * sizeof *asks);
+    struct cairn_result *found = mem_alloc((named->replaced_count + 1) * sizeof *found);
+    int status = read_inodes(ctl, named, asks, found);
+    status = status ? status : read_tables(ctl, named, asks, found);
+    mem_free(asks);
+    mem_free(found);
     return status;
 }
 
@@ -332,7 +402,8 @@ int names_put(struct ctl *ctl, const struct cairn_request *puts, const struct ca
         add_change(&named, &there[i].attributes, -1);
     }
     sum_up(&named);
-    status = status ? status : require_all_unlocked(ctl, &named, puts, there, count);
+    list_replaced(&named, puts, there, count);
+    status = status ? status : require_unlocked(ctl, &named);
     status = status ? status : ask_counts(ctl, &named);
     if (status == 0) {
         add_puts(&named, puts, there, count);
