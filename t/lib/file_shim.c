@@ -5,6 +5,7 @@
  *                       EIO. An rclone mount behaves like that if the upload fails
  *   SHIM_SPOIL_CLOSE=N  the Nth such close changes the file's last byte, and succeeds
  *   SHIM_STOP_AT=BYTES  the process stops itself when write, fwrite or fread first passes BYTES
+ *   SHIM_STOP_LASTS=S   after that stop, time(2) is S seconds ahead
  *   SHIM_LOG=PATH       gets a line for each such close, and for each fsync and rename
  *
  * The library replaces fclose too, because the C library calls its own close directly. */
@@ -20,6 +21,7 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <time.h>
 #include <unistd.h>
 
 #define NEXT(function) ((__typeof__(&(function)))dlsym(RTLD_NEXT, #function))
@@ -129,9 +131,19 @@ int rename(const char *old, const char *new)
     return NEXT(rename)(old, new);
 }
 
+static atomic_bool has_stopped;
+
+time_t time(time_t *timer)
+{
+    time_t now = NEXT(time)(NULL) + (has_stopped ? setting("SHIM_STOP_LASTS") : 0);
+    if (timer) {
+        *timer = now;
+    }
+    return now;
+}
+
 static void stop_if_due(int fd)
 {
-    static atomic_bool has_stopped;
     char path[PATH_MAX];
     int saved = errno;
     long offset = setting("SHIM_STOP_AT");

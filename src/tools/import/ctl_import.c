@@ -59,7 +59,7 @@ static int store_name(struct import *import, const struct table_row *row, struct
     snprintf(id, sizeof id, "%016llx", (unsigned long long)row->link);
     const json_t *first = json_object_get(import->links, id);
     bool is_same = first && (uint64_t)json_integer_value(first) == hash;
-    int exit_code = row->xattrs && !is_same ? xattrs_store(import->ctl, row->xattrs, put) : 0;
+    int exit_code = row->xattrs && !is_same ? xattrs_store(import->ctl, row->xattrs, put, true) : 0;
     if (exit_code || (first && !is_same)) {
         return exit_code ? exit_code : load_put(&import->load, put);
     }
@@ -104,7 +104,7 @@ static int store(struct import *import, const struct table_row *row)
     if (row->link && may_have_names) { /* directories and keys with a TTL cannot have hard links */
         exit_code = store_name(import, row, &put);
     } else {
-        exit_code = row->xattrs ? xattrs_store(import->ctl, row->xattrs, &put) : 0;
+        exit_code = row->xattrs ? xattrs_store(import->ctl, row->xattrs, &put, true) : 0;
         exit_code = exit_code ? exit_code : load_put(&import->load, &put);
     }
     import->open_line = exit_code == 0 && import->load.batch.count == 0 ? 0 : import->open_line;

@@ -46,7 +46,7 @@ static int add_object(struct mput *mput, const json_t *object, const char *what,
         int code = table_take_attributes(object, &put->attributes, &xattrs, &wrong);
         table_warn_unknown(object, number, &mput->unknown_fields);
         exit_code = code ? ctl_usage("%s %llu: %s", what, (unsigned long long)number, wrong.text)
-                    : xattrs ? xattrs_store(mput->ctl, xattrs, put)
+                    : xattrs ? xattrs_store(mput->ctl, xattrs, put, false)
                              : 0;
     } else {
         exit_code = ctl_usage("%s %llu is not an object with key and value", what,

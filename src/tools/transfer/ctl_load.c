@@ -14,7 +14,6 @@
 #include <string.h>
 #include <sys/random.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/check.h"
@@ -26,11 +25,11 @@
 #include "client/history/sequence_key.h"
 #include "client/large/client_upload.h"
 #include "client/versions.h"
-#include "tools/watch/ctl_follow.h"
 #include "tools/transfer/ctl_names.h"
+#include "tools/transfer/retry.h"
 #include "tools/transfer/xattrs.h"
 
-enum { RETRY_S = 60, PAUSE_US = 200 * 1000, FILE_MODE = 0644 };
+enum { FILE_MODE = 0644 };
 enum { RIGHTS = CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID };
 /* A user may create linked inodes only in a transaction that is sent in one piece. */
 enum { CONTENTS_BYTES_MAX = 4 << 20 };
@@ -49,11 +48,6 @@ void load_begin(struct load *load, struct ctl *ctl)
     *load = (struct load){ .ctl = ctl, .numbers = draw_number() };
     batch_init(&load->batch);
     batch_init(&load->contents);
-}
-
-static bool may_repeat(int status)
-{
-    return cairn_error(status)->is_retryable || status == CAIRN_UNKNOWN_OUTCOME;
 }
 
 /* --- Existing keys */
@@ -275,7 +269,7 @@ static int sort_out(struct load *load, size_t count, size_t *wrong)
     size_t left = 0;
     for (size_t i = 0; i < count; i++) {
         int status = batch->results[i].status;
-        if (status != 0 && !may_repeat(status) && status != CAIRN_EXISTS) { /* see is_spared */
+        if (status != 0 && !retry_may_help(status) && status != CAIRN_EXISTS) { /* see is_spared */
             *wrong = i;
             return status;
         }
@@ -319,9 +313,9 @@ static int send_batch(struct load *load, size_t *wrong)
 int load_flush(struct load *load)
 {
     struct batch *batch = &load->batch;
-    time_t until = time(NULL) + RETRY_S;
+    struct retry retry = { 0 };
     while (batch->count > 0) {
-        size_t wrong;
+        size_t wrong, count_before = batch->count;
         int status = send_batch(load, &wrong);
         if (status == NAMES_LOCKED) {
             return cairn_error(CAIRN_EXISTS)->exit_code;
@@ -330,11 +324,11 @@ int load_flush(struct load *load)
             const struct cairn_request *request = &batch->requests[wrong];
             return ctl_fail_key(load->ctl, status, request->key, request->key_size);
         }
-        if (status != 0 && (!may_repeat(status) || follow_is_over() || time(NULL) > until)) {
-            return ctl_fail_last(load->ctl, status);
+        if (batch->count < count_before) {
+            retry = (struct retry){ 0 };
         }
-        if (status != 0) {
-            usleep(PAUSE_US);
+        if (status != 0 && !retry_after(&retry, status)) {
+            return ctl_fail_last(load->ctl, status);
         }
     }
     batch_clear(batch);
@@ -453,7 +447,7 @@ static int put_large(struct load *load, const struct cairn_request *put,
                      const struct cairn_request *inode, struct load_reader *reader)
 {
     int exit_code = load_flush(load);
-    time_t until = time(NULL) + RETRY_S;
+    struct retry retry = { 0 };
     while (exit_code == 0) {
         struct upload *upload = NULL;
         int status = put_over(load, put, inode, reader, &upload);
@@ -466,12 +460,10 @@ static int put_large(struct load *load, const struct cairn_request *put,
             exit_code = reader->exit_code;
         } else if (status == NAMES_LOCKED) {
             exit_code = cairn_error(CAIRN_EXISTS)->exit_code;
-        } else if (!may_repeat(status)) {
+        } else if (!retry_may_help(status)) {
             exit_code = ctl_fail_key(load->ctl, status, put->key, put->key_size);
-        } else if (follow_is_over() || time(NULL) > until) {
+        } else if (!retry_after(&retry, status)) {
             exit_code = ctl_fail_last(load->ctl, status);
-        } else {
-            usleep(PAUSE_US);
         }
         client_upload_end(ctl_open(load->ctl), upload); /* last: it changes the error text */
     }
@@ -540,14 +532,13 @@ static int try_sequence(struct cairn *cairn, struct cairn_request put)
 
 static int put_sequence(struct load *load, const struct cairn_request *put)
 {
-    time_t until = time(NULL) + RETRY_S;
+    struct retry retry = { 0 };
     int status;
     while ((status = try_sequence(ctl_open(load->ctl), *put)) != 0) {
         bool is_overtaken = status == CAIRN_CONDITION_FAILED || status == CAIRN_EXISTS;
-        if (!(is_overtaken || may_repeat(status)) || follow_is_over() || time(NULL) > until) {
+        if (!retry_after(&retry, is_overtaken ? CAIRN_ABORTED : status)) {
             return ctl_fail_key(load->ctl, status, put->key, put->key_size);
         }
-        usleep(is_overtaken ? 0 : PAUSE_US);
     }
     load->stored++;
     return 0;

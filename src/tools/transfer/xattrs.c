@@ -5,6 +5,8 @@
 #include <string.h>
 #include <sys/random.h>
 
+#include "tools/transfer/retry.h"
+
 enum { ATTEMPTS_MAX = 32 };
 
 bool xattrs_is_record(const void *key, size_t key_size)
@@ -146,19 +148,7 @@ static int store_list(struct ctl *ctl, const struct cairn_request *put, struct c
     return status;
 }
 
-int xattrs_store(struct ctl *ctl, const json_t *xattrs, struct cairn_request *put)
-{
-    size_t size;
-    uint8_t *bytes = to_list(xattrs, &size);
-    if (!bytes) {
-        return ctl_usage("xattrs: a value is neither text nor {\"value_b64\": …}");
-    }
-    int exit_code = xattrs_store_list(ctl, span_of(bytes, size), put);
-    free(bytes);
-    return exit_code;
-}
-
-int xattrs_store_list(struct ctl *ctl, struct span list, struct cairn_request *put)
+static int store_packed(struct ctl *ctl, struct span list, struct cairn_request *put, bool retries)
 {
     const struct cairn_request record = {
         .verb = CAIRN_PUT,
@@ -167,7 +157,11 @@ int xattrs_store_list(struct ctl *ctl, struct span list, struct cairn_request *p
         .attributes = { .mask = CAIRN_ATTR_FLAGS, .flags = CAIRN_FLAG_DIRECTORY },
     };
     uint32_t id;
-    int status = store_list(ctl, put, record, &id);
+    struct retry retry = { 0 };
+    int status;
+    do {
+        status = store_list(ctl, put, record, &id);
+    } while (status != 0 && retries && retry_after(&retry, status));
     if (status != 0) {
         return ctl_fail_last(ctl, status);
     }
@@ -175,6 +169,23 @@ int xattrs_store_list(struct ctl *ctl, struct span list, struct cairn_request *p
         (put->attributes.mask & CAIRN_ATTR_FLAGS ? put->attributes.flags : 0) | id;
     put->attributes.mask |= CAIRN_ATTR_FLAGS;
     return 0;
+}
+
+int xattrs_store(struct ctl *ctl, const json_t *xattrs, struct cairn_request *put, bool retries)
+{
+    size_t size;
+    uint8_t *bytes = to_list(xattrs, &size);
+    if (!bytes) {
+        return ctl_usage("xattrs: a value is neither text nor {\"value_b64\": …}");
+    }
+    int exit_code = store_packed(ctl, span_of(bytes, size), put, retries);
+    free(bytes);
+    return exit_code;
+}
+
+int xattrs_store_list(struct ctl *ctl, struct span list, struct cairn_request *put)
+{
+    return store_packed(ctl, list, put, true);
 }
 
 int xattrs_clear(struct ctl *ctl, uint32_t id)

@@ -22,9 +22,10 @@ bool xattrs_take_id(const void *key, size_t key_size, uint32_t *id);
 int xattrs_read(struct ctl *ctl, const struct cairn_meta *meta,
                 const struct cairn_snapshot *snapshot, json_t **out);
 /* Stores the attributes for the put's key, replacing any that it had, and makes the put refer to
- * them. Returns 0, or prints an error and returns the exit code. */
-int xattrs_store(struct ctl *ctl, const json_t *xattrs, struct cairn_request *put);
-/* Does the same with an already packed list. */
+ * them. With `retries`, it waits for unavailable nodes as the loader does (retry.h). Returns 0, or
+ * prints an error and returns the exit code. */
+int xattrs_store(struct ctl *ctl, const json_t *xattrs, struct cairn_request *put, bool retries);
+/* Does the same with an already packed list, and always retries. */
 int xattrs_store_list(struct ctl *ctl, struct span list, struct cairn_request *put);
 /* Removes all attributes from the record with this id. Returns 0 or a status. */
 int xattrs_clear(struct ctl *ctl, uint32_t id);

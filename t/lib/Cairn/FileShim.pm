@@ -32,7 +32,7 @@ sub with_shim {
 sub start_held {
     my ($cluster, $files, $bytes, @words) = @_;
     my $command = with_shim({ FILES => $files, STOP_AT => $bytes },
-        sub { Cairn::Standby->start($cluster, qw(--timeout 60s), @words) });
+        sub { Cairn::Standby->start($cluster, (grep { $_ eq '--timeout' } @words) ? () : qw(--timeout 60s), @words) });
     wait_until('the command to stop itself', sub {
         croak "the command has ended:\n", $command->output if defined $command->result;
         open my $stat, '<', "/proc/$command->{pid}/stat" or croak "stat: $!";

@@ -1,0 +1,32 @@
+/* See retry.h. */
+#include "tools/transfer/retry.h"
+
+#include <unistd.h>
+
+#include "client/cairn.h"
+#include "tools/watch/ctl_follow.h"
+
+enum {
+    RETRY_S = 60,
+    ATTEMPTS_MIN = 3, /* one attempt at a large value can outlast RETRY_S */
+    PAUSE_US = 200 * 1000,
+};
+
+bool retry_may_help(int status)
+{
+    return cairn_error(status)->is_retryable || status == CAIRN_UNKNOWN_OUTCOME;
+}
+
+bool retry_after(struct retry *retry, int status)
+{
+    time_t now = time(NULL);
+    if (retry->failures++ == 0) {
+        retry->since = now;
+    }
+    if (!retry_may_help(status) || follow_is_over() ||
+        (retry->failures >= ATTEMPTS_MIN && now > retry->since + RETRY_S)) {
+        return false;
+    }
+    usleep(PAUSE_US);
+    return true;
+}
