@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that `cairn import` reads back what real Consul and etcd have exported (exports/record made
 # the samples), however the file was saved again. What it cannot store is named, and nothing stores
-# base64 in place of a value.
+# base64 in place of a value without saying so.
 #
 # Tier: gate, sanitized
 use strict;
@@ -12,6 +12,7 @@ use File::Temp qw(tempdir);
 use JSON::PP qw(decode_json);
 use MIME::Base64 qw(decode_base64 encode_base64);
 use Cairn::Cluster qw(bin free_ports run_command);
+use Cairn::Mount qw(write_bytes);
 use Cairn::Pages qw(read_page);
 
 my $keys    = do './t/backup/exports/keys.pl' or die;
@@ -51,6 +52,15 @@ sub refuses {
     like(join(' ', (import_text($text, @options))[0, 2]), qr/^2 .*$why/s, "$name is refused");
 }
 
+# Runs `cat FILE | cairn …` as a job on a terminal. Returns the exit code and the output.
+sub typed {
+    my ($text, @words) = @_;
+    my $file = tempdir(CLEANUP => 1) . '/input';
+    write_bytes($file, $text);
+    local @ENV{qw(SHELL CAIRN_ENDPOINTS)} = ('/bin/bash', $cluster->endpoints);
+    return join ' ', (run_command([ 'script', '-qec', "set -m; cat $file | ${\ bin('cairn')} @words; exit \$?", '/dev/null' ]))[ 0, 1 ];
+}
+
 sub consul { my %in = @_; return JSON::PP->new->canonical->encode([ map { { key => $_, flags => 0, value => encode_base64($in{$_}, '') } } sort keys %in ]) }
 
 # --- Real exports, also saved again
@@ -85,13 +95,15 @@ my %lines = (consul => join('', map {"$_\n"} $export{consul} =~ s/\n\s*//gr =~ /
     etcd => join '', map {"$_\n"} $export{etcd} =~ /(\{"key".*?\})/g);
 for my $format (qw(consul etcd)) {
     takes($lines{$format}, $wanted{$format}, "$format: as lines", '--format', $format);
-    refuses($lines{$format}, "--format $format", "$format: lines without the format", @$_) for [], [qw(--format jsonl)];
-    for my $case ([ json => $export{$format} ], [ jsonl => $lines{$format} ]) {
-        like(join(' ', (cairn('mput', '--format', $case->[0], { input => $case->[1] }))[0, 2]), qr/^2 .*--format $format/s, "$format: mput refuses $case->[0]");
-    }
+    like(typed($lines{$format}, @$_), qr/^2 .*--format $format/s, "$format: @$_ refuses the lines")
+        for [qw(import -)], [qw(import --format jsonl -)], [qw(mput --format jsonl)];
+    like(typed($export{$format}, qw(mput --format json)), qr/^2 .*--format $format/s, "$format: mput refuses the export");
 }
-like(join(' ', (cairn(qw(mput --format json), { input => consul(pool => 5) }))[0, 2]), qr/^2 .*base64/, 'also if all numbers are small');
+like(typed(consul(pool => 5), qw(mput --format json)), qr/^2 .*base64/, 'also if all numbers are small');
 is((cairn('get', 'pool'))[0], 3, '... and stores nothing');
+my $decoded = qq({"key":"a","flags":0,"value":"true"}\n{"key":"shop/db1","create_revision":2,"mod_revision":2,"value":"5432"}\n);
+takes($decoded, { a => 'true', 'shop/db1' => 5432 }, 'a script may have decoded the entries');
+like(join(' ', (cairn(qw(mput --format jsonl), { input => $decoded }))[0, 2]), qr/^0 .*warning: .*base64/, '... and gets a warning');
 takes(qq({"key":"a","flags":1,"value":"not base64"}\n{"header":{},"key":"b","value":"2"}\n), { a => 'not base64', b => 2 }, 'rows that only resemble an entry');
 
 # --- etcd's leases, pages and leading slash

@@ -38,8 +38,9 @@ is(on_terminal('cairn ls .cairn-x'), "0 .cairn-xattrs/\n", 'or a prefix');
 is(piped('cairn ls'), $all, 'a script gets them');
 
 mkdir "$temp/$_" for qw(site a);
-like(piped('cairn sync --once ./site web/'), qr/^2 .*only downloads.*cairn import/, 'sync refuses an upload');
+like(on_terminal('exec cairn sync --once ./site web/'), qr/^2 .*only downloads.*cairn import/, 'sync refuses an upload');
 ok(!-e "$temp/web", 'and creates nothing');
+like(piped('cairn sync --once ./site mirror'), qr/^0 cairn: warning: .*only downloads/, 'a script gets a warning');
 like(piped('cairn sync --once site web'), qr/^0 cairn: warning: .*only downloads/, 'what may be a prefix gets a warning');
 unlike(piped($_), qr/^[^0]|downloads/, "but not: $_")
     for 'cairn sync --once site site', 'cairn sync --once a copy', 'cairn sync --once -- ./site other';

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Every command with a prefix takes a path on a mount. One that changes or grants keys needs an answer
-# on a terminal, or --path. A prefix that only looks like a path stays what it is.
+# Every command with a prefix takes a path on a mount, at a prompt or with --path. One that changes or
+# grants keys needs an answer. A prefix that only looks like a path stays what it is, above all in a
+# script that was written for 0.3.0.
 #
 # Tier: gate
 use strict;
@@ -22,39 +23,39 @@ $ENV{CAIRN_ENDPOINTS} = $cluster->endpoints;
 # Runs a script in the mount, and returns all that it prints.
 sub sh { return (run_command([ 'bash', '-ec', "exec 2>&1; cd $root; $_[0]" ], timeout => 120))[1] }
 
+# The same on a terminal, by a shell that runs its commands as jobs.
+sub typed {
+    local @ENV{qw(SHELL LINE)} = ('/bin/sh', "set -m; cd $root; $_[0]; :");
+    return (run_command([ 'script', '-qec', 'bash -ec "$LINE"', '/dev/null' ], input => $_[1] // '', timeout => 120))[1] =~ s/\r//gr;
+}
+
 is(sh(q(mkdir team old; echo '{"n":1}' >team/a; echo x >old/b)), '', 'files');
-like(sh("cairn quota set $root/team --bytes 1KiB"), qr{ app/team/\n\z}, 'quota set');
+like(typed("cairn quota set $root/team --bytes 1KiB"), qr{ app/team/\n\z}, 'quota set');
 like(sh('head -c 2K /dev/zero | cairn put app/team/big'), qr/ERR_QUOTA/, 'which applies');
-like(sh('cd team; cairn du .'), qr{ app/team/\n\z}, 'du');
-like(sh('cairn index create ./team n; cairn index list app/'), qr{app/team/}, 'index create');
+like(typed('cd team; cairn du .'), qr{ app/team/\n\z}, 'du');
+like(typed('cairn index create ./team n; cairn index list app/'), qr{app/team/}, 'index create');
 sh("cairn user add root --admin --save $scratch/root");
 $ENV{CAIRN_TOKEN_FILE} = "$scratch/root";
 sh('cairn user add ann --no-token --read x/');
 
-# Runs a command in the mount on a terminal, and types the answer.
-sub answer {
-    my ($command, $answer) = @_;
-    my ($exit, $out) = run_command([ 'script', '-qec', "cd $root; $command", '/dev/null' ], input => "$answer\n");
-    return $out =~ s/\r//gr . "exit $exit\n";
-}
-
-sub refused { return like(sh("cairn $_[0] || echo exit \$?"), qr{$_[1].*\nexit 2\n\z}s, "refused: $_[0]") }
+sub answer  { return typed("$_[0] && echo exit 0 || echo exit \$?", "$_[1]\n") }
+sub refused { return like(typed("cairn $_[0] </dev/null || echo exit \$?"), qr{$_[1].*\nexit 2\n\z}s, "refused: $_[0]") }
 sub keys_of { return sh("cairn ls -R -- $_[0]") =~ s/\n/ /gr }
 
 subtest 'commands that read' => sub {
     my $note = qr{\Acairn: \S+ stands for the prefix "app/old/"\n};
-    like(sh($_), qr{$note.*app/old/b\b}s, $_)
-        for 'cairn ls ./old', 'cd old; cairn ls .', "cairn scan $root/old/", 'cairn export - ./old',
+    like(typed($_), qr{$note.*app/old/b\b}s, $_)
+        for 'cairn ls ./old', 'cd old; cairn ls . | cat', "cairn scan $root/old/", 'cairn export - ./old',
         'cairn watch --initial -n 2 ./old';
-    like(sh("cairn sync --once ./old $scratch/copy; cat $scratch/copy/b"), qr{${note}x\n\z}, 'sync');
+    like(typed("cairn sync --once ./old $scratch/copy; cat $scratch/copy/b"), qr{${note}x\n\z}, 'sync');
     is(sh('cairn ls --path old'), "app/old/\napp/old/b\n", '--path takes any spelling');
-    like(sh('mkdir gone; touch gone/g; cairn snapshot create s >/dev/null; rm -r gone; cairn ls --at s ./gone'),
+    like(typed('mkdir gone; touch gone/g; cairn snapshot create s >/dev/null; rm -r gone; cairn ls --at s ./gone | cat'),
         qr{^app/gone/g$}m, 'a deleted directory');
     refused("watch $root/never/", 'no such directory');
     refused('ls ./old/b', 'is not a directory');
 };
 
-subtest 'a script must pass --path to change something' => sub {
+subtest 'a change needs an answer or --path' => sub {
     sh("cairn backup $scratch/backup");
     refused($_, 'is a path on a mount.*"app/old/"')
         for "del --prefix $root/old/", 'del --yes --prefix ./old', 'import --prefix ./old/ /dev/null',
@@ -72,6 +73,26 @@ subtest 'a script must pass --path to change something' => sub {
     like(sh('cairn user grant ann --path --read team --read old; cairn user show ann'),
         qr{\A(?=.*app/team/)(?=.*app/old/)}s, 'each value of a repeated option');
     is(sh('cairn index remove --path team n_idx'), "removed the index n_idx\n", 'index remove');
+};
+
+subtest 'a script gets what 0.3.0 gave it' => sub {
+    my $warning = qr{cairn: warning: \S+ is taken as a prefix of keys; .* --path\n};
+    my @cases   = (
+        [ "ls $root/old/", '' ], [ "scan $root/never/", '' ], [ 'ls .', '' ], [ 'export - ./old', '' ],
+        [ "del --prefix $root/old/", "0\n" ], [ 'del --prefix .', "0\n" ],
+        [ "user grant ann --read $root/old/", qr{\Q$root\E/old/} ],
+        [ "quota set $root/old/ --keys 5", qr{ \Q$root\E/old/\n} ],
+    );
+    for my $case (@cases) {
+        my ($command, $wanted) = @$case;
+        my $line = "cairn $command >$scratch/out; " . ($command =~ /grant/ ? "cairn user show ann >$scratch/out; " : '') . 'echo done';
+        like($_->(), qr{\A$warning.*done\n\z}s, "$command warns") for sub { sh($line) }, sub { typed("sh -ec '$line'") };
+        like(sh("cat $scratch/out"), ref $wanted ? $wanted : qr{\A$wanted\z}, '... and keeps the prefix');
+    }
+    sh("cairn sync --once $root/old/ $scratch/mirror");
+    is(sh("ls $scratch/mirror"), '', 'sync copies no files of the mount');
+    like(sh(q(echo '{"key":"k","value":"v"}' | cairn import --prefix ./first/ -; cairn del --prefix ./first/)),
+        qr{\A${warning}1\n1\n\z}, 'import stores the first key, and keys that exist get no warning');
 };
 
 subtest 'what --path refuses' => sub {
@@ -105,8 +126,8 @@ like(sh('cairn user grant ann --write ./old/ --; cairn user show ann'), qr{write
 
 like(sh('cairn quota set /srv/x/ --keys 5'), qr{ /srv/x/\n\z}, 'a prefix that leads to no mount');
 like(sh("cairn quota set --keys 5 -- $root/team/"), qr{ \Q$root\E/team/\n\z}, 'one after --');
-like(sh("cairn put $root/old/1 x; cairn ls $root/old/"), qr{taken as a key.*^\Q$root\E/old/1$}ms, 'one that has keys');
-like(sh("cairn quota set $root/new/ --keys 5"), qr{ \Q$root\E/new/\n\z}, 'one beside such keys');
+like(typed("cairn put $root/old/1 x; cairn ls $root/old/ | cat"), qr{taken as a key.*^\Q$root\E/old/1$}ms, 'one that has keys');
+like(typed("cairn quota set $root/new/ --keys 5"), qr{ \Q$root\E/new/\n\z}, 'one beside such keys');
 like(sh("cairn put $root/k x; for i in 1 2; do cairn del --prefix $root/old/; done; cairn ls app/old/"), qr{^app/old/b\n\z}m,
     'a script may delete its keys twice');
 like(sh("cairn history keep $root/team --for 1d"), qr{app/team/}, 'the history commands still take the path');

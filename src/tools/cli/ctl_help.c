@@ -98,6 +98,9 @@ void ctl_print_help(const struct ctl_command *command)
         print_paragraphs("Instead of a key or prefix, you can give a path on a Cairn mount, even a "
                          "deleted one: /mnt/cairn/src, ./src, ../src or a single dot. An argument "
                          "stays a key if such a key exists, or if it follows --.");
+        if (!path_is_taken_in_scripts(command)) {
+            print_paragraphs("In a script, it is a path only with --path.");
+        }
     } else if (path_needs_confirmation(command)) {
         putchar('\n');
         print_paragraphs("PREFIX may also be a directory on a Cairn mount, such as ./src. On a "

@@ -376,6 +376,15 @@ bool mount_path_has_working_directory(const struct mount_path_table *table)
     return mount && mount->is_cairn;
 }
 
+bool mount_path_begins_on_mount(const struct mount_path_table *table, const char *path)
+{
+    if (path[0] != '/') {
+        return mount_path_has_working_directory(table);
+    }
+    const struct mount_path_entry *mount = find_mount(table, path);
+    return mount && mount->is_cairn;
+}
+
 bool mount_path_hides_endpoints(const struct mount_path_entry *mount)
 {
     return mount->is_cairn && strncmp(mount->source, ":/", 2) == 0;

@@ -71,6 +71,8 @@ enum mount_path_status mount_path_find(const struct mount_path_table *table, con
 
 /* Whether the working directory is on a mount with `is_cairn`. Touches no mount. */
 bool mount_path_has_working_directory(const struct mount_path_table *table);
+/* The same for the text of an absolute path, or else for the working directory. */
+bool mount_path_begins_on_mount(const struct mount_path_table *table, const char *path);
 
 /* Whether the mount's line has ":/PREFIX", and so does not show the endpoints. */
 bool mount_path_hides_endpoints(const struct mount_path_entry *mount);

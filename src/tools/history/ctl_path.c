@@ -10,9 +10,10 @@
  *    the command fails, because a guess could undo the wrong keys.
  *
  * Rule 3 cannot tell a path from a prefix whose keys do not exist yet, or no longer. The second run
- * of a script's `del --prefix /data/tmp/` must not delete the files of a mount at /data. So where
- * help does not show PATH, a person must confirm the replacement, and a script is refused. A command
- * with reads_directory changes nothing in the cluster, and only needs the directory to be there.
+ * of a script's `del --prefix /data/tmp/` must neither delete the files of a mount at /data, nor
+ * fail. So in a script, only the history commands and `locks` take a path, as in 0.3.0. The others
+ * take one from a person, who must confirm it where help does not show PATH. A command with
+ * reads_directory changes nothing in the cluster, and only needs the directory to be there.
  *
  * With --path, the user has said that every prefix is a path, and only rule 2 is checked.
  *
@@ -29,6 +30,7 @@
 
 #include "base/mem.h"
 #include "client/file_access.h"
+#include "tools/cli/ctl_typed.h"
 #include "tools/cli/mount_path.h"
 #include "tools/history/ctl_past.h"
 
@@ -72,6 +74,11 @@ bool path_is_accepted(const struct ctl_command *command)
 {
     int index = argument_of(command);
     return index >= 0 && ctl_has_placeholder(command, index, "PATH");
+}
+
+bool path_is_taken_in_scripts(const struct ctl_command *command)
+{
+    return command->group == ctl_find_command("log")->group || command->run == ctl_locks;
 }
 
 bool path_needs_confirmation(const struct ctl_command *command)
@@ -237,12 +244,10 @@ static bool names_keys(struct translation *self)
  * commands and `locks` take a path in spite of such keys, as they did in 0.3.0. */
 static bool has_similar_keys(struct translation *self)
 {
-    const struct ctl_command *command = self->ctl->command;
     const char *slash = strchr(self->typed + 1, '/');
     size_t size = slash ? (size_t)(slash + 1 - self->typed) : 0;
-    return command->group != ctl_find_command("log")->group && command->run != ctl_locks &&
-           size > 0 && size <= CAIRN_KEY_BYTES_MAX &&
-           exists(self, span_of(self->typed, size), true, NULL);
+    return !path_is_taken_in_scripts(self->ctl->command) && size > 0 &&
+           size <= CAIRN_KEY_BYTES_MAX && exists(self, span_of(self->typed, size), true, NULL);
 }
 
 /* A path that does not exist is what it was last. If it never existed, it is a directory only for a
@@ -494,7 +499,7 @@ static int translate(struct translation *self, const struct mount_path_table *ta
         return self->is_declared ? ctl_usage("cannot use the path \"%s\": %s", self->shown, reason)
                                  : 0;
     }
-    /* A script's prefix must not lead a change to another cluster. */
+    /* A change goes to another cluster only if the user can confirm it. */
     bool may_switch = !ctl->cairn && (self->takes_path || self->is_declared || can_ask());
     int exit_code = may_switch ? use_mount_endpoints(self) : 0;
     if (exit_code) {
@@ -539,6 +544,18 @@ static void hint_at_path(struct translation *self, const struct mount_path_table
     }
 }
 
+/* For a script's prefix, which stays what it is. No file system is touched, as one may hang. */
+static void warn_script(struct translation *self, const struct mount_path_table *table)
+{
+    self->timeout_ms = self->timeout_ms < HINT_MS ? self->timeout_ms : HINT_MS;
+    if (mount_path_begins_on_mount(table, self->typed) && !has_similar_keys(self) &&
+        !names_keys(self)) {
+        ctl_warn("\"%s\" is taken as a prefix of keys; for the path on the mount, a script must "
+                 "pass --path",
+                 self->shown);
+    }
+}
+
 static bool is_spelled_as_path(const char *text)
 {
     size_t dots = strspn(text, ".");
@@ -553,9 +570,13 @@ static int read_text(struct translation *self)
     self->timeout_ms = self->ctl->timeout_ms;
     ctl_escape(self->typed, strlen(self->typed), self->shown, sizeof self->shown);
     mount_path_table_init(&table);
-    if (self->is_declared || (looks_like_path && !self->is_literal)) {
+    bool may_be_path = looks_like_path && !self->is_literal;
+    bool may_guess = path_is_taken_in_scripts(self->ctl->command) || typed_at_prompt();
+    if (self->is_declared || (may_be_path && may_guess)) {
         exit_code = translate(self, &table);
-    } else if (self->takes_path) {
+    } else if (may_be_path) {
+        warn_script(self, &table);
+    } else if (self->takes_path && may_guess) {
         hint_at_path(self, &table, looks_like_path);
     }
     if (exit_code == CTL_USAGE_EXIT && !self->is_declared) {

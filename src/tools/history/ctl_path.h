@@ -2,7 +2,7 @@
  *
  * Commands need not ask for this. Before the command runs, a path is replaced by its key in every
  * argument and option value that help shows as PATH, PREFIX or NEW. Where help does not show PATH,
- * the user must confirm that, so a new command is safe by default. */
+ * the user must confirm that, so a new command is safe by default. A script needs --path. */
 #ifndef TOOLS_CTL_PATH_H
 #define TOOLS_CTL_PATH_H
 
@@ -11,6 +11,8 @@
 
 /* Whether the command has an argument that may be a path. */
 bool path_is_accepted(const struct ctl_command *command);
+/* Whether a script may pass that path without --path. */
+bool path_is_taken_in_scripts(const struct ctl_command *command);
 /* Whether it has a prefix that may be a path only with the user's confirmation. */
 bool path_needs_confirmation(const struct ctl_command *command);
 

@@ -50,7 +50,7 @@ enum kv_format kv_export_detect(const struct input *input)
     if (is_array) {
         return is_empty || ((members & KEY) && (members & FLAGS)) ? KV_CONSUL : KV_NONE;
     }
-    return has_etcd_member && !(members & (KEY | OWN_KEY)) ? KV_ETCD : KV_NONE;
+    return has_etcd_member && !(members & (KEY | OWN_KEY | VALUE)) ? KV_ETCD : KV_NONE;
 }
 
 void kv_export_init(struct kv_export *export, struct input *input, enum kv_format format)

@@ -24,13 +24,14 @@ struct mput {
     struct batch batch;
     uint64_t stored;
     json_t *unknown_fields; /* unknown fields that have already caused a warning */
+    bool has_warned;        /* see table_find_foreign */
 };
 
 /* Adds a JSON object to the batch, parsing its attributes as `cairn import` does. `what` and
  * `number` give its position for errors, such as "line 3". Returns 0 or an exit code. */
 static int add_object(struct mput *mput, const json_t *object, const char *what, uint64_t number)
 {
-    const char *foreign = table_find_foreign(object);
+    const char *foreign = table_find_foreign(object, &mput->has_warned);
     if (foreign) {
         return ctl_usage("%s %llu: %s", what, (unsigned long long)number, foreign);
     }

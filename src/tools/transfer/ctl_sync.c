@@ -18,6 +18,7 @@
 #include "client/watch/client_watch.h"
 #include "cluster/rights.h"
 #include "tools/cli/ctl.h"
+#include "tools/cli/ctl_typed.h"
 #include "tools/watch/ctl_follow.h"
 #include "tools/transfer/mirror.h"
 #include "tools/transfer/mirror_links.h"
@@ -244,8 +245,8 @@ static bool lacks_keys(struct ctl *ctl, const char *prefix)
 
 /* Recognizes `cairn sync ./dir prefix/`, which is meant as an upload: the prefix has no keys, and
  * names a local directory. A script may mirror "config" or "/etc/app" before there are keys, or after
- * the last has gone. So this only warns, unless the prefix begins with "./" or "../" and the target
- * would be created. Returns 0 or the exit code. */
+ * the last has gone. So this only warns, unless a person has typed a prefix that begins with "./" or
+ * "../", and the target would be created. Returns 0 or the exit code. */
 static int check_direction(const struct syncing *syncing)
 {
     static const char advice[] = "`cairn sync PREFIX DIR` only downloads; to upload a directory, run "
@@ -263,7 +264,8 @@ static int check_direction(const struct syncing *syncing)
         return 0;
     }
     ctl_escape(prefix, strlen(prefix), shown, sizeof shown);
-    if (!has_target && (strncmp(prefix, "./", 2) == 0 || strncmp(prefix, "../", 3) == 0)) {
+    if (!has_target && typed_at_prompt() &&
+        (strncmp(prefix, "./", 2) == 0 || strncmp(prefix, "../", 3) == 0)) {
         return ctl_usage("\"%s\" is a local directory, and no key begins with it. %s. If it is "
                          "the prefix, put -- before it",
                          shown, advice);

@@ -9,6 +9,7 @@
 #include "base/base64.h"
 #include "base/mem.h"
 #include "base/units.h"
+#include "tools/cli/ctl_typed.h"
 #include "tools/transfer/csv_formula.h"
 #include "tools/cli/iso_time.h"
 #include "tools/cli/json_line.h"
@@ -461,22 +462,36 @@ static bool is_base64(const json_t *value)
     return is_valid;
 }
 
-const char *table_find_foreign(const json_t *row)
+/* Returns why the object looks like an entry of Consul's or etcd's export, or NULL. */
+static const char *describe_entry(const json_t *row)
 {
     if (json_is_number(json_object_get(row, "flags")) &&
         is_base64(json_object_get(row, "value"))) {
-        return "it is an entry of a Consul export, whose value is base64; use `cairn import "
-               "--format consul`, or remove \"flags\" to store the text as it is";
-    }
-    if (json_is_array(json_object_get(row, "kvs")) && !json_object_get(row, "key")) {
-        return "it is an export of etcd; use `cairn import --format etcd`";
+        return "it looks like an entry of a Consul export, whose value is base64; to decode it, "
+               "use `cairn import --format consul`, and otherwise remove \"flags\"";
     }
     if (json_object_get(row, "create_revision") && json_object_get(row, "mod_revision") &&
         is_base64(json_object_get(row, "key"))) {
-        return "it is an entry of an etcd export, whose key and value are base64; use `cairn "
-               "import --format etcd`, or remove \"mod_revision\" to store the text as it is";
+        return "it looks like an entry of an etcd export, whose key and value are base64; to "
+               "decode it, use `cairn import --format etcd`, and otherwise remove \"mod_revision\"";
     }
     return NULL;
+}
+
+/* A script may have decoded the entry already: "true" and "5432" are valid base64 too. */
+const char *table_find_foreign(const json_t *row, bool *has_warned)
+{
+    if (json_is_array(json_object_get(row, "kvs")) && !json_object_get(row, "key") &&
+        !json_object_get(row, "key_b64")) {
+        return "it is an export of etcd; use `cairn import --format etcd`";
+    }
+    const char *why = *has_warned ? NULL : describe_entry(row);
+    if (why && !typed_at_prompt()) {
+        ctl_warn("a row is stored without decoding, but %s", why);
+        *has_warned = true;
+        return NULL;
+    }
+    return why;
 }
 
 void table_warn_unknown(const json_t *row, uint64_t line, json_t **reported)
@@ -563,7 +578,7 @@ int table_next(struct table_reader *reader, struct table_row *row, struct err *e
     if (code != 1) {
         return code;
     }
-    const char *foreign = table_find_foreign(object);
+    const char *foreign = table_find_foreign(object, &reader->has_warned);
     if (!foreign) {
         table_warn_unknown(object, reader->line, &reader->unknown);
     }

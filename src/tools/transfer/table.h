@@ -46,6 +46,7 @@ struct table_reader {
     uint64_t from_line;                /* earlier rows are skipped, even invalid ones */
     uint64_t line;                     /* line on which the current row starts */
     json_t *unknown;                   /* unknown fields that have been reported */
+    bool has_warned;                   /* see table_find_foreign */
 };
 
 struct table_row {
@@ -70,8 +71,9 @@ uint64_t table_position(const struct table_reader *reader);
 int table_take_attributes(const json_t *row, struct cairn_attributes *out, json_t **xattrs,
                           struct err *err);
 /* Returns why the object must be refused if it comes from Consul or etcd, and otherwise NULL. As a
- * row, it would store base64 in place of its value. */
-const char *table_find_foreign(const json_t *row);
+ * row, it would store base64 in place of its value. A script gets a warning instead, unless
+ * *has_warned is set. */
+const char *table_find_foreign(const json_t *row, bool *has_warned);
 /* Warns once about each unknown field. *reported starts as NULL; the caller frees it with
  * json_decref. */
 void table_warn_unknown(const json_t *row, uint64_t line, json_t **reported);
