@@ -252,8 +252,9 @@ static int remove_content(const char *path, const struct stat *file, int type, s
 static int take_back(struct setup_files *files, const struct file_change *change)
 {
     if (change->kind == CHANGE_CONTENTS) {
+        /* No FTW_MOUNT: on overlayfs, a file has another device number than its directory. */
         nftw(setup_path(files, change->path, "."), remove_content, OPEN_DIRECTORIES_MAX,
-             FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
+             FTW_DEPTH | FTW_PHYS);
         return setup_is_empty(change->path) ? 0 : ENOTEMPTY;
     }
     if (change->old_text) {
