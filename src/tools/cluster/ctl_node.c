@@ -18,8 +18,9 @@
 #include "tools/cluster/ctl_cluster.h"
 #include "tools/cli/ctl_outage.h"
 #include "tools/dev/dev_process.h"
+#include "wire/tls_certificate.h"
 
-enum { POLL_US = 500 * 1000 };
+enum { POLL_US = 500 * 1000, CERTIFICATE_FILE_BYTES = 16 << 10 };
 
 /* Returns the number of replicas on the node, or -1 if it is not a member of the cluster. Sets
  * *is_up if the node answered; otherwise its count is unknown and 0 is returned. */
@@ -37,6 +38,19 @@ static long long count_replicas(const json_t *status, const char *name, bool *is
     return !is_member ? -1 : (long long)json_array_size(json_object_get(node, "groups"));
 }
 
+static bool has_answer(const json_t *status)
+{
+    size_t i;
+    json_t *member;
+    json_array_foreach(json_object_get(status, "members"), i, member)
+    {
+        if (cluster_node(status, cluster_text(member, "name"))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void cluster_report_blockers(const json_t *status, const char *except, struct buf *printed)
 {
     struct buf text = { 0 };
@@ -45,10 +59,15 @@ void cluster_report_blockers(const json_t *status, const char *except, struct bu
     if (cluster_is_paused(status)) {
         buf_printf(&text, "%s\n", cluster_paused_text);
     }
+    bool is_cut_off = !has_answer(status); /* which says nothing about the nodes */
+    if (is_cut_off) {
+        buf_printf(&text, "no node answers this command; check this machine's network, and that "
+                          "its certificate has not been revoked\n");
+    }
     json_array_foreach(json_object_get(status, "members"), i, member)
     {
         const char *name = cluster_text(member, "name");
-        if (strcmp(name, except) != 0 && !cluster_node(status, name) &&
+        if (!is_cut_off && strcmp(name, except) != 0 && !cluster_node(status, name) &&
             !json_is_true(json_object_get(member, "leaving"))) {
             buf_printf(&text,
                        "the moves may be waiting for %s, which does not answer: start it, or run "
@@ -191,8 +210,36 @@ int ctl_node_drain(struct ctl *ctl)
                        ctl_flag(ctl, "no-wait") ? NULL : "holds nothing");
 }
 
+/* Whether the command has that node's certificate from the client file that `cairn init` or
+ * `cairn join` wrote on the node's machine. */
+static bool connects_as_node(const struct ctl *ctl, const char *name)
+{
+    const char *base =
+        ctl->from_client_file & 1u << CTL_TLS_CERT ? strrchr(ctl->tls.cert, '/') : NULL;
+    FILE *file = base && strcmp(base, "/node.crt") == 0 ? fopen(ctl->tls.cert, "re") : NULL;
+    if (!file) {
+        return false;
+    }
+    char text[CERTIFICATE_FILE_BYTES];
+    char own[TLS_HOST_BYTES] = "";
+    size_t size = fread(text, 1, sizeof text, file);
+    fclose(file);
+    struct x509_st *certificate = tls_certificate_read(span_of(text, size));
+    if (certificate) {
+        tls_certificate_name(certificate, own, sizeof own);
+    }
+    tls_certificate_free(certificate);
+    return strcmp(own, name) == 0;
+}
+
 int ctl_node_remove(struct ctl *ctl)
 {
+    if (!ctl_flag(ctl, "no-wait") && connects_as_node(ctl, ctl->argv[0])) {
+        return ctl_usage("cannot wait for the removal of %s with its own certificate, which the "
+                         "removal revokes; stop the mounts that use %s, and run this command on "
+                         "another node or as the user admin",
+                         ctl->argv[0], ctl->client_file);
+    }
     return change_node(ctl, ctl->argv[0], CAIRN_NODE_REMOVE | forced(ctl),
                        ctl_flag(ctl, "no-wait") ? NULL : "has left the cluster");
 }
