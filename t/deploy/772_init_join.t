@@ -179,18 +179,25 @@ kill 'CONT', pid_of('n2');
 is_deeply(eval { decode_json($out) },
     { node => 'n3', address => $address{n3}, nodes => 3, joined => JSON::PP::true, has_replicas => JSON::PP::true },
     'a repetition finishes it') or diag $err;
+like($err, qr/token stays valid.*delete/, 'and says to delete the token');
 
 stop('n1');
 is(admin(qw(get a)), '1', "the cluster and the administrator's client file outlive the first node");
 cairn(@init);
 
 my $old_key = read_page("$dir/n2/node.key");
+write_file("$dir/old.crt", read_page("$dir/n2/node.crt"));
 like(scalar join_as('n2', scalar invite('n2')), qr/^n2 is already a member/, 'a member can be invited again');
 isnt(read_page("$dir/n2/node.key"), $old_key, 'which renews its certificate');
+
+# The page's cure for a leaked token. The node takes up to five seconds to use its new key.
+wait_until('the revocation of the old key', sub { (admin(qw(cert revoke), "$dir/old.crt"))[0] eq '0' }, 90);
 
 # --- A lost disk
 
 wait_until('a healthy cluster', sub { (admin('health'))[0] eq '0' }, 90);
+is_refused("a removal with the node's own certificate", qr/with its own certificate/,
+    sub { cairn({ env => ['env', "CAIRN_CLIENT_FILE=$dir/n2/client.env"] }, qw(node remove n2)) });
 stop('n2');
 remove_tree("$dir/n2/data");
 $token = invite('n2');

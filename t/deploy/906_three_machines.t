@@ -160,6 +160,7 @@ for my $name (@NAMES) {
 }
 like(as_root('db1', 'findmnt -no FSTYPE /mnt/app'), qr/cairn/, '/mnt/app is a Cairn mount');
 is(as_root('db1', 'mount -a; grep -c " /mnt/app " /proc/mounts'), "1\n", 'which mount -a recognizes');
+like(as_root('db1', 'cat /etc/cairn/client.env'), qr/=db1:7400,db2:7400,db3:7400$/m, 'and which can start at any node');
 is(as_root('db1', 'find /home/reader/.config ! -user reader'), '', "the CA and the administrator's files are the user's");
 is(on_db1('cairn user list | grep -v "^ "'), "admin (no token)\napp (no token)\n", 'there is no anonymous user');
 my ($status, $output) = @{ as_reader('cairn --endpoints db1:7400 --timeout 1s get app/motd', 'db3')->{db3} };
@@ -277,6 +278,12 @@ start_machines(@NAMES, 'db4');
 follow($GUIDE, 'A cluster on three machines', '1. Install the packages');
 follow($TLS);
 on_db1('scp cairn/build/deb/cairn-{server,client}_*.deb db4:; ssh db4 sudo apt install -y "./cairn-*.deb"');
+as_reader('sudo cairn init --set partitions=1', 'db4');
+is_refused('db4', 'sudo cairn init --address 10.77.0.4', qr/see "Starting over"/, 'init with another address');
+my ($start_over) = grep { $_->{before} =~ /^## Starting over/m } code_blocks('docs/operations/setup.md');
+is_deeply(as_reader($start_over->{text}, 'db4')->{db4}, [0, ''], 'the machine starts over');
+is_refused('db4', 'sudo cairn init --set partitions=1 --set http=0.0.0.0:7480', qr/start cairnd` failed/,
+    'an option that only the service rejects');
 like(on_db1('cairn invite db4 | ssh db4 sudo cairn join --no-wait'), qr/^db4 has joined/m, 'such a cluster can invite too');
 as_root('db4', <<'SH');
 echo 'cairn-server cairn-server/remove-data boolean true' | debconf-set-selections

@@ -172,9 +172,11 @@ static int print_token(const struct invite *invite, const char *token, const cha
                                       "a file of your own, or to a pipe");
     }
     fprintf(stderr,
-            "The token for the %s %s holds a private key, so keep it secret. To revoke it:\n"
+            "The token for the %s %s holds a private key, so keep it secret, also after use.\n"
+            "To revoke it, which locks out the %s that uses it:\n"
             "cairn cert revoke %s\n",
-            invite->is_client ? "user" : "node", invite->name, digits);
+            invite->is_client ? "user" : "node", invite->name,
+            invite->is_client ? "client" : "node", digits);
     if (ctl_is_json(invite->ctl)) {
         ctl_print_json(json_pack("{s:s, s:s*, s:s, s:s}", "name", invite->name, "address",
                                  invite->is_client ? NULL : invite->address, "fingerprint", digits,

@@ -7,6 +7,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "client/file_access.h"
@@ -22,6 +23,7 @@
 enum {
     READ_BYTES = 4096,
     CLOCK_OFF_US = 2 * 1000 * 1000, /* from here on, the other nodes call a clock wrong */
+    NEW_USER_MS = 3 * 1000,         /* a node learns of a new user within a second */
     PLAN_MS = 5 * 1000,             /* the cluster gives a new node replicas within this time */
     STALL_MS = 60 * 1000,
     PROGRESS_MS = 2 * 1000,
@@ -30,6 +32,7 @@ enum {
 struct join {
     struct ctl *ctl;
     struct invitation token;
+    bool has_copy; /* the token came from a file or a terminal, and not through a pipe */
     struct setup_identity identity;
     json_t *cluster; /* its status; NULL if the token's certificate may not read that */
 };
@@ -37,13 +40,16 @@ struct join {
 /* --- The token */
 
 /* A terminal has no end of input, so reading ends with the token's last line, or an empty one. */
-static int read_input(int fd, const char *source, struct invitation *token)
+static int read_input(struct join *join, int fd, const char *source)
 {
+    struct invitation *token = &join->token;
+    struct stat input;
     struct buf text = { 0 };
     struct err err;
     bool is_terminal = isatty(fd);
     ssize_t size = 1;
     int status = ERR_NOT_FOUND;
+    join->has_copy = is_terminal || (fstat(fd, &input) == 0 && S_ISREG(input.st_mode));
     if (is_terminal) {
         fprintf(stderr, "Paste the token that `cairn invite` has printed, and press Enter:\n");
     }
@@ -73,13 +79,13 @@ static int read_token(struct join *join)
                          "`cairn invite` has printed");
     }
     if (strcmp(path, "-") == 0) {
-        return read_input(STDIN_FILENO, "standard input", &join->token);
+        return read_input(join, STDIN_FILENO, "standard input");
     }
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) { /* the argument could be a part of a token */
         return ctl_usage("cannot read the token's file %.40s: %s", path, strerror(errno));
     }
-    int exit_code = read_input(fd, path, &join->token);
+    int exit_code = read_input(join, fd, path);
     close(fd);
     return exit_code;
 }
@@ -152,6 +158,12 @@ static int probe(struct join *join)
     exit_code = setup_connect(&connection, join->ctl, join->token.endpoints, &join->identity);
     int64_t before_us = wall_clock_now_us();
     int status = exit_code ? 0 : setup_load_status(connection.cairn, &join->cluster);
+    long long deadline_ms = process_now_ms() + NEW_USER_MS;
+    while (status == CAIRN_UNAUTHENTICATED && !join->token.address &&
+           process_now_ms() < deadline_ms) {
+        process_sleep_ms(SETUP_POLL_MS);
+        status = setup_load_status(connection.cairn, &join->cluster);
+    }
     if (status && !(status == CAIRN_UNAUTHENTICATED && join->token.address)) {
         exit_code = fail_connection(join, connection.cairn, status);
     }
@@ -267,7 +279,7 @@ static int check_membership(const struct join *join, const struct setup *setup)
     if (!member && setup->has_data) {
         return ctl_fail(CAIRN_EXISTS,
                         "%s has the data of a node %s that is not in this cluster, or is being "
-                        "removed; to join as a new node, stop it and delete that directory",
+                        "removed; to join as a new node, stop it and move that directory away",
                         setup->data, name);
     }
     return 0;
@@ -440,6 +452,10 @@ int ctl_join(struct ctl *ctl)
                                              .cert = join.token.cert,
                                              .key = join.token.key };
     exit_code = join.token.address ? join_node(&join) : join_client(&join);
+    if (exit_code == 0 && join.has_copy) {
+        fprintf(stderr, "The token stays valid and gives the rights of %s, so delete its copies.\n",
+                join.token.address ? "an administrator" : join.token.name);
+    }
     json_decref(join.cluster);
     invitation_fini(&join.token);
     return exit_code;

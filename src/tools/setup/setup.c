@@ -215,7 +215,8 @@ static int check_installed(struct setup *setup)
     if (strcmp(name, setup->name) != 0 ||
         !setup_config_has(files, text, "advertise", setup->address)) {
         return ctl_fail(CAIRN_EXISTS,
-                        "%s is already set up for the node %s at %s, not for %s at %s",
+                        "%s is already set up for the node %s at %s, not for %s at %s; to replace "
+                        "that node, see \"Starting over\" in the manual (operations/setup.md)",
                         setup->config_path, name, setup_config_get(files, text, "advertise"),
                         setup->name, setup->address);
     }
