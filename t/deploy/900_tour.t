@@ -83,6 +83,9 @@ for my $page ('README.md', 'docs/start/tour.md') {
             my ($exit, $listed, $err) = run_command(['sh', '-ec', $block->{text} =~ s/\.cairn/$dir/gr]);
             is($exit, 0, "$page: the commands for the reader's own shell succeed") or diag $listed, $err;
             like($listed, qr/tour\/row\s*\|\s*from SQL/, "and see the tour's keys");
+        } elsif ($block->{language} eq 'sh' && $block->{text} =~ /\Asudo apt /) {
+            my (undef, @guide) = grep { $_->{language} eq 'sh' } code_blocks('docs/start/three-machines.md');
+            is($block->{text}, join('', map { $_->{text} } @guide[0 .. 3]), "$page: the setup is the guide's, which t/906 runs");
         } else {
             fail("$page: no test runs this block:\n$block->{text}");
         }
