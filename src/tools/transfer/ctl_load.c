@@ -324,6 +324,10 @@ int load_flush(struct load *load)
             const struct cairn_request *request = &batch->requests[wrong];
             return ctl_fail_key(load->ctl, status, request->key, request->key_size);
         }
+        if (status == CAIRN_NOT_FOUND) { /* see add_contents in ctl_names.c */
+            return ctl_fail(status, "another client has removed or replaced a file while its hard "
+                                    "links were being stored");
+        }
         if (batch->count < count_before) {
             retry = (struct retry){ 0 };
         }
