@@ -94,6 +94,10 @@ static uint8_t *operation_init_identity(struct operation *operation,
         operation->space = CAIRN__V1__SPACE__NOTES;
         operation->is_alone = true;
     }
+    if (request->verb <= CAIRN_GET_META &&
+        internal_key_parse(span_of(request->key, request->key_size)).kind == INTERNAL_LOCK_TABLE) {
+        operation->is_alone = true; /* a MULTI cannot name the lock place that gives the right */
+    }
     if (request->ancestor_count == 0) {
         return bytes;
     }

@@ -7,6 +7,7 @@
 use strict;
 use warnings;
 use Test::More;
+use Fcntl qw(LOCK_EX);
 use File::Temp qw(tempdir);
 use JSON::PP qw(decode_json);
 use Cairn::Cluster qw(bin run_command wait_until);
@@ -134,6 +135,10 @@ is("$exit $err", '0 ', 'a user imports into her prefix');
 is(($site->as('alice', qw(import --prefix alice/app), $source))[0], 0, '... twice');
 my $hers = Cairn::Mount->new(source => $site->cluster->endpoints . '/alice/app', options => 'timeout=60s,credentials=' . $site->token_file('alice'));
 is_deeply(state_of($hers->root), $wanted, '... and her mount shows the source');
+open my $held, '<', $hers->path('a/tool') or die "open: $!";
+flock $held, LOCK_EX or die "flock: $!";
+like(join(' ', ($site->as('alice', qw(import --prefix alice/app), $source))[0, 2]), qr/^4 .*tool: it is locked/s, '... and she cannot replace a locked hard link');
+close $held;
 $site->must('root', qw(user grant alice --read bob/));
 wait_until('the grant', sub { ($site->as('alice', qw(ls bob/)))[0] eq '0' });
 like(join(' ', ($site->as('alice', qw(import --check --prefix bob/app), $source))[0, 1]), qr/^1 denied\t/, '--check knows the grants');
