@@ -499,6 +499,7 @@ static void look_at_disks(struct node *node)
             .flush_us = u32_at_most(flush_us),
             /* Who stops should lead as little: else the others hand back what it has handed over. */
             .is_slow = node_is_unfit(node) || node->host.is_data_lost,
+            .is_exhausted = node_is_exhausted(node) || node->host.is_data_lost,
         };
     }
 }

@@ -319,7 +319,7 @@ static bool pack_and_send(struct peer *peer, size_t first, size_t last, size_t r
     put_u32(head + 20, (uint32_t)entry_count);
     put_u64(head + 24, peer->own_changes);
     put_u32(head + 32, peer->own_disk.log_us);
-    put_u32(head + 36, peer->own_disk.is_slow);
+    put_u32(head + 36, peer->own_disk.is_exhausted ? 3 : peer->own_disk.is_slow);
     put_u32(head + 40, peer->own_disk.flush_us);
     put_u32(head + 44, (uint32_t)peer->beat_count);
     put_u64(head + 48, peer->beat_stamp);
@@ -587,7 +587,8 @@ int peer_receive(struct peer *peer, struct span payload, const struct peer_event
     }
     peer->disk = (struct peer_disk){ .log_us = get_u32(payload.data + 32),
                                      .flush_us = get_u32(payload.data + 40),
-                                     .is_slow = get_u32(payload.data + 36) != 0 };
+                                     .is_slow = get_u32(payload.data + 36) != 0,
+                                     .is_exhausted = get_u32(payload.data + 36) == 3 };
     hear_beats(payload, &parts, events, ctx);
     hear_messages(peer, payload, &parts, events, ctx);
     hear_asks(payload, &parts, events, ctx);

@@ -333,7 +333,15 @@ static void send_beats(struct replica *replica)
     }
 }
 
-/* An unfit replica lets the others campaign first, unless they are unfit as well: then waiting
+/* Whether this replica's node is exhausted, and that other node is not. */
+static bool is_better_off(const struct replica *replica, uint64_t node_id)
+{
+    const struct replica_host *host = replica->host;
+    return host->is_exhausted(host->ctx, replica->self_node_id) &&
+           !host->is_exhausted(host->ctx, node_id);
+}
+
+/* An unfit replica lets the others campaign first, unless they are no better off: then waiting
  * would only leave the group without a primary for longer. */
 static bool gives_way(const struct replica *replica)
 {
@@ -342,7 +350,8 @@ static bool gives_way(const struct replica *replica)
         return false;
     }
     for (int i = 0; i < replica->group.replica_count; i++) {
-        if (!host->is_unfit(host->ctx, replica->group.replicas[i].node_id)) {
+        uint64_t node_id = replica->group.replicas[i].node_id;
+        if (!host->is_unfit(host->ctx, node_id) || is_better_off(replica, node_id)) {
             return true;
         }
     }
@@ -756,14 +765,18 @@ void replica_turn(struct replica *replica)
     CHECK_TURN(replica, replica_check(replica));
 }
 
-/* Whether the member replied recently, accepts entries, and is on a node that is fit to lead. */
+/* Whether the member replied recently, accepts entries, and is on a node that is fit to lead. For
+ * an exhausted primary, it is enough that the member has room for deletes. */
 static bool is_healthy(const struct replica *replica, const struct topology_replica *member,
                        uint64_t now_ms)
 {
     const struct raft_progress *progress = replica_find_progress(&replica->raft, member->id);
-    return progress && progress->heard_ms + replica->host->election_timeout_ms >= now_ms &&
-           progress->state != RAFT_IMAGING && !progress->is_full &&
-           !replica->host->is_unfit(replica->host->ctx, member->node_id);
+    if (!progress || progress->heard_ms + replica->host->election_timeout_ms < now_ms ||
+        progress->state == RAFT_IMAGING) {
+        return false;
+    }
+    return is_better_off(replica, member->node_id) ||
+           (!progress->is_full && !replica->host->is_unfit(replica->host->ctx, member->node_id));
 }
 
 /* Whether the member can take over as primary: it is healthy, undamaged and nearly caught up. */
