@@ -75,6 +75,7 @@ struct host {
     uint64_t serving_us; /* since when it has served keys without being ready; 0: it does not */
     size_t cluster_size; /* when the node became ready */
     bool has_data; /* of a cluster, when it was looked at last */
+    bool is_serving; /* as last reported to the HTTP interface */
     bool is_stopped;
 };
 
@@ -265,13 +266,14 @@ static void host_report(struct env_timer *timer)
     struct host *host = container_of(timer, struct host, report);
     struct node *node = server_node(host->server);
     uint64_t now_us = env_now_us(host->env);
+    host->is_serving = host->is_serving ? node_still_serves(node) : node_serves(node);
     struct node_facts facts = {
         .told_us = now_us,
         .id = node_id(node),
         .epoch = node_epoch(node),
         .uptime_us = now_us - host->started_us,
         .has_users = node_has_users(node),
-        .is_ready = node_serves(node),
+        .is_ready = host->is_serving,
     };
 
     snprintf(facts.name, sizeof facts.name, "%s", node_name(node));

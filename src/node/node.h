@@ -125,6 +125,9 @@ bool node_is_ready(const struct node *node);
 /* For load balancers: like node_is_ready, but also true for groups whose primary is behind a cut
  * link, because clients reach it through another node (node/monitor/reach.h). */
 bool node_serves(const struct node *node);
+/* The same for a node that has served until now. It bridges elections, handovers and the opening of
+ * new replicas. These happen on all nodes at once, and requests only wait for them. */
+bool node_still_serves(const struct node *node);
 /* Writes the names of the nodes that this one cannot reach, such as "n2, n3", or "". */
 void node_list_unreachable(const struct node *node, char *out, size_t size);
 /* Whether the check of references after a recovery remains to be done. If so, *is_turn says whether

@@ -119,7 +119,7 @@ bool reach_has_control(const struct node *node)
 }
 
 /* Keys do not depend on the control group, once the node knows the users. */
-bool node_serves(const struct node *node)
+static bool is_open_to_clients(const struct node *node)
 {
     if (!node->log || node->host.is_data_lost ||
         (node_has_users(node) && node_users_version(node) == 0)) {
@@ -128,14 +128,27 @@ bool node_serves(const struct node *node)
     if (address_check_is_wrong(node->addresses) || address_check_is_pending(node->addresses)) {
         return false;
     }
+    /* A node without replicas only forwards requests, and must reach somebody for that. */
+    return reach_count_unreachable(node) < node->groups.topology->partition_count - 1;
+}
+
+bool node_serves(const struct node *node)
+{
+    if (!is_open_to_clients(node)) {
+        return false;
+    }
     for (size_t i = 1; i < node->groups.count; i++) {
         const struct replica *replica = node->groups.replicas[i];
         if (replica && replica_is_wanted(replica) && !has_primary(node, replica)) {
             return false;
         }
     }
-    /* A node without replicas only forwards requests, and must reach somebody for that. */
-    return reach_count_unreachable(node) < node->groups.topology->partition_count - 1;
+    return true;
+}
+
+bool node_still_serves(const struct node *node)
+{
+    return node->alarms.majority.is_on ? node_serves(node) : is_open_to_clients(node);
 }
 
 void node_list_unreachable(const struct node *node, char *out, size_t size)

@@ -10,8 +10,9 @@
  * list the nodes that the sender cannot reach. While one of its replicas has no primary, it
  * requests a greeting every second.
  *
- * alarms.c and node_counters.c call the functions below. reach.c also implements node_serves and
- * node_list_unreachable (node/node.h). Nothing here changes how replicas vote. */
+ * alarms.c and node_counters.c call the functions below. reach.c also implements node_serves,
+ * node_still_serves and node_list_unreachable (node/node.h). Nothing here changes how replicas
+ * vote. */
 #ifndef NODE_REACH_H
 #define NODE_REACH_H
 
