@@ -290,6 +290,7 @@ void config_to_node(const struct config *config, struct node_config *out)
         .join = config->join,
         .join_names = config->tls_join_names,
         .standalone = config->standalone,
+        .is_exposed = !config_is_loopback(config->advertise ? config->advertise : config->listen),
         .weight = (uint32_t)config->weight,
         .has_weight = config->sources[CONFIG_weight] != CONFIG_DEFAULT,
         .joins_empty = config->weight == 0,

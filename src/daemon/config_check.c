@@ -16,7 +16,7 @@
 #include "base/mem.h"
 #include "daemon/config_private.h"
 
-static bool address_is_loopback(const char *address)
+bool config_is_loopback(const char *address)
 {
     return strncmp(address, "127.", 4) == 0 || strncmp(address, "localhost:", 10) == 0 ||
            strncmp(address, "[::1]:", 6) == 0;
@@ -169,7 +169,7 @@ static int bootstrap_check(struct config *config, struct err *err)
 static int check_loopback(const struct config *config, const char *option, const char *address,
                           struct err *err)
 {
-    if (config->insecure || address_is_loopback(address)) {
+    if (config->insecure || config_is_loopback(address)) {
         return 0;
     }
     return err_set(err, ERR_USAGE,

@@ -65,5 +65,7 @@ bool config_unquote(char **value);
 
 /* Checks the rules that involve several options, and fills in defaults that depend on others. */
 int config_check(struct config *config, struct err *err);
+/* Whether the host of "HOST:PORT" is a loopback address. */
+bool config_is_loopback(const char *address);
 
 #endif

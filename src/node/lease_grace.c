@@ -24,8 +24,16 @@ void lease_grace_begin(struct node *node, bool has_joined)
     lease_grace->is_written = file_exists(node);
     lease_grace->held_us = now_us;
     if (lease_grace->is_written || has_joined) {
-        lease_grace->ends_us = now_us + CACHE_LEASE_US;
-        requests_admit(&node->requests, ERR_UNAVAILABLE, "the node has just started");
+        lease_grace_extend(node, CACHE_LEASE_US, "the node has just started");
+    }
+}
+
+void lease_grace_extend(struct node *node, uint64_t pause_us, const char *text)
+{
+    uint64_t ends_us = env_now_us(node->env) + pause_us;
+    if (ends_us > node->lease_grace.ends_us) {
+        node->lease_grace.ends_us = ends_us;
+        requests_admit(&node->requests, ERR_UNAVAILABLE, text);
     }
 }
 

@@ -8,7 +8,8 @@
  * The file `vows` in the data directory records that leases may exist. It is written before the
  * first lease is granted. It is removed when no client has held one for 30 s, and by a planned stop
  * once all leases are handed back. A node that has just joined also waits, so that lease holders
- * that cannot reach it learn of it first.
+ * that cannot reach it learn of it first. A new standalone node uses the same pause to wait for a
+ * call from another cluster (membership/displaced.h).
  *
  * The state is embedded in struct node. node_open.c calls lease_grace_begin and gives
  * lease_grace_write to the request layer; the node's timer calls lease_grace_tick. File errors
@@ -32,6 +33,8 @@ struct lease_grace {
 
 /* Starts the grace period if one is needed. Call it once the log and the store are open. */
 void lease_grace_begin(struct node *node, bool has_joined);
+/* Refuses requests with this text, which must be static, for at least so long from now. */
+void lease_grace_extend(struct node *node, uint64_t pause_us, const char *text);
 static inline bool lease_grace_is_active(const struct lease_grace *lease_grace)
 {
     return lease_grace->ends_us != 0;

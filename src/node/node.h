@@ -33,6 +33,7 @@ struct node_config {
     bool joins_empty;          /* it takes none before it is given a weight */
     const char *zone, *host;   /* where it is; NULL: keep what the cluster knows; "-": clear that */
     bool standalone;           /* a cluster of one */
+    bool is_exposed;           /* its address is not loopback, so other machines may call it */
     bool insecure;             /* may listen elsewhere than on loopback */
     const char *cluster_name;
     uint32_t partitions, replicas;

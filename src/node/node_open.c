@@ -1,5 +1,6 @@
 /* Opening a node and freeing it: its configuration, its cluster's store, log and partitions, in this order. */
 #include "base/check.h"
+#include "node/membership/displaced.h"
 #include "node/node_private.h"
 #include "wire/secret.h"
 
@@ -210,6 +211,7 @@ int node_open_cluster(struct node *node, struct err *err)
         node_follow_role(node);
         requests_admit(&node->requests, 0, NULL);
         lease_grace_begin(node, node->has_joined);
+        displaced_begin(node);
     }
     return status;
 }

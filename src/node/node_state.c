@@ -70,7 +70,7 @@ void node_count_refused(struct node *node)
 
 bool node_is_ready(const struct node *node)
 {
-    if (!node->log) {
+    if (!node->log || lease_grace_is_active(&node->lease_grace)) {
         return false;
     }
     for (size_t i = 0; i < node->groups.count; i++) {

@@ -6,6 +6,8 @@
 
 enum {
     MAGIC_DISPLACED = 0x44524e43, /* "CNRD": it is there, or not */
+    /* A member that still dials the machine from before its start calls after at most 2.5 s. */
+    WAIT_US = 3 * 1000 * 1000,
     NEW_US = 15 * 1000 * 1000,    /* running members have called within this time */
 };
 
@@ -33,6 +35,16 @@ static bool is_taken_for_founder(const struct node *node, const Cairn__V1__Hello
         cairn__control__genesis__free_unpacked(genesis, NULL);
     }
     return is_taken;
+}
+
+void displaced_begin(struct node *node)
+{
+    if (node->has_founded && node->config.is_exposed) {
+        LOG_INFO(node->logger,
+                 "a new cluster serves in %d s, unless another one has a member at this address",
+                 WAIT_US / 1000000);
+        lease_grace_extend(node, WAIT_US, "the node has just formed a new cluster");
+    }
 }
 
 void displaced_hear(struct node *node, const Cairn__V1__Hello *hello)

@@ -125,7 +125,8 @@ static bool is_open_to_clients(const struct node *node)
         (node_has_users(node) && node_users_version(node) == 0)) {
         return false;
     }
-    if (address_check_is_wrong(node->addresses) || address_check_is_pending(node->addresses)) {
+    if (address_check_is_wrong(node->addresses) || address_check_is_pending(node->addresses) ||
+        lease_grace_is_active(&node->lease_grace)) {
         return false;
     }
     /* A node without replicas only forwards requests, and must reach somebody for that. */
