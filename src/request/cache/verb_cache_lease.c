@@ -81,6 +81,8 @@ static uint32_t count_spare(const struct request *request)
         if (groups->replicas[i]) {
             const struct raft *raft = replica_raft(groups->replicas[i]);
             int members = MIN(raft->config.replica_count, raft_members_committed(raft)->count);
+            /* A group that is not of its planned size may lose an absent member at any time. */
+            members -= members > 0 && members != groups->topology->partitions[1].replica_count;
             spare = MIN(spare, (uint32_t)members / 2);
         }
     }
