@@ -4,7 +4,8 @@
  * node->requests.access owns the unpacked list.
  *
  * The topology, which every data directory holds, records whether any users exist. So a node that
- * has just started refuses clients until it has received the list. */
+ * has no list refuses clients until it has received one. The node saves each list at once: its
+ * store may have an older one after a crash, with grants that were revoked since. */
 #include "node/node_private.h"
 #include "request/lock/row_locks.h"
 
