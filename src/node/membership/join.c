@@ -52,6 +52,7 @@ struct join {
     uint64_t met_epoch;           /* newest topology whose members were dialed */
     uint64_t told_us;
     size_t logged_missing;
+    bool has_logged_progress;
     uint64_t filled_epoch; /* newest topology for which no replica was missing */
     uint64_t asked_epoch,
         asked_us; /* newest topology with a leaving node, and when the wait for its report began */
@@ -249,7 +250,10 @@ static void log_progress(struct join *join)
     size_t wanted, missing = count_missing(node, &wanted);
     join->told_us = now_us;
     join->filled_epoch = missing ? 0 : epoch;
-    if (missing != join->logged_missing) {
+    /* A new node may get all its replicas between two looks. */
+    bool is_first = node->has_joined && wanted > 0 && !join->has_logged_progress;
+    if (missing != join->logged_missing || is_first) {
+        join->has_logged_progress = true;
         LOG_INFO(node->logger, "event=%s partitions=%zu of=%zu", missing ? "filling" : "filled",
                  wanted - missing, wanted);
         join->logged_missing = missing;
