@@ -134,7 +134,9 @@ static int pause_moves(struct admin *admin, bool is_paused)
     admin->changed.is_paused = is_paused;
     admin->changed.held_below = is_paused ? admin->changed.next_replica_id : 0;
     buf_printf(admin->text, "%s",
-               is_paused ? "partition moves are paused" : "partition moves are resumed");
+               is_paused ? "partition moves are paused; replicas that are planned and missing are "
+                           "still created"
+                         : "partition moves are resumed");
     return 0;
 }
 

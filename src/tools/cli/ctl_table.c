@@ -1519,7 +1519,8 @@ const struct ctl_command ctl_commands[] = {
         },
         .details =
             "Replicas stay where they are when nodes join or leave. Pending moves wait, including "
-            "those of `cairn node drain` and `cairn node remove`.",
+            "those of `cairn node drain` and `cairn node remove`. A partition that has too few "
+            "replicas still gets its planned ones, for example after `cairn topology replicas`.",
         .examples = { "cairn topology pause", "cairn topology pause --undo" },
     },
     {
