@@ -491,8 +491,10 @@ static bool can_all_lead(struct world *world)
     }
     expect(world, are_right, "a clock that is right again is taken for wrong");
     bool has_room = world_run_until(world, world->schedule.now_us + FIT_MAX_US, have_all_room);
+    /* With fewer than three replicas, the others are no majority. */
     return world->report->violations == 0 && has_room && world_are_replicas_whole(world) &&
-           are_disks_well(world);
+           are_disks_well(world) &&
+           server_node(world->nodes[0].server)->groups.topology->partitions[1].replica_count >= 3;
 }
 
 /* That its node leads nothing soon, and that it stays so. */
