@@ -70,8 +70,9 @@ subtest 'conflicts' => sub {
     append("log = 1\n");
     put('app/db.conf', my $theirs = "host = $markup\nport = 1\npool = 5\ntls = on\n");
     $browser->activate('Save');
+    $browser->wait_response;
+    is(value('app/db.conf'), $theirs, 'their value stays') or die;
     $browser->wait_text('#conflict', 'changed while you were editing');
-    is(value('app/db.conf'), $theirs, 'their value stays');
     is_deeply($browser->texts('#conflict-theirs :is(del, ins)'), [ '- host = a', "+ host = $markup" ], 'their change is shown');
     is_deeply($browser->texts('#conflict-mine :is(del, ins)'), ['+ log = 1'], 'and hers');
     $browser->picture('conflict');
@@ -129,8 +130,9 @@ subtest 'deleting and undoing' => sub {
     preview('+ old');
     put('app/web.conf', "later\n");
     $browser->activate('Undo');
-    preview('changed since the preview');
+    $browser->wait_response;
     is(value('app/web.conf'), "later\n", 'a change after the preview stops the undo');
+    ok(grep({/changed since the preview/} @{ $browser->texts('dialog .error') }), 'and the page says so') or die;
     preview('Later changes conflict');
     $browser->press('Tab') until $browser->js('document.activeElement.name === "on_conflict"');
     $browser->press('ArrowDown');
@@ -147,8 +149,9 @@ END
     $browser->wait_for('the request', '!!window.release');
     put('app/web.conf', "latest\n");
     $browser->js('release()');
+    $browser->wait_response;
+    is(value('app/web.conf'), "latest\n", 'also at the last moment, and if she has chosen to overwrite') or die;
     preview('- latest');
-    is(value('app/web.conf'), "latest\n", 'also at the last moment, and if she has chosen to overwrite');
     $browser->activate('Undo');
     $browser->wait_text('#editor', 'old');
     is(value('app/web.conf'), "old\n", 'which works once she has seen it');

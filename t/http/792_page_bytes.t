@@ -122,9 +122,9 @@ my %others = (binary => join('', map {chr} 0 .. 255), latin1 => "gr\xfc\xdfe\n",
 for my $key (sort keys %others) {
     put($key, $others{$key});
     open_key($key);
-    $browser->wait_text('#preview-note', 'cannot be edited');
     $browser->press('Control+s');
-    ok(!$browser->js('document.getElementById("editor").checkVisibility()') && value($key) eq $others{$key}, "$key: there is no editor");
+    ok(!$browser->js('document.getElementById("editor").checkVisibility()') && value($key) eq $others{$key}, "$key: there is no editor") or die;
+    $browser->wait_text('#preview-note', 'cannot be edited');
 }
 open_key('huge');
 ok($browser->wait_text('#preview-note', 'the first 64 KiB of'), 'a part is marked as one');
@@ -132,8 +132,9 @@ ok($browser->wait_text('#preview-note', 'the first 64 KiB of'), 'a part is marke
 call('PUT', 'kv/huge', 'theirs' x 200_000);
 $browser->choose_files('Replace', file('mine', 'mine'));
 $browser->activate('Upload and replace');
+$browser->wait_response;
+is(length value('huge'), 1_200_000, 'Replace does not replace a version that the page has not shown') or die;
 $browser->wait_text('dialog .error', 'has changed');
-is(length value('huge'), 1_200_000, 'Replace does not replace a version that the page has not shown');
 $browser->press('Escape');
 $browser->wait_text('#preview-text', 'theirs');
 

@@ -133,6 +133,12 @@ sub wait_text {
         . '.some((one) => one.checkVisibility() && (one.matches("textarea") ? one.value : one.textContent).includes(' . literal($text) . '))', $seconds // 60);
 }
 
+# Waits until the web page has the response to a save, or to the action of a dialog.
+sub wait_response {
+    my ($self) = @_;
+    return $self->wait_for('the response', '!document.querySelector("dialog[open] .busy") && !document.getElementById("edit-state").textContent.startsWith("Saving")', 60);
+}
+
 # Presses keys, such as 'Enter', '/', 'Control+s' or 'Shift+Tab'.
 sub press {
     my ($self, @keys) = @_;
