@@ -25,6 +25,12 @@ static bool is_selected(const struct undo *undo, const struct cairn_log_entry *e
     return !undo->reads_others_share && match_author(undo, entry) != AUTHOR_DIFFERS;
 }
 
+bool undo_selects(const struct undo *undo, const struct cairn_log_entry *entry)
+{
+    uint64_t time = undo->options.commit.time;
+    return time != 0 ? entry->commit.time == time : is_selected(undo, entry);
+}
+
 static bool is_ignored(struct span key)
 {
     return span_has_prefix(key, span_of_string(INTERNAL_LOCKS)) || undo_key_is_copy(key);

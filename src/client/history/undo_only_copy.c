@@ -13,12 +13,6 @@
 #include "client/history/journal_merge.h"
 #include "client/history/undo_private.h"
 
-/* Returns the commit time after which the selected changes lie. */
-static uint64_t start_of(const struct undo *undo)
-{
-    return undo->options.to ? undo->options.to : undo->options.commit.time - 1;
-}
-
 /* --- Hard links */
 
 static void find_native_inodes(struct undo *undo)
@@ -65,7 +59,7 @@ int undo_trace_inodes(struct undo *undo)
         }
         struct cairn_log_options options = { .key = inode->key.data,
                                              .key_size = inode->key.size,
-                                             .since = start_of(undo),
+                                             .since = undo_start(undo),
                                              .allows_gaps = true };
         int status = undo_read_raw_journal(undo, options, note_creation);
         if (status != 0 && status != ERR_NO_HISTORY && status != ERR_DENIED) {
@@ -116,7 +110,7 @@ static bool loses_arrival(const struct undo *undo, const struct undo_record *rec
         return from->has_old && !gets_old_value(from);
     }
     uint64_t mtime_us = current_mtime_us(record);
-    return mtime_us < hlc_to_us(start_of(undo)) &&
+    return mtime_us < hlc_to_us(undo_start(undo)) &&
            !(origin->has_old && gets_old_value(origin) && old_mtime_us(origin) == mtime_us);
 }
 

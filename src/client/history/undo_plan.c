@@ -89,6 +89,7 @@ static void judge_record(struct undo *undo, struct undo_record *record)
         record->cause = CAIRN_CAUSE_ONLY_COPY;
         record->other = (struct undo_change){ .user = "", .claim = "" };
     }
+    undo_judge_directories(undo, record);
     /* What happened to the internal records of a deleted file does not keep it from returning. */
     if (record->role != UNDO_KEY && undo_is_gone(record)) {
         record->has_conflict = false;

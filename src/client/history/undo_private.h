@@ -79,6 +79,7 @@ struct undo_record {
     bool is_watched;          /* a log has shown whether keys were created below its name */
     bool may_be_directory;    /* some were */
     struct undo_change other; /* the latest change by others */
+    struct undo_change moved; /* of a marker: the last rename of its directory by others */
     /* Where its present file was before the selected renames; NULL: at this key. A transaction can
      * rename several files, so the value from before the commit at origin_time is kept too. */
     struct undo_record *origin, *earlier_origin;
@@ -143,7 +144,7 @@ struct undo_record {
     enum undo_write write;
     enum cairn_log_kind action; /* as reported; 0 if it is not */
     struct undo_copy *copy;
-    struct undo_record *donor; /* the deleted key whose large value moves back to this one */
+    struct undo_record *donor;       /* the deleted key whose large value moves back to this one */
     struct undo_record *replacement; /* of a detached inode: its copy */
 };
 
@@ -174,6 +175,7 @@ struct undo_plan {
     struct undo_receipt *receipts; /* those that are still to be read */
     struct span anchor;            /* a key with history, from which receipts take their names */
     struct span empty_directory;   /* undo_obstacle.c has found no key with this prefix */
+    struct span unchecked_locks;   /* the lines of a lock table that undo_databases.c has left */
 };
 
 struct undo {
@@ -263,6 +265,12 @@ static inline bool undo_is_selective(const struct undo *undo)
     return undo->options.by || undo->options.commit.time != 0;
 }
 
+/* Returns the commit time after which the selected changes lie. */
+static inline uint64_t undo_start(const struct undo *undo)
+{
+    return undo->options.to ? undo->options.to : undo->options.commit.time - 1;
+}
+
 static inline bool undo_is_in_scope(const struct undo *undo, struct span key)
 {
     const struct cairn_undo_options *options = &undo->options;
@@ -342,33 +350,37 @@ static inline uint64_t undo_old_time(const struct undo *undo, const struct undo_
     if (undo_is_restorable(record) || record->role != UNDO_KEY) {
         return record->time;
     }
-    return undo->options.to ? undo->options.to : undo->options.commit.time - 1;
+    return undo_start(undo);
 }
 
 /* --- The steps. Each returns 0 when it is complete, UNDO_WAITS, UNDO_STALE or an error. */
 
-int undo_read_journal(struct undo *undo);    /* undo_journal.c */
-int undo_read_receipts(struct undo *undo);   /* undo_receipt.c */
-int undo_read_records(struct undo *undo);    /* undo_read.c */
-int undo_trace_inodes(struct undo *undo);    /* undo_only_copy.c */
-int undo_compare(struct undo *undo);         /* undo_compare.c */
-int undo_judge(struct undo *undo);           /* undo_plan.c */
-int undo_apply_conflicts(struct undo *undo); /* undo_plan.c */
-int undo_keep_markers(struct undo *undo);    /* undo_plan.c */
-int undo_find_obstacles(struct undo *undo);  /* undo_obstacle.c */
-int undo_complete_plan(struct undo *undo);   /* undo_plan.c */
-int undo_check_digest(struct undo *undo);    /* undo_report.c */
-int undo_measure(struct undo *undo);         /* undo_commit.c */
-int undo_check_locks(struct undo *undo);     /* undo_locks.c */
-int undo_check_grants(struct undo *undo);    /* undo_grants.c */
-int undo_copy_values(struct undo *undo);     /* undo_copy.c */
-int undo_commit(struct undo *undo);          /* undo_commit.c */
-int undo_drop_copies(struct undo *undo);     /* undo_copy.c */
+int undo_read_journal(struct undo *undo);      /* undo_journal.c */
+int undo_read_receipts(struct undo *undo);     /* undo_receipt.c */
+int undo_read_records(struct undo *undo);      /* undo_read.c */
+int undo_trace_inodes(struct undo *undo);      /* undo_only_copy.c */
+int undo_trace_directories(struct undo *undo); /* undo_directories.c */
+int undo_compare(struct undo *undo);           /* undo_compare.c */
+int undo_judge(struct undo *undo);             /* undo_plan.c */
+int undo_check_databases(struct undo *undo);   /* undo_databases.c */
+int undo_apply_conflicts(struct undo *undo);   /* undo_plan.c */
+int undo_keep_markers(struct undo *undo);      /* undo_plan.c */
+int undo_find_obstacles(struct undo *undo);    /* undo_obstacle.c */
+int undo_complete_plan(struct undo *undo);     /* undo_plan.c */
+int undo_check_digest(struct undo *undo);      /* undo_report.c */
+int undo_measure(struct undo *undo);           /* undo_commit.c */
+int undo_check_locks(struct undo *undo);       /* undo_locks.c */
+int undo_check_grants(struct undo *undo);      /* undo_grants.c */
+int undo_copy_values(struct undo *undo);       /* undo_copy.c */
+int undo_commit(struct undo *undo);            /* undo_commit.c */
+int undo_drop_copies(struct undo *undo);       /* undo_copy.c */
 
 /* Parts of steps, with the same results. undo_read_own_journals uses undo->at. */
 int undo_read_own_journals(struct undo *undo);
 int undo_read_shared_journal(struct undo *undo);
 typedef int undo_note_fn(struct undo *undo, const struct cairn_log_entry *entry);
+/* Whether the entry that undo->log has returned last is of a change that is to be undone. */
+bool undo_selects(const struct undo *undo, const struct cairn_log_entry *entry);
 /* Passes the entries of a raw log to `note`. Call it again with the same arguments after a wait. */
 int undo_read_raw_journal(struct undo *undo, struct cairn_log_options options, undo_note_fn *note);
 /* Sends two reads for each record in the batch: one of its current state, and one of the key and
@@ -414,6 +426,11 @@ const struct undo_record *undo_destination(const struct undo_record *record);
 /* Whether the chosen write of a key removes a file that the selected changes have not created, and
  * that is nowhere else after the undo. */
 bool undo_loses_only_copy(const struct undo *undo, const struct undo_record *record);
+
+/* --- undo_directories.c */
+
+/* Gives a returning key a conflict if others have renamed a directory above it. */
+void undo_judge_directories(const struct undo *undo, struct undo_record *record);
 
 /* --- undo_receipt.c */
 

@@ -4,6 +4,7 @@
 
 #include "base/internal_key.h"
 #include "base/mem.h"
+#include "client/history/sqlite_files.h"
 #include "tools/history/ctl_filter.h"
 #include "tools/history/ctl_past.h"
 #include "tools/cli/ctl_progress.h"
@@ -199,7 +200,10 @@ static void add_json(struct job *job, int status, const struct cairn_undo_report
     static const char *const causes[] = { [CAIRN_CAUSE_CHANGED] = "changed",
                                           [CAIRN_CAUSE_BUSY] = "busy",
                                           [CAIRN_CAUSE_OBSTRUCTED] = "obstructed",
-                                          [CAIRN_CAUSE_ONLY_COPY] = "only_copy" };
+                                          [CAIRN_CAUSE_ONLY_COPY] = "only_copy",
+                                          [CAIRN_CAUSE_DIRECTORY_MOVED] = "directory_moved",
+                                          [CAIRN_CAUSE_DATABASE_OPEN] = "database_open",
+                                          [CAIRN_CAUSE_DATABASE_LOG] = "database_log" };
     job->json = job->json ? job->json : new_json(job);
     for (size_t i = 0; i < report->item_count; i++) {
         const struct cairn_undo_item *item = &report->items[i];
@@ -260,6 +264,13 @@ static void print_conflicts(const struct cairn_undo_report *report, char *const 
             puts("  a newer file or directory of the same name is in the way");
         } else if (item->cause == CAIRN_CAUSE_ONLY_COPY) {
             puts("  the only copy of a file that cannot be moved back to where it came from");
+        } else if (item->cause == CAIRN_CAUSE_DATABASE_OPEN) {
+            puts("  a program has this SQLite database open; stop it first");
+        } else if (item->cause == CAIRN_CAUSE_DATABASE_LOG) {
+            puts("  an SQLite database must be undone together with its -wal or -journal file");
+        } else if (item->cause == CAIRN_CAUSE_DIRECTORY_MOVED) {
+            printf("  its directory was renamed by %s in %s\n",
+                   past_author(item->user, item->claim, author), id);
         } else if (item->cause == CAIRN_CAUSE_BUSY) {
             printf("  kept changing during the undo%s%s\n", item->commit.time ? ", last by " : "",
                    item->commit.time ? past_author(item->user, item->claim, author) : "");

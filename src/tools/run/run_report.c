@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "tools/history/ctl_filter.h"
+#include "client/history/sqlite_files.h"
 #include "tools/history/ctl_past.h"
 #include "tools/run/run.h"
 
@@ -246,7 +247,10 @@ static const char *explain_conflict(const struct cairn_undo_item *item)
     return item->is_purged                         ? "its old value was purged"
            : item->cause == CAIRN_CAUSE_OBSTRUCTED ? "a newer file or directory is in the way"
            : item->cause == CAIRN_CAUSE_ONLY_COPY  ? "the only copy of a file that was moved here"
-                                                   : "others changed it too";
+           : item->cause == CAIRN_CAUSE_DIRECTORY_MOVED ? "others renamed its directory"
+           : item->cause == CAIRN_CAUSE_DATABASE_OPEN   ? "the database is open"
+           : item->cause == CAIRN_CAUSE_DATABASE_LOG    ? "the database and its log would not match"
+                                                        : "others changed it too";
 }
 
 static void print_item(struct report *report, const struct cairn_undo_item *item)

@@ -1,0 +1,72 @@
+/* Keeps an undo from putting a file back under the old name of a directory that others have renamed.
+ *
+ * Their rename does not touch a key that was absent by then, so that key's own log shows no
+ * conflict. The undo therefore reads the log of each directory above a returning key, unless its
+ * marker has kept its file id, or the selected changes have removed it.
+ *
+ * An undo of the rename creates the marker with a new id. As in undo_compare.c, a creation with the
+ * undo's own claim counts as that. */
+#include "client/history/journal_merge.h"
+#include "client/history/sqlite_files.h"
+#include "client/history/undo_private.h"
+
+static bool is_doubtful(const struct undo_record *marker)
+{
+    if (!undo_is_marker(marker) || !marker->is_needed || marker->is_hidden ||
+        (marker->is_selected && marker->is_deleted && !marker->has_conflict)) {
+        return false;
+    }
+    return !marker->has_old || !marker->has_current ||
+           meta_file_id(marker->key, &marker->old) != meta_file_id(marker->key, &marker->current);
+}
+
+/* The entry is of the marker at undo->at. */
+static int note_move(struct undo *undo, const struct cairn_log_entry *entry)
+{
+    struct undo_record *marker = undo->plan.records[undo->at];
+    bool is_renamed = entry->other_key_size > 0 || core_log_hides_other_key(undo->log);
+    if (entry->kind == CAIRN_LOG_CREATE && strcmp(entry->claim, undo->options.claim) == 0 &&
+        !is_renamed) {
+        marker->moved = (struct undo_change){ 0 };
+    }
+    if (entry->kind != CAIRN_LOG_DELETE || !is_renamed || undo_selects(undo, entry)) {
+        return 0;
+    }
+    struct arena *arena = &undo->plan.arena;
+    marker->moved =
+        (struct undo_change){ entry->commit, undo_dup(arena, span_of_string(entry->user)),
+                              undo_dup(arena, span_of_string(entry->claim)) };
+    return marker->moved.user && marker->moved.claim ? 0 : ERR_NO_MEMORY;
+}
+
+int undo_trace_directories(struct undo *undo)
+{
+    for (; undo_is_selective(undo) && undo->at < undo->plan.count; undo->at++) {
+        const struct undo_record *marker = undo->plan.records[undo->at];
+        struct cairn_log_options options = { .key = marker->key.data,
+                                             .key_size = marker->key.size,
+                                             .since = undo_start(undo),
+                                             .allows_gaps = true };
+        int status = is_doubtful(marker) ? undo_read_raw_journal(undo, options, note_move) : 0;
+        if (status != 0 && status != ERR_NO_HISTORY && status != ERR_DENIED) {
+            return status;
+        }
+    }
+    return 0;
+}
+
+void undo_judge_directories(const struct undo *undo, struct undo_record *record)
+{
+    if (record->role != UNDO_KEY || record->write != UNDO_PUT || record->has_current) {
+        return;
+    }
+    for (struct span key = undo_parent(record->key); key.size > 0 && !record->has_conflict;
+         key = undo_parent(key)) {
+        const struct undo_record *marker = undo_find(undo, key);
+        if (marker && marker->moved.commit.time > record->time) {
+            record->has_conflict = true;
+            record->cause = (int)CAIRN_CAUSE_DIRECTORY_MOVED;
+            record->other = marker->moved;
+        }
+    }
+}
