@@ -91,7 +91,7 @@ static uint32_t flags_of(const struct cairn_meta *meta)
     return meta->attributes.mask & CAIRN_ATTR_FLAGS ? meta->attributes.flags : 0;
 }
 
-static uint64_t mtime_us_of(const struct cairn_meta *meta)
+uint64_t restore_mtime_us(const struct cairn_meta *meta)
 {
     return meta->attributes.mask & CAIRN_ATTR_MTIME ? meta->attributes.mtime_us : meta->time_us;
 }
@@ -107,7 +107,7 @@ static bool has_same_attributes(const struct cairn_meta *saved, const struct cai
            (!(a->mask & CAIRN_ATTR_GID) || a->gid == b->gid) &&
            (!(a->mask & CAIRN_ATTR_EXPIRES) || a->expires_at_us == b->expires_at_us) &&
            ((flags_of(saved) ^ flags_of(there)) & CAIRN_FLAG_DIRECTORY) == 0 &&
-           (!is_file || mtime_us_of(saved) == mtime_us_of(there));
+           (!is_file || restore_mtime_us(saved) == restore_mtime_us(there));
 }
 
 static bool has_same_xattrs(struct restore *restore, struct span saved,

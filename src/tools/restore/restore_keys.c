@@ -61,18 +61,18 @@ static int list_change(struct pass *pass, const char *remark)
     return 0;
 }
 
-static int report_conflict(struct pass *pass)
+static int report_conflict(struct pass *pass, const char *remark)
 {
-    static const char remark[] = "  a newer file or directory of the same name is in the way";
     struct span key = pass->record->key;
     char text[KEY_TEXT_BYTES];
     pass->restore->conflicts++;
     if (pass->restore->is_dry_run) {
-        list(pass, "conflict", remark);
+        snprintf(text, sizeof text, "  %s", remark);
+        list(pass, "conflict", text);
     } else {
         progress_end(&pass->restore->progress);
-        fprintf(stderr, "cairn: conflict: %s:%s\n",
-                ctl_escape(key.data, key.size, text, sizeof text), remark + 1);
+        fprintf(stderr, "cairn: conflict: %s: %s\n",
+                ctl_escape(key.data, key.size, text, sizeof text), remark);
     }
     return 0;
 }
@@ -432,8 +432,9 @@ static int restore_key(struct pass *pass)
         restore->expired++;
         return 0;
     }
-    if (restore_is_obstructed(restore, pass->record->key)) {
-        return report_conflict(pass);
+    const char *obstacle = restore_find_obstacle(restore, pass->record->key);
+    if (obstacle) {
+        return report_conflict(pass, obstacle);
     }
     restore->load.spares_existing = restore->is_missing_only && pass->there.status != 0;
     return pass->record->kind == LAYER_NAME ? restore_link(pass) : restore_value(pass);
@@ -446,7 +447,7 @@ static int restore_parent(struct pass *pass)
     struct span key = pass->record->key;
     int exit_code = restore_get(restore, CAIRN_GET_META, key, &pass->there);
     if (exit_code != 0 || pass->there.status != CAIRN_NOT_FOUND ||
-        restore_is_obstructed(restore, key)) {
+        restore_find_obstacle(restore, key)) {
         return exit_code;
     }
     exit_code = read_source(pass);

@@ -4,6 +4,7 @@
 #define TOOLS_RESTORE_PRIVATE_H
 
 #include "base/hashtab.h"
+#include "client/history/sqlite_files.h"
 #include "tools/backup/backup_fences.h"
 #include "tools/backup/backup_links.h"
 #include "tools/cli/ctl.h"
@@ -38,6 +39,15 @@ struct restore_source {
     struct layer_record record;
     struct buf value;  /* empty if the value is large */
     struct buf xattrs; /* its packed list */
+};
+
+/* What the backup and the cluster have of a name that may be an SQLite database. */
+struct restore_database {
+    struct restore_file_state {
+        bool exists, is_link;
+        uint32_t number; /* of its extended attributes and its lock */
+        uint64_t size, mtime_us;
+    } saved[SQLITE_FILES], present[SQLITE_FILES];
 };
 
 struct restore {
@@ -124,8 +134,18 @@ struct restore_file *restore_find_file(const struct restore *restore,
                                        const struct cairn_meta *link);
 /* Compares the names in the backup with those in the cluster. It writes nothing. */
 int restore_survey(struct restore *restore);
-/* Whether restoring the key would make its name, or one above it, both a file and a directory. */
-bool restore_is_obstructed(const struct restore *restore, struct span key);
+/* Keeps the key `name` + `suffix` from being restored. `remark` is a constant that says why. */
+void restore_add_obstacle(struct restore *restore, struct span name, struct span suffix,
+                          const char *remark);
+/* Returns why the key cannot be restored, or NULL if it can. */
+const char *restore_find_obstacle(const struct restore *restore, struct span key);
+
+/* --- restore_databases.c */
+
+void restore_note_file(struct restore_file_state *state, const struct cairn_meta *meta);
+/* Adds obstacles for the files of a database that the restore would damage. */
+int restore_judge_database(struct restore *restore, struct span name,
+                           const struct restore_database *database);
 
 /* --- restore_compare.c */
 
@@ -138,6 +158,7 @@ int restore_has_keys(struct restore *restore, struct span prefix);
 /* Reads a record as it is stored. out->status is not 0 if it is absent, or may not be read. */
 int restore_get(struct restore *restore, enum cairn_verb verb, struct span key,
                 struct cairn_result *out);
+uint64_t restore_mtime_us(const struct cairn_meta *meta);
 /* Whether a stored record has the source's value, attributes and extended attributes. One that
  * cannot be read differs. */
 bool restore_is_same(struct restore *restore, const struct restore_source *source,

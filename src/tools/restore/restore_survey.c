@@ -5,7 +5,9 @@
  * - *obstacles*: names that the restore would make both a file and a directory. A mount shows such a
  *   file as NAME/%V. As in an undo (client/history/undo_obstacle.c), a name that is both in the
  *   cluster, or both in the backup, is no obstacle. restore->obstacles has "a" if the saved file a
- *   cannot return, and "a/" if the saved keys below a cannot.
+ *   cannot return, and "a/" if the saved keys below a cannot;
+ * - the files of SQLite databases that would be damaged, which are obstacles too
+ *   (restore_databases.c).
  *
  * It does not notice an obstacle that appears later. */
 #include "tools/restore/restore_private.h"
@@ -20,7 +22,10 @@
 
 enum side { SAVED = 1, PRESENT = 2 };
 
+static const char in_the_way[] = "a newer file or directory of the same name is in the way";
+
 struct obstacle {
+    const char *remark;
     size_t size;
     uint8_t key[CAIRN_KEY_BYTES_MAX + 1];
 };
@@ -33,6 +38,7 @@ struct survey {
     size_t key_size;
     uint8_t as_file[CAIRN_KEY_BYTES_MAX + 1], as_directory[CAIRN_KEY_BYTES_MAX + 1]; /* sides */
     bool is_saved_above[CAIRN_KEY_BYTES_MAX + 1]; /* the same for the prefixes of PREFIX */
+    struct restore_database databases[CAIRN_KEY_BYTES_MAX + 1];
 };
 
 bool restore_is_wanted(const struct restore *restore, struct span key)
@@ -57,12 +63,20 @@ struct span restore_map_key(const struct restore *restore, struct span key,
 
 /* --- Obstacles */
 
+void restore_add_obstacle(struct restore *restore, struct span name, struct span suffix,
+                          const char *remark)
+{
+    struct obstacle obstacle = { .remark = remark, .size = name.size + suffix.size };
+    if (obstacle.size <= sizeof obstacle.key) {
+        memcpy(obstacle.key, name.data, name.size);
+        memcpy(obstacle.key + name.size, suffix.data, suffix.size);
+        buf_append(&restore->obstacles, &obstacle, sizeof obstacle);
+    }
+}
+
 static void add_obstacle(struct restore *restore, struct span name, bool is_directory)
 {
-    struct obstacle obstacle = { .size = name.size + is_directory };
-    memcpy(obstacle.key, name.data, name.size);
-    obstacle.key[name.size] = '/';
-    buf_append(&restore->obstacles, &obstacle, sizeof obstacle);
+    restore_add_obstacle(restore, name, span_of_string(is_directory ? "/" : ""), in_the_way);
 }
 
 static int compare_to_obstacle(const void *key, const void *element)
@@ -78,23 +92,26 @@ static int compare_obstacles(const void *left, const void *right)
     return compare_to_obstacle(&key, right);
 }
 
-bool restore_is_obstructed(const struct restore *restore, struct span key)
+const char *restore_find_obstacle(const struct restore *restore, struct span key)
 {
     size_t count = restore->obstacles.size / sizeof(struct obstacle);
     for (struct span name = key; count > 0 && name.size > 0; name.size--) {
-        if ((name.size == key.size || name.data[name.size - 1] == '/') &&
-            bsearch(&name, restore->obstacles.data, count, sizeof(struct obstacle),
-                    compare_to_obstacle)) {
-            return true;
+        const struct obstacle *found =
+            name.size == key.size || name.data[name.size - 1] == '/'
+                ? bsearch(&name, restore->obstacles.data, count, sizeof *found, compare_to_obstacle)
+                : NULL;
+        if (found) {
+            return found->remark;
         }
     }
-    return false;
+    return NULL;
 }
 
 /* Decides the names that are no prefixes of `key`, and makes it the current key. */
-static void move_to(struct restore *restore, struct survey *survey, struct span key)
+static int move_to(struct restore *restore, struct survey *survey, struct span key)
 {
     size_t common = 0;
+    int exit_code = 0;
     while (common < key.size && common < survey->key_size &&
            key.data[common] == survey->key[common]) {
         common++;
@@ -105,21 +122,31 @@ static void move_to(struct restore *restore, struct survey *survey, struct span 
             survey->key[size - 1] != '/') {
             add_obstacle(restore, span_of(survey->key, size), directory == SAVED);
         }
+        if (exit_code == 0 && (file & SAVED)) {
+            exit_code = restore_judge_database(restore, span_of(survey->key, size),
+                                               &survey->databases[size]);
+        }
         survey->as_file[size] = survey->as_directory[size] = 0;
+        survey->databases[size] = (struct restore_database){ 0 };
     }
     for (survey->key_size = common; survey->key_size < key.size; survey->key_size++) {
         survey->key[survey->key_size] = key.data[survey->key_size];
     }
+    return exit_code;
 }
 
-static void note_key(struct restore *restore, struct survey *survey, struct span key,
-                     enum side side)
+static int note_key(struct restore *restore, struct survey *survey, struct span key,
+                    const struct cairn_meta *meta, enum side side)
 {
-    move_to(restore, survey, key);
+    int exit_code = move_to(restore, survey, key);
+    enum sqlite_file file = sqlite_file_of(key);
+    struct restore_database *database = &survey->databases[key.size - sqlite_suffix(file).size];
+    restore_note_file(side == SAVED ? &database->saved[file] : &database->present[file], meta);
     survey->as_file[key.size] |= side;
     for (size_t size = 1; size < key.size; size++) {
         survey->as_directory[size] |= key.data[size] == '/' ? side : 0;
     }
+    return exit_code;
 }
 
 /* Notes the cluster's keys that sort before `key`, or all that are left if it is NULL. */
@@ -132,8 +159,8 @@ static int note_present(struct restore *restore, struct survey *survey, const st
         if (key && span_compare(there, *key) >= 0) {
             break;
         }
-        note_key(restore, survey, there, PRESENT);
-        exit_code = restore_scan_next(restore, present);
+        exit_code = note_key(restore, survey, there, &present->entry.meta, PRESENT);
+        exit_code = exit_code ? exit_code : restore_scan_next(restore, present);
     }
     return exit_code;
 }
@@ -234,7 +261,7 @@ static int visit(struct restore *restore, struct backup_walk *walk, struct layer
     }
     struct span key = restore_map_key(restore, record->key, room);
     exit_code = note_present(restore, survey, &key);
-    note_key(restore, survey, key, SAVED);
+    exit_code = exit_code ? exit_code : note_key(restore, survey, key, &record->meta, SAVED);
     if (is_wanted) {
         note_wanted(restore, &survey->present, record, key);
     }
@@ -248,7 +275,7 @@ int restore_survey(struct restore *restore)
     int exit_code = restore_scan_open(restore, false, &survey->present);
     exit_code = exit_code ? exit_code : restore_each_record(restore, false, visit, survey);
     exit_code = exit_code ? exit_code : note_present(restore, survey, NULL);
-    move_to(restore, survey, span_of(NULL, 0));
+    exit_code = exit_code ? exit_code : move_to(restore, survey, span_of(NULL, 0));
     exit_code = exit_code ? exit_code : find_files_above(restore, survey);
     if (restore->obstacles.size > 0) {
         qsort(restore->obstacles.data, restore->obstacles.size / sizeof(struct obstacle),

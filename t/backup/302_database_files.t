@@ -1,0 +1,93 @@
+#!/usr/bin/perl
+# Shows that neither an undo nor a restore puts an SQLite database beside a log of another time, or
+# changes one that is open. Each reports a conflict, and leaves the database as it is.
+#
+# Tier: gate
+use strict;
+use warnings;
+use Test::More;
+use File::Temp qw(tempdir);
+use Cairn::Cluster qw(wait_until);
+use Cairn::Mount;
+use Cairn::Past;
+use Cairn::Sqlite qw(sql_once);
+
+plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
+
+my $cluster = start_cluster(nodes => 1);
+my $folder  = tempdir(CLEANUP => 1);
+cairn(qw(user add root --admin --save), "$folder/root");
+$ENV{CAIRN_TOKEN_FILE} = "$folder/root";
+cairn(qw(user add ann --read p/ --write p/ --save), "$folder/ann");
+cairn(qw(history keep p/ --for 1h));
+my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=30s');
+mkdir $mount->path('p') or die "mkdir: $!";
+my ($count, $top, $point, $open);
+
+sub wait_closed { wait_until('the locks to go', sub { !@{ json(qw(locks), "${top}db") } }); }
+
+# Adds ten rows, and then does `close`, `crash`, or stays `open`. Only a close removes the log.
+sub add_rows {
+    my ($ending) = @_;
+    $open = Cairn::Sqlite->new($mount->path("${top}db"), timeout => 30);
+    $open->run('insert into t values ' . join ',', ('(randomblob(3000))') x 10) eq 'ok' or die 'cannot insert';
+    return if $ending eq 'open';
+    $ending eq 'close' ? $open->finish : $open->crash;
+    wait_closed();
+}
+
+sub begin_story {
+    my ($before, $after) = @_;
+    $top = 'p/' . ++$count . '/';
+    mkdir $mount->path($top) or die "mkdir: $!";
+    sql_once($mount->path("${top}db"), $_) for 'pragma journal_mode=wal', 'create table t (v)';
+    add_rows($before);
+    $point = last_transaction($top);
+    cairn('backup', "$folder/backup");
+    add_rows($_) for split ' ', $after;
+}
+
+sub rows { return join ' ', map { sql_once($mount->path("${top}db"), $_) } 'select count(*) from t', 'pragma integrity_check'; }
+
+my %commands = (
+    'undo'            => sub { ('undo', $top, '--to', $point) },
+    'undo of the key' => sub { ('undo', "${top}db", '--to', $point) },
+    'undo of the log' => sub { ('undo', "${top}db-wal", '--to', $point) },
+    'merge'           => sub { (qw(restore --merge), "$folder/backup", $top) },
+    'merge --key'     => sub { (qw(restore --merge), "$folder/backup", '--key', "${top}db") },
+    '--missing'       => sub { (qw(restore --missing), "$folder/backup", $top) },
+);
+for my $story (
+    # The command, the endings before and after the backup, and the conflict if there is one
+    [ 'undo',            'crash', 'close crash' ],
+    [ 'undo',            'close', 'close crash' ],
+    [ 'undo of the key', 'close', 'close close' ],
+    [ 'merge',           'crash', 'close crash' ],
+    [ 'merge --key',     'close', 'close close' ],
+    [ 'undo of the key', 'close', 'close crash', 'together with its -wal' ],
+    [ 'undo of the key', 'crash', 'close close', 'together with its -wal' ],
+    [ 'undo of the log', 'crash', 'close close', 'together with its -wal' ],
+    [ 'merge',           'close', 'close crash', 'would apply a newer -wal' ],
+    [ 'merge --key',     'crash', 'close close', 'needs its -wal' ],
+    [ '--missing',       'crash', 'close close', 'old log would damage' ],
+    [ 'undo',            'crash', 'close open',  'database open' ],
+    [ 'undo',            'close', 'crash open',  'database open' ],
+    [ 'merge',           'crash', 'close open',  'database open' ],
+) {
+    my ($command, $before, $after, $conflict) = @$story;
+    begin_story($before, $after);
+    my ($exit, $out, $err) = attempt($commands{$command}->(), '--token-file', "$folder/ann");
+    like("$exit $out$err", $conflict ? qr/^4 .*conflict.*$conflict/s : qr/^0 /, "$command after $before, $after");
+    $open->finish if $after =~ /open/;
+    is(rows(), $conflict ? '30 ok' : '10 ok', 'the database is sound');
+}
+
+begin_story('close', 'close open');
+cairn('put', "${top}other", 1);
+is(keys_of([ grep { $_->{key} ne $top } @{ json($commands{undo}->(), '--skip-conflicts')->{changes} } ]), "${top}other",
+    '--skip-conflicts leaves all files of the database');
+is($open->run('insert into t values (1)'), 'ok', 'and its program goes on');
+$open->finish;
+
+is($mount->unmount, 0, 'unmounted');
+done_testing;
