@@ -73,14 +73,14 @@ static int close_snapshot(struct undo *undo)
 }
 
 static int (*const steps[])(struct undo *undo) = {
-    open_snapshot,        undo_read_journal,      undo_read_receipts, undo_read_records,
-    undo_trace_inodes,    undo_trace_directories, undo_compare,       undo_judge,
-    undo_check_databases, undo_apply_conflicts,   undo_keep_markers,  undo_find_obstacles,
-    close_snapshot,       undo_complete_plan,     undo_check_digest,  undo_measure,
-    undo_check_locks,     undo_check_grants,      undo_copy_values,   undo_commit,
-    undo_drop_copies,
+    open_snapshot,       undo_read_journal,      undo_read_receipts,   undo_read_records,
+    undo_trace_inodes,   undo_trace_directories, undo_compare,         undo_find_new_links,
+    undo_judge,          undo_check_databases,   undo_apply_conflicts, undo_keep_markers,
+    undo_find_obstacles, close_snapshot,         undo_complete_plan,   undo_check_digest,
+    undo_measure,        undo_check_locks,       undo_check_grants,    undo_copy_values,
+    undo_commit,         undo_drop_copies,
 };
-enum { STEP_APPLY_CONFLICTS = 9, STEP_CLEANUP = sizeof steps / sizeof *steps - 1 };
+enum { STEP_APPLY_CONFLICTS = 10, STEP_CLEANUP = sizeof steps / sizeof *steps - 1 };
 
 static void go_to(struct undo *undo, size_t step)
 {

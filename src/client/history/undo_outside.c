@@ -10,7 +10,66 @@
  *
  * The undo declares the return of a file as a rename, which is how its own undo finds the outside
  * key. Where a rename says too little, it leaves a receipt (undo_receipt.c). */
+#include "base/hlc.h"
 #include "client/history/undo_private.h"
+
+/* --- Files that were saved by a hard link */
+
+static void count_gained_links(struct undo_plan *plan)
+{
+    for (size_t i = 0; i < plan->count; i++) {
+        const struct undo_record *record = plan->records[i];
+        if (record->role == UNDO_KEY && record->current_target) {
+            record->current_target->links_gained++;
+        }
+        if (record->role == UNDO_KEY && record->old_target) {
+            record->old_target->links_gained--;
+        }
+    }
+}
+
+static bool may_have_new_link(const struct undo *undo, const struct undo_record *inode)
+{
+    return inode->role == UNDO_INODE && inode->is_selected && inode->is_current_target &&
+           inode->has_old && inode->has_current && !inode->is_same_value &&
+           (inode->links_gained < 0 ||
+            inode->counter->current.time_us >= hlc_to_us(undo->options.to));
+}
+
+/* Nothing leads from an inode to its names, so this compares link counts. With `by`, the plan lacks
+ * the names that others have made inside, and the counts prove nothing. undo->phase is 2 while
+ * undo->results has the old count of the record at undo->at. */
+int undo_find_new_links(struct undo *undo)
+{
+    if (undo->phase == 0) {
+        count_gained_links(&undo->plan);
+        undo->phase = 1;
+    }
+    for (; !undo_is_selective(undo) && undo->at < undo->plan.count; undo->at++, undo->phase = 1) {
+        struct undo_record *inode = undo->plan.records[undo->at];
+        if (!may_have_new_link(undo, inode)) {
+            continue;
+        }
+        if (undo->phase++ == 1) {
+            struct cairn_snapshot past;
+            struct cairn_request get =
+                undo_get(undo, CAIRN_GET, inode->counter->key, undo->options.to, &past);
+            return undo_ask(undo, &get, 1);
+        }
+        int status = undo->results[0].status;
+        if (!err_is_answer(status) && status != ERR_NO_HISTORY && status != ERR_PURGED &&
+            status != ERR_DENIED) {
+            return status;
+        }
+        /* An unknown count is 0, so the outside names keep their contents. */
+        inode->has_new_outside_link =
+            (int64_t)(inode->counter->links - cairn_link_count(&undo->results[0])) >
+            inode->links_gained;
+    }
+    return 0;
+}
+
+/* --- The outside keys of renames */
 
 static bool is_outside_key(const struct undo_record *record)
 {

@@ -107,6 +107,9 @@ struct undo_record {
     bool is_searched;     /* the past has been searched for such a key */
     bool is_native;       /* of an inode: its file was at a key of the plan before it got links */
     bool is_foreign;      /* of an inode: its log shows that its file was at another key */
+    /* Of an inode: more keys outside the plan refer to it than at the undo's time. */
+    bool has_new_outside_link;
+    int64_t links_gained; /* of an inode: its present links in the plan, minus its old ones */
     bool has_old, has_current;
     struct cairn_meta old, current;
     struct undo_record *old_target, *current_target; /* the inode or attribute list referred to */
@@ -361,6 +364,7 @@ int undo_read_records(struct undo *undo);      /* undo_read.c */
 int undo_trace_inodes(struct undo *undo);      /* undo_only_copy.c */
 int undo_trace_directories(struct undo *undo); /* undo_directories.c */
 int undo_compare(struct undo *undo);           /* undo_compare.c */
+int undo_find_new_links(struct undo *undo);    /* undo_outside.c */
 int undo_judge(struct undo *undo);             /* undo_plan.c */
 int undo_check_databases(struct undo *undo);   /* undo_databases.c */
 int undo_apply_conflicts(struct undo *undo);   /* undo_plan.c */

@@ -182,13 +182,14 @@ static bool selects_directly(const struct undo *undo, const struct undo_record *
 /* Whether only keys outside the plan refer to an inode or attribute list, now or after the undo, so
  * that it no longer belongs to the undone keys. A rule may exclude those keys, so they can have the
  * undo's prefix. With `by`, the plan lacks the keys to which others have renamed a file, and those
- * may be inside. */
+ * may be inside. A file that was saved by a new link outside counts too. */
 static bool belongs_outside(const struct undo *undo, const struct undo_record *internal)
 {
     const struct undo_record *name = internal->referrer;
     return (internal->role == UNDO_INODE || internal->role == UNDO_XATTRS) &&
            !undo_is_gone(internal) &&
-           (!internal->is_current_target || is_left_to_others(internal)) &&
+           (!internal->is_current_target || is_left_to_others(internal) ||
+            internal->has_new_outside_link) &&
            !selects_directly(undo, internal) &&
            (!undo->options.by || (name && (name->is_selected || name->is_moved_out)));
 }
