@@ -169,7 +169,7 @@ static void refuse_bytes(struct data *data)
 static bool is_base(const struct data *data, const struct cairn_result *result)
 {
     const struct cairn_content *content = data->buffer.content;
-    return (content != NULL && cairn_content_compare(content, result) == CAIRN_CONTENT_SAME) ||
+    return (content != NULL && content_local_is_base(content, result)) ||
            (result->meta.attributes.form != CAIRN_LARGE &&
             fingerprint_matches(&data->base, result->value, result->value_size));
 }

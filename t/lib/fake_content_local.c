@@ -24,6 +24,11 @@ void content_local_follow_conversion(struct cairn_content *content,
 {
 }
 
+bool content_local_is_base(const struct cairn_content *content, const struct cairn_result *found)
+{
+    return false;
+}
+
 bool content_local_is_lost(const struct cairn_content *content)
 {
     return false;

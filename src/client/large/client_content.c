@@ -134,6 +134,12 @@ void content_local_follow_conversion(struct cairn_content *content,
     }
 }
 
+bool content_local_is_base(const struct cairn_content *content, const struct cairn_result *found)
+{
+    return core_content_is_base(content->content, span_of(found->value, found->value_size),
+                                found->meta.attributes.form == CAIRN_LARGE);
+}
+
 bool content_local_is_lost(const struct cairn_content *content)
 {
     return core_content_is_lost(content->content);

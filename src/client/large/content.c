@@ -1165,6 +1165,11 @@ int core_content_compare(const struct core_content *content, struct span value, 
                                                           : CAIRN_CONTENT_OTHER;
 }
 
+bool core_content_is_base(const struct core_content *content, struct span value, bool is_reference)
+{
+    return sum_value(value, is_reference) == content->base_sum;
+}
+
 int core_content_rename(struct core_content *content, struct span key)
 {
     if (span_equal(buf_span(&content->key), key)) {

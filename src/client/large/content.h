@@ -64,6 +64,7 @@ void core_content_forget(struct core_content *content);
 void core_content_use_shelf(struct core_content *content, const struct content_shelf *shelf);
 int core_content_convert(struct core_content *content);
 void core_content_follow_conversion(struct core_content *content, struct span value);
+bool core_content_is_base(const struct core_content *content, struct span value, bool is_reference);
 void core_content_renew(struct core_content *content);
 bool core_content_is_lost(const struct core_content *content);
 void core_content_visit_local(const struct core_content *content,

@@ -42,6 +42,10 @@ int content_local_convert(struct cairn_content *content);
 void content_local_follow_conversion(struct cairn_content *content,
                                      const struct cairn_result *found);
 
+/* Whether `found` is the value that the content was opened from or last stored. After a store,
+ * cairn_content_compare says CAIRN_CONTENT_SENT of that value, as it does after a failed one. */
+bool content_local_is_base(const struct cairn_content *content, const struct cairn_result *found);
+
 /* A range of the value. If it has neither `bytes` nor `copy`, it is zeroes. */
 struct content_part {
     uint64_t offset;
