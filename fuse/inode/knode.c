@@ -238,6 +238,15 @@ bool dentry_is_timed(const struct dentry *dentry)
     return dentry->timed_until_us != 0 && clock_now_us() < dentry->timed_until_us;
 }
 
+struct inode *knode_find_child(struct mount *mount, uint64_t parent, const char *name)
+{
+    const struct knode *directory = knode_find(mount, parent);
+    struct inode *inode =
+        directory != NULL ? inode_child(&mount->inodes, directory->inode, name) : NULL;
+    const struct dentry *dentry = dentry_first(mount, parent, name);
+    return inode == NULL && dentry != NULL ? dentry->knode->inode : inode;
+}
+
 static size_t add_name(struct known_name names[KNOWN_NAMES_MAX], size_t count,
                        struct known_name name)
 {

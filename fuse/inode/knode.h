@@ -108,6 +108,10 @@ bool knode_is_in_place(const struct mount *mount, const struct knode *knode);
  * none of its own, so one of the names that the kernel knows stands in. */
 char *knode_find_path(const struct mount *mount, const struct inode *inode);
 
+/* The inode that was last seen under this name, also through a hard link; or NULL. `parent` is the
+ * directory's knode. */
+struct inode *knode_find_child(struct mount *mount, uint64_t parent, const char *name);
+
 enum { KNOWN_NAMES_MAX = 8 };
 
 struct known_name {

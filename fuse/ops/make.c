@@ -3,13 +3,16 @@
  * The record's mode has the type. The value of a symbolic link is its target, and that of a device
  * is "MAJOR:MINOR". The put carries the ids of the directories above it, so the nodes refuse it if
  * one of them has been renamed. A removal of the directory is noticed afterwards, as for files
- * (file/commit.c). */
+ * (file/commit.c).
+ *
+ * The directory NAME.lock counts as a lock on NAME, and so brings that file up to date. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/sysmacros.h>
 
 #include "base/check.h"
+#include "fuse/file/pages.h"
 #include "fuse/file/unlinks.h"
 #include "fuse/file/writeback.h"
 #include "fuse/inode/known.h"
@@ -19,6 +22,7 @@
 #include "fuse/names/dir_name.h"
 #include "fuse/op/errors.h"
 #include "fuse/op/own_change.h"
+#include "fuse/shm/database.h"
 #include "handlers.h"
 #include "open_files.h"
 #include "reply.h"
@@ -28,8 +32,14 @@ struct make {
     struct name name;
     mode_t mode;
     struct cairn_meta meta;
+    struct data *locked; /* a reference, or NULL */
     char value[];
 };
+
+static void make_finish(struct op *op)
+{
+    data_close(OP_STATE(struct make, op)->locked);
+}
 
 static void make_reply(struct make *self, const struct cairn_meta *meta)
 {
@@ -66,11 +76,38 @@ static void taken_back(struct op *op, struct cairn_result *result)
     }
 }
 
+static void pages_reloaded(struct op *op, int error)
+{
+    if (!op_failed(op, error)) {
+        make_stored(OP_STATE(struct make, op));
+    }
+}
+
+static void locked_refreshed(struct op *op, int error)
+{
+    if (error == ESTALE || !op_failed(op, error)) {
+        op_await_pages(op, OP_STATE(struct make, op)->locked->inode, pages_reloaded);
+    }
+}
+
+/* A file with unstored changes stays as it is. Storing them finds any conflict. */
+static void refresh_locked(struct make *self)
+{
+    struct data *data =
+        database_find_dot_locked(self->op.mount, self->name.parent, self->name.text);
+    if (!S_ISDIR(self->mode) || data == NULL || data_rests_on_base(data)) {
+        make_stored(self);
+    } else {
+        self->locked = data_ref(data);
+        op_data(&self->op, data, DATA_REFRESH, locked_refreshed);
+    }
+}
+
 static void directory_verified(struct op *op, int error)
 {
     struct make *self = OP_STATE(struct make, op);
     if (error != ESTALE) {
-        make_stored(self);
+        refresh_locked(self);
         return;
     }
     struct mapping_target target = self->name.found.target;
@@ -189,7 +226,7 @@ static void make(fuse_req_t request, fuse_ino_t parent, const char *text, mode_t
                  const char *value)
 {
     size_t size = strlen(value) + 1;
-    struct op *op = op_start(request, sizeof(struct make) + size, NULL);
+    struct op *op = op_start(request, sizeof(struct make) + size, make_finish);
     struct make *self = OP_STATE(struct make, op);
     self->mode = mode;
     memcpy(self->value, value, size);

@@ -74,15 +74,10 @@ static const struct lock pending = { .first = PENDING_BYTE,
 
 /* --- Finding the files */
 
-/* The working copy of the open file with this name, or NULL. A file with hard links has its names
- * only in the kernel. */
+/* The working copy of the open file with this name, or NULL. */
 static struct data *find_open(struct mount *mount, uint64_t parent, const char *name)
 {
-    const struct knode *directory = knode_find(mount, parent);
-    const struct inode *inode =
-        directory != NULL ? inode_child(&mount->inodes, directory->inode, name) : NULL;
-    const struct dentry *dentry = dentry_first(mount, parent, name);
-    inode = inode == NULL && dentry != NULL ? dentry->knode->inode : inode;
+    const struct inode *inode = knode_find_child(mount, parent, name);
     return inode != NULL ? inode->data : NULL;
 }
 
@@ -134,6 +129,11 @@ struct data *database_find_journal(const struct description *description, const 
     bool is_reserved =
         lock->is_write && lock->first == RESERVED_BYTE && lock->last == RESERVED_BYTE;
     return is_reserved ? find_sibling(description, "", "-journal") : NULL;
+}
+
+struct data *database_find_dot_locked(struct mount *mount, uint64_t parent, const char *name)
+{
+    return find_renamed(mount, parent, name, ".lock", "");
 }
 
 void database_log_rival(const struct data *database, const struct lock *lock)

@@ -13,6 +13,9 @@ void database_admit_sync(fuse_req_t request, struct shm_call *call);
 void database_store_log(const struct description *description);
 /* The open journal that must be refreshed before the description gets this lock (D8), or NULL. */
 struct data *database_find_journal(const struct description *description, const struct lock *lock);
+/* The open file that a directory with this name locks, or NULL. SQLite's VFS `unix-dotfile` makes
+ * NAME.lock instead of locking NAME, and then reads through its old descriptor. */
+struct data *database_find_dot_locked(struct mount *mount, uint64_t parent, const char *name);
 /* Logs which host has this lock on the database. */
 void database_log_rival(const struct data *database, const struct lock *lock);
 
