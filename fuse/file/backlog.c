@@ -254,6 +254,11 @@ struct data *backlog_next(const struct mount *mount, const struct inode *inode, 
     return NULL;
 }
 
+bool backlog_has(const struct mount *mount, const struct inode *inode)
+{
+    return backlog_next(mount, inode, &(uint64_t){ 0 }, UINT64_MAX) != NULL;
+}
+
 static struct wait *add_wait(struct mount *mount, struct wait model)
 {
     struct wait *wait = mem_alloc(sizeof *wait);

@@ -34,6 +34,8 @@ bool backlog_blocks_writes(struct mount *mount);
  * Start with *cursor 0; NULL is the end. */
 struct data *backlog_next(const struct mount *mount, const struct inode *inode, uint64_t *cursor,
                           uint64_t last);
+/* Whether there is any such file so far. */
+bool backlog_has(const struct mount *mount, const struct inode *inode);
 /* Waits for the untold turns so far. Then calls `done` with the operation, which must call op_wake.
  * The error is EIO after the mount's timeout without progress, or EINTR. */
 void op_await_untold(struct op *op, data_done done, op_step step);

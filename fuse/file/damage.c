@@ -56,18 +56,29 @@ void damage_forget(struct mount *mount, const struct inode *inode)
 }
 
 /* A log that is still being written claims no completeness, and its rotation may make room. */
-int damage_check(const struct mount *mount, const struct inode *inode)
+bool damage_is_known(const struct mount *mount, uint64_t id, const struct inode *inode)
 {
     size_t index;
-    if (inode == NULL || !find(&mount->pool.damage, inode->id, &index) ||
-        (inode->data != NULL && description_has_appender(inode->data))) {
+    return find(&mount->pool.damage, id, &index) &&
+           (inode == NULL || inode->data == NULL || !description_has_appender(inode->data));
+}
+
+int damage_refuse(const char *path)
+{
+    host_log(LOG_ERR,
+             "a file that has lost bytes cannot be renamed, linked or synced path=%s "
+             "advice=\"write it again, or copy and remove it\"",
+             path);
+    return EIO;
+}
+
+int damage_check(const struct mount *mount, const struct inode *inode)
+{
+    if (inode == NULL || !damage_is_known(mount, inode->id, inode)) {
         return 0;
     }
     char *path = knode_find_path(mount, inode);
-    host_log(LOG_ERR,
-             "a file that has lost bytes cannot be renamed or linked path=%s advice=\"write it "
-             "again, or copy and remove it\"",
-             path);
+    int error = damage_refuse(path);
     mem_free(path);
-    return EIO;
+    return error;
 }

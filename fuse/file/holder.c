@@ -198,9 +198,9 @@ void op_await_closed(struct op *op, op_step step)
     data_await_closed(op->mount, end_closed_wait, wait);
 }
 
-bool holder_has_name(struct mount *mount, const struct inode *directory, const char *name)
+bool holder_has_name(struct mount *mount, uint64_t parent, const char *name)
 {
-    const struct inode *inode = inode_child(&mount->inodes, directory, name);
+    const struct inode *inode = knode_find_child(mount, parent, name);
     return inode != NULL && lockers_object(inode) != NULL;
 }
 

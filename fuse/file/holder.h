@@ -28,7 +28,7 @@ uint64_t holder_patience_us(const struct mount *mount);
 void op_await_closed(struct op *op, op_step step);
 /* Whether this mount holds a lock on the file with that name. A lock file that loses its name lets
  * the next holder in, so the call must first wait as an unlock does. */
-bool holder_has_name(struct mount *mount, const struct inode *directory, const char *name);
+bool holder_has_name(struct mount *mount, uint64_t parent, const char *name);
 
 /* Releases a range of one owner, after the description's data and the files that are closed by then
  * are stored. `store_error` is the result of the caller's own attempt to store the data.

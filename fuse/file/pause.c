@@ -89,6 +89,10 @@ static void store_next(struct op *op, int error)
         commit(pause, data, store_next);
         return;
     }
+    if (pause->is_for_closed) {
+        pause->step(op, 0);
+        return;
+    }
     data = drafts_or_data_to_change(pause->inode, op->thread);
     if (data != NULL && data_is_dirty(data)) {
         commit(pause, data, open_file_stored);
@@ -97,13 +101,25 @@ static void store_next(struct op *op, int error)
     }
 }
 
-void file_pause(struct op *op, struct file_pause *pause, struct inode *inode, op_step step)
+static void begin(struct op *op, struct file_pause *pause, struct inode *inode, op_step step)
 {
     file_resume(op->mount, pause);
     *pause = (struct file_pause){
         .inode = inode_ref(inode), .op = op, .step = step, .serial = op->mount->pool.last_serial
     };
     list_append(&op->mount->pool.pauses, &pause->link);
+}
+
+void file_pause(struct op *op, struct file_pause *pause, struct inode *inode, op_step step)
+{
+    begin(op, pause, inode, step);
+    store_next(op, 0);
+}
+
+void file_store_closed(struct op *op, struct file_pause *pause, struct inode *inode, op_step step)
+{
+    begin(op, pause, inode, step);
+    pause->is_for_closed = true;
     store_next(op, 0);
 }
 

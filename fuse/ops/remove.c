@@ -223,7 +223,7 @@ static void unlink_enter(struct op *op, int error)
 static void unlink_written_back(struct op *op, int error)
 {
     const struct name *name = &OP_STATE(struct removal, op)->name;
-    if (error == 0 && holder_has_name(op->mount, name->directory, name->text)) {
+    if (error == 0 && holder_has_name(op->mount, name->parent, name->text)) {
         op_await_closed(op, unlink_enter);
     } else {
         unlink_enter(op, error);

@@ -3,7 +3,8 @@
  *   pause   store what is open under the source, and hold its further requests back
  *   find    both names; the first attempt goes by what the kernel has just looked up
  *   read    the records that move (tree.c)
- *   check   that no other mount owns any of them, or the target (lock/owners.h)
+ *   links   store what is open behind their hard links; the pause goes by keys, and misses that
+ *   check   that none has lost bytes, and no other mount owns any, or the target (lock/owners.h)
  *   send    put them under the new name and delete them under the old one
  *
  * A large file moves as a reference to its chunks. If a directory's records have too many bytes for
@@ -21,6 +22,7 @@
 #include "base/check.h"
 #include "client/large/content_local.h"
 #include "dentry_change.h"
+#include "fuse/file/backlog.h"
 #include "fuse/file/damage.h"
 #include "fuse/file/holder.h"
 #include "fuse/file/name_lock.h"
@@ -48,6 +50,7 @@ struct side {
     struct name name;
     struct tree tree;
     struct file_pause pause;
+    size_t link_cursor; /* in the tree */
     struct name_lock lock;
     struct inode *moving; /* the directory that was marked is_moving; a reference, or NULL */
     struct inode *inode;  /* of what was found; a reference, or NULL */
@@ -66,6 +69,7 @@ struct rename {
     bool had_unstored; /* in the target, before it was read: such a file may be stored by now */
     struct parent parent;
     struct file_keep keep; /* the replaced file */
+    struct file_pause link_pause;
     struct owner_check owners;
 };
 
@@ -404,6 +408,47 @@ static void check_owners(struct rename *self, const struct side *side)
     }
 }
 
+static int check_damage(struct mount *mount, const struct side *side)
+{
+    return tree_check_damage(&side->tree, mount, &side->name.found.path);
+}
+
+static void links_stored(struct rename *self)
+{
+    struct op *op = &self->op;
+    int error = check_damage(op->mount, &self->from);
+    if (!op_failed(op,
+                   error == 0 && is_exchange(self) ? check_damage(op->mount, &self->to) : error)) {
+        check_owners(self, &self->from);
+        check_owners(self, &self->to);
+        op_await_unowned(op, &self->owners, holder_locks(op->mount), send_plan);
+    }
+}
+
+/* A linked inode keeps its key, so its later requests need not wait for the rename. As for other
+ * files, only a rename of the file itself finishes a draft. */
+static void store_links(struct op *op, int error)
+{
+    struct rename *self = OP_STATE(struct rename, op);
+    file_resume(op->mount, &self->link_pause);
+    if (op_failed(op, error)) {
+        return;
+    }
+    for (struct side *side = &self->from; side != NULL;
+         side = side == &self->from && is_exchange(self) ? &self->to : NULL) {
+        bool is_file = side->name.found.kind == RESOLVE_FILE;
+        for (struct inode *inode;
+             (inode = tree_next_open_link(&side->tree, op->mount, &side->link_cursor)) != NULL;) {
+            if (is_file || backlog_has(op->mount, inode)) {
+                (is_file ? file_pause : file_store_closed)(op, &self->link_pause, inode,
+                                                           store_links);
+                return;
+            }
+        }
+    }
+    links_stored(self);
+}
+
 static void side_read(struct op *op, int error)
 {
     struct rename *self = OP_STATE(struct rename, op);
@@ -411,10 +456,9 @@ static void side_read(struct op *op, int error)
         shrink(self, error);
     } else if (error == 0 && self->reading == &self->to) {
         read_side(self, &self->from); /* last, since it is more likely to change */
-    } else if (!op_failed(op, error)) {
-        check_owners(self, &self->from);
-        check_owners(self, &self->to);
-        op_await_unowned(op, &self->owners, holder_locks(op->mount), send_plan);
+    } else {
+        self->from.link_cursor = self->to.link_cursor = 0;
+        store_links(op, error);
     }
 }
 
@@ -718,8 +762,8 @@ static void written_back(struct op *op, int error)
                       (is_exchange(self) && is_incomplete(op->mount, &self->to));
     const struct name *from = &self->from.name, *to = &self->to.name;
     error = error == 0 && moves_loss ? EIO : error;
-    if (error == 0 && (holder_has_name(op->mount, from->directory, from->text) ||
-                       holder_has_name(op->mount, to->directory, to->text))) {
+    if (error == 0 && (holder_has_name(op->mount, from->parent, from->text) ||
+                       holder_has_name(op->mount, to->parent, to->text))) {
         op_await_closed(op, enter);
     } else {
         enter(op, error);

@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "client/files/record_move.h"
 #include "fsformat/xattr_list.h"
+#include "fuse/file/damage.h"
 #include "fuse/inode/meta.h"
 #include "fuse/names/op_request.h"
 #include "fuse/op/clock.h"
@@ -191,6 +192,15 @@ static const struct cairn_meta *find_directory(const struct tree *tree, struct s
     return found != NULL && (*found)->meta.version != 0 ? &(*found)->meta : NULL;
 }
 
+/* Returns a string to free. */
+static char *path_of(const struct tree *tree, const struct mapping_path *path,
+                     const struct tree_item *item)
+{
+    return mem_printf("%.*s%.*s", (int)path->size, path->text,
+                      (int)(item->key_size - tree->base.key_size),
+                      (const char *)item->bytes + tree->base.key_size);
+}
+
 void tree_check_owners(const struct tree *tree, struct mount *mount,
                        const struct mapping_path *path, struct owner_check *check)
 {
@@ -198,14 +208,50 @@ void tree_check_owners(const struct tree *tree, struct mount *mount,
         const struct tree_item *item = tree->items[i];
         struct span key = span_of(item->bytes, item->key_size);
         if (owner_is_possible(key, &item->meta)) {
-            char *file = mem_printf("%.*s%.*s", (int)path->size, path->text,
-                                    (int)(key.size - tree->base.key_size),
-                                    (const char *)key.data + tree->base.key_size);
+            char *file = path_of(tree, path, item);
             owner_check_add(check, mount, key, &item->meta, file,
                             (struct owner_name){ .directory = find_directory(tree, key) });
             mem_free(file);
         }
     }
+}
+
+static struct inode *find_linked(struct mount *mount, const struct cairn_meta *link)
+{
+    struct mapping_path path;
+    name_path(link, &path);
+    return inode_child(&mount->inodes, mount->inodes.linked, path.text + 2);
+}
+
+struct inode *tree_next_open_link(const struct tree *tree, struct mount *mount, size_t *cursor)
+{
+    while (*cursor < tree->count) {
+        const struct cairn_meta *meta = &tree->items[(*cursor)++]->meta;
+        struct inode *inode = meta_is_name(meta) ? find_linked(mount, meta) : NULL;
+        if (inode != NULL && file_is_open(inode)) {
+            return inode;
+        }
+    }
+    return NULL;
+}
+
+int tree_check_damage(const struct tree *tree, struct mount *mount, const struct mapping_path *path)
+{
+    int error = 0;
+    for (size_t i = 0; i < tree->count && error == 0; i++) {
+        const struct tree_item *item = tree->items[i];
+        const struct cairn_meta *meta = &item->meta;
+        uint64_t id = cairn_file_id(item->bytes, item->key_size, meta);
+        if (damage_is_known(mount, id, NULL)) {
+            char *file = path_of(tree, path, item);
+            const struct inode *inode =
+                meta_is_name(meta) ? find_linked(mount, meta)
+                                   : inode_find_path(&mount->inodes, file, strlen(file), false);
+            error = damage_is_known(mount, id, inode) ? damage_refuse(file) : 0;
+            mem_free(file);
+        }
+    }
+    return error;
 }
 
 void op_ask_to_yield(struct op *op, const struct tree *tree, op_outcome outcome)

@@ -41,6 +41,12 @@ uint64_t tree_directory_id(const struct tree *tree);
 void tree_check_owners(const struct tree *tree, struct mount *mount,
                        const struct mapping_path *path, struct owner_check *check);
 
+/* The next open file that a hard link in the tree leads to, or NULL. Start with *cursor 0. */
+struct inode *tree_next_open_link(const struct tree *tree, struct mount *mount, size_t *cursor);
+/* Logs and returns EIO if a file in the tree, which has this path, has lost bytes. Otherwise 0. */
+int tree_check_damage(const struct tree *tree, struct mount *mount,
+                      const struct mapping_path *path);
+
 /* Asks other mounts to stay out of the tree's directories and busy files (meta_yield_mark). */
 void op_ask_to_yield(struct op *op, const struct tree *tree, op_outcome outcome);
 
