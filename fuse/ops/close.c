@@ -9,14 +9,19 @@
  * If /proc is blind, every FLUSH commits, except that a truncation is not stored before a write has
  * followed it.
  *
- * A close or fsync that fails drops nothing. The mount keeps trying (file/backlog.c). */
+ * A close or fsync that fails drops nothing. The mount keeps trying (file/backlog.c).
+ *
+ * In `job >f; sync f`, the shell ignores the close. So the fsync of a read-only descriptor also
+ * stores what others have closed, and fails if that was saved instead. */
 #include <errno.h>
 
 #include "file_lock.h"
 #include "fuse/file/background.h"
 #include "fuse/file/backlog.h"
+#include "fuse/file/damage.h"
 #include "fuse/file/description.h"
 #include "fuse/file/pages.h"
+#include "fuse/file/pause.h"
 #include "fuse/file/writeback.h"
 #include "fuse/shm/database.h"
 #include "fuse/shm/region.h"
@@ -29,6 +34,7 @@ enum { UNTIMED_US = 100 * 1000 };
 struct sync {
     struct op op;
     struct description *description;
+    struct file_pause closed;
 };
 
 /* Returns true if it has ended the operation with the error. */
@@ -77,6 +83,22 @@ static void commit_in_turn(struct op *op, int error)
     }
 }
 
+static void closed_stored(struct op *op, int error)
+{
+    struct sync *self = OP_STATE(struct sync, op);
+    file_resume(op->mount, &self->closed);
+    commit_in_turn(op,
+                   error != 0 ? error : damage_check(op->mount, self->description->data->inode));
+}
+
+static void store_closed(struct op *op, int error)
+{
+    struct sync *self = OP_STATE(struct sync, op);
+    if (!op_failed(op, error)) {
+        file_store_closed(op, &self->closed, self->description->data->inode, closed_stored);
+    }
+}
+
 static void commit(fuse_req_t request, struct description *description, bool is_close)
 {
     struct data *data = description->data;
@@ -90,6 +112,8 @@ static void commit(fuse_req_t request, struct description *description, bool is_
     self->description = description;
     if (is_close && data->is_created && data->is_covered) {
         commit_in_turn(&self->op, 0);
+    } else if (!is_close && !description->can_write) {
+        op_check_writeback(&self->op, store_closed);
     } else {
         (is_close ? op_await_writeback : op_check_writeback)(&self->op, commit_in_turn);
     }
