@@ -920,6 +920,13 @@ void data_note_failed_write(struct data *data, uint64_t offset, size_t size, int
     }
 }
 
+void data_note_failed_resize(struct data *data, uint64_t size, int error)
+{
+    if (data->torn_error == 0) {
+        data_note_failed_write(data, size, 0, error);
+    }
+}
+
 void data_end_write(struct data *data, struct data_write *write)
 {
     if (write->is_waiting) {
@@ -946,6 +953,9 @@ int data_resize(struct data *data, uint64_t size, enum data_change kind)
         bool is_cut = size < size_before;
         note_change(data, is_cut ? DATA_EDITED : kind, size, is_cut ? size_before : size);
         note_truncation(data);
+    }
+    if (error == 0 && data->torn_offset == data->torn_end) {
+        data->torn_error = 0;
     }
     return error;
 }

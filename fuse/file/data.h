@@ -118,7 +118,7 @@ struct data {
     bool owns_xattrs; /* its record is deleted, and its extended attributes go at the last close */
     int lost_error;   /* why a new file has become local; close returns it */
     int torn_error;   /* a write to a replacement failed, so it must not be stored... */
-    uint64_t torn_offset, torn_end; /* ...until all these bytes are written again */
+    uint64_t torn_offset, torn_end; /* ...until all these bytes are written again; none: a resize */
 
     /* shm/ownership.c */
     uint32_t ownerships; /* that keep other mounts from owning it */
@@ -263,6 +263,8 @@ int data_write(struct data *data, struct data_write *write);
 void data_end_write(struct data *data, struct data_write *write);
 /* A write of these bytes has failed. An unfinished replacement is then not stored. */
 void data_note_failed_write(struct data *data, uint64_t offset, size_t size, int error);
+/* The same for an ftruncate. A later one that succeeds, or a write at that size, undoes this. */
+void data_note_failed_resize(struct data *data, uint64_t size, int error);
 int data_resize(struct data *data, uint64_t size, enum data_change kind);
 void op_data_progress(struct op *op, struct data *data, op_step step);
 

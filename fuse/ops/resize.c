@@ -6,6 +6,7 @@
 
 #include "fuse/file/carry.h"
 #include "fuse/file/pages.h"
+#include "fuse/op/errors.h"
 #include "fuse/sys/host.h"
 #include "handlers.h"
 #include "open_files.h"
@@ -147,6 +148,15 @@ static void resize_drafts(struct op *op, int error)
     }
 }
 
+/* cp sets the size last if its source ends in a hole. */
+static bool has_failed(struct truncation *self, int error)
+{
+    if (self->description != NULL && (error == EFBIG || error_lacks_room(error))) {
+        data_note_failed_resize(self->description->data, self->size, error);
+    }
+    return op_failed(&self->op, error);
+}
+
 static void resize(struct op *op, int error)
 {
     struct truncation *self = OP_STATE(struct truncation, op);
@@ -157,7 +167,7 @@ static void resize(struct op *op, int error)
         return;
     }
     error = error == 0 && description != NULL ? description_write_error(description) : error;
-    if (op_failed(op, error)) {
+    if (has_failed(self, error)) {
         return;
     }
     find_data(self);
@@ -177,7 +187,7 @@ static void resize(struct op *op, int error)
         op_data_progress(op, self->data, resize);
         return;
     }
-    if (op_failed(op, error)) {
+    if (has_failed(self, error)) {
         return;
     }
     self->data->writer = op->uid;
