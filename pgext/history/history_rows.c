@@ -17,6 +17,8 @@
 #include "utils/fmgrprotos.h"
 #include "utils/memutils.h"
 
+#include "client/history/diff_end.h"
+
 PG_FUNCTION_INFO_V1(cairn_fdw_log);
 PG_FUNCTION_INFO_V1(cairn_fdw_history);
 PG_FUNCTION_INFO_V1(cairn_fdw_diff);
@@ -192,8 +194,14 @@ static void begin_row(struct call *call)
 
 /* --- Batches of values */
 
-/* Adds a read of a key at a commit time. The key must stay valid until the batch ends. */
-static void batch_add(struct call *call, const char *key, int key_size, uint64 time, uint64 size)
+static const struct cairn_snapshot *batch_snapshot(struct call *call, uint64 time)
+{
+    return as_of_snapshot(call->source.connection, time, call->batch_context);
+}
+
+/* Adds a read of a key. The key must stay valid until the batch ends. */
+static void batch_add(struct call *call, const char *key, int key_size,
+                      const struct cairn_snapshot *snapshot, uint64 size)
 {
     CHECK(call->request_count < BATCH_VERSIONS);
     call->requests[call->request_count] = (struct cairn_request){
@@ -201,7 +209,7 @@ static void batch_add(struct call *call, const char *key, int key_size, uint64 t
         .key = key,
         .key_size = key_size,
         .consistency = CAIRN_SNAPSHOT,
-        .snapshot = as_of_snapshot(call->source.connection, time, call->batch_context),
+        .snapshot = snapshot,
     };
     call->results[call->request_count++] = (struct cairn_result){ 0 };
     call->request_bytes += size;
@@ -438,9 +446,10 @@ static size_t put_versions(struct call *call, const struct versions *versions, s
 
         /* One transaction has several entries for a key if it also changes the linked inode. */
         if (!version->is_absent && (next == NULL || next->commit.time != version->commit.time)) {
+            uint64 time = version->commit.time != 0 ? version->commit.time : call->since;
+
             indexes[call->request_count] = at;
-            batch_add(call, version->key, version->key_size,
-                      version->commit.time != 0 ? version->commit.time : call->since,
+            batch_add(call, version->key, version->key_size, batch_snapshot(call, time),
                       version->size);
         }
     }
@@ -521,7 +530,8 @@ Datum cairn_fdw_diff(PG_FUNCTION_ARGS)
     options.prefix = call->source.prefix.data;
     options.prefix_size = call->source.prefix.len;
     options.from = call->since;
-    options.to = call->until;
+    /* Without a rule, the present can be read, but not at its commit time. */
+    options.to = call->is_until_now ? 0 : call->until;
     status = cairn_diff_open(connection->handle, &options, &call->diff);
     if (status != 0) {
         connection_raise(connection, status, NULL);
@@ -531,8 +541,9 @@ Datum cairn_fdw_diff(PG_FUNCTION_ARGS)
 
         memcpy(key, entry.key, entry.key_size);
         kinds[call->request_count / 2] = entry.kind;
-        batch_add(call, key, (int)entry.key_size, call->since, entry.from.size);
-        batch_add(call, key, (int)entry.key_size, call->until, entry.to.size);
+        batch_add(call, key, (int)entry.key_size, batch_snapshot(call, call->since),
+                  entry.from.size);
+        batch_add(call, key, (int)entry.key_size, cairn_diff_end(call->diff), entry.to.size);
         if (batch_is_full(call)) {
             put_differences(call, kinds);
         }

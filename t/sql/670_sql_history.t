@@ -212,6 +212,19 @@ END
         "(secret,)|t\n(secret,changed)|f\n", 'its version has no value');
 };
 
+subtest 'a named snapshot is compared with the present, without a rule' => sub {
+    is(sql(<<'END'), '', 'more changes than one batch holds');
+CREATE FOREIGN TABLE unruled (id int OPTIONS (key '1'), n int) SERVER cairn OPTIONS (prefix 'unruled/', format 'json');
+INSERT INTO unruled SELECT i, 1 FROM generate_series(1, 300) i;
+SELECT cairn_snapshot_create('unruled', 'unruled/');
+UPDATE unruled SET n = 2 WHERE id > 2;
+UPDATE unruled SET id = 0 WHERE id = 1;
+END
+    is(sql("SELECT kind, count(*), sum((old).n), sum((new).n) FROM cairn_diff(NULL::unruled, $_) GROUP BY 1 ORDER BY 1"),
+        "create|1||1\ndelete|1|1|\nupdate|298|298|596", $_) for "'unruled'", "'unruled', 'now'";
+    sql("SELECT cairn_snapshot_remove('unruled')");
+};
+
 subtest 'a timeout ends each call, and leaves nothing open' => sub {
     my $session = $postgres->session;
     $session->ask("$ROWS; SET statement_timeout = '100ms';");

@@ -1,6 +1,8 @@
 /* The functions of cairn.h for the log of changes and for differences. They are cursors
  * (client_cursor.h) over journal_read.c and journal_diff.c. */
 #include "client/client_cursor.h"
+#include "client/history/diff_end.h"
+#include "client/history/journal_merge.h"
 #include "client/history/raw_log.h"
 
 /* --- The log */
@@ -168,6 +170,11 @@ int cairn_diff_fetch(struct cairn_diff *diff, void (*done)(void *arg, int status
 int cairn_diff_next(struct cairn_diff *diff, struct cairn_diff_entry *entry)
 {
     return client_cursor_next(&diff->base, entry, -1);
+}
+
+const struct cairn_snapshot *cairn_diff_end(const struct cairn_diff *diff)
+{
+    return core_diff_end(diff->diff);
 }
 
 void cairn_diff_close(struct cairn_diff *diff)

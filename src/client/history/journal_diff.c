@@ -452,6 +452,12 @@ int core_diff_try(struct core_diff *diff, struct cairn_diff_entry *entry)
     return status;
 }
 
+const struct cairn_snapshot *core_diff_end(const struct core_diff *diff)
+{
+    CHECK(diff->has_reported); /* until then, the diff may start again */
+    return &diff->sides[1];
+}
+
 struct cursor *core_diff_cursor(struct core_diff *diff)
 {
     return &diff->cursor;

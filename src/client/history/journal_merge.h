@@ -55,4 +55,7 @@ struct span core_log_excluded_key(const struct core_log *log);
 /* Whether the last entry is a rename whose other key the user may not read. */
 bool core_log_hides_other_key(const struct core_log *log);
 
+/* As cairn_diff_end (journal_diff.c). */
+const struct cairn_snapshot *core_diff_end(const struct core_diff *diff);
+
 #endif
