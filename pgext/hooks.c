@@ -36,6 +36,7 @@
  * That statement misses the hooks that it has already entered. */
 #include "pgext/cairn_fdw.h"
 #include "pgext/hooks.h"
+#include "pgext/cluster/as_of.h"
 #include "pgext/cluster/connection.h"
 #include "pgext/files/file_table.h"
 #include "pgext/index/index_cache.h"
@@ -135,6 +136,7 @@ static void on_join_paths(PlannerInfo *root, RelOptInfo *joinrel, RelOptInfo *ou
 static void on_executor_start(QueryDesc *query, int flags)
 {
     next.start(query, flags);
+    as_of_statement_start(query->estate);
     reading_statement_start(query);
     serial_statement_start(query);
 }

@@ -10,6 +10,7 @@
 #include "pgext/table/past_point.h"
 
 #include "access/parallel.h"
+#include "lib/ilist.h"
 #include "miscadmin.h"
 #include "utils/acl.h"
 #include "utils/builtins.h"
@@ -29,7 +30,15 @@ struct past_snapshot {
     MemoryContextCallback callback;
 };
 
+/* A statement that has started and not ended. It is in the statement's memory. */
+struct open_statement {
+    dlist_node node;
+    const EState *estate;
+    MemoryContextCallback callback;
+};
+
 static char *setting;
+static dlist_head open_statements = DLIST_STATIC_INIT(open_statements);
 static List *resolved_points; /* struct resolved *, in TopTransactionContext */
 
 /* The setting has no check hook. PostgreSQL would discard a value that fails it with only a warning,
@@ -176,6 +185,36 @@ static bool has_row_security(const EState *estate)
     return false;
 }
 
+static void forget_statement(void *arg)
+{
+    dlist_delete(&((struct open_statement *)arg)->node);
+}
+
+/* It notes every statement, because one can change the setting while it runs. */
+void as_of_statement_start(const EState *estate)
+{
+    struct open_statement *statement = MemoryContextAlloc(estate->es_query_cxt, sizeof *statement);
+
+    statement->estate = estate;
+    statement->callback = (MemoryContextCallback){ .func = forget_statement, .arg = statement };
+    MemoryContextRegisterResetCallback(estate->es_query_cxt, &statement->callback);
+    dlist_push_head(&open_statements, &statement->node);
+}
+
+/* A policy may call the function that reads the table. An open cursor counts too. */
+static bool may_serve_policy(void)
+{
+    dlist_iter walk;
+
+    dlist_foreach(walk, &open_statements)
+    {
+        if (has_row_security(dlist_container(struct open_statement, node, walk.cur)->estate)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Returns why the setting must not apply to this scan, or NULL. */
 static const char *find_refusal(const struct table *table, const EState *estate, Oid scan_user)
 {
@@ -186,7 +225,12 @@ static const char *find_refusal(const struct table *table, const EState *estate,
         pg_class_aclcheck(table->relid, GetUserId(), ACL_SELECT) != ACLCHECK_OK) {
         return "The table is read through a view, and you have no SELECT privilege on the table.";
     }
-    return has_row_security(estate) ? "The statement is subject to row-level security." : NULL;
+    if (has_row_security(estate)) {
+        return "The statement is subject to row-level security.";
+    }
+    return may_serve_policy()
+               ? "A calling statement or an open cursor is subject to row-level security."
+               : NULL;
 }
 
 const struct cairn_snapshot *as_of_open(struct connection *connection, const struct table *table,

@@ -13,6 +13,8 @@
 
 /* Defines the setting. */
 extern void as_of_init(void);
+/* Call after ExecutorStart, for every statement. */
+extern void as_of_statement_start(const EState *estate);
 /* Returns the point at which the table is read, or NULL for the present. */
 extern const char *as_of_point(const struct table *table);
 /* Returns the snapshot that a scan must read, or NULL for the present. It lives as long as the

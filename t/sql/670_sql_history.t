@@ -146,6 +146,11 @@ END
     is(sql('SET ROLE eve', 'TABLE few', 'SELECT one()'), "1\nann", 'reads the present');
     fails(['SET ROLE eve', $AS_OF, $_], qr/42501.*cannot apply cairn.as_of/, "but not the past: $_") for 'TABLE few', 'SELECT one()';
     fails(['SET ROLE ann', $AS_OF, 'TABLE guarded'], qr/42501.*row-level/s, 'a policy is not evaluated in the past');
+    sql(q{CREATE FUNCTION known(i int) RETURNS boolean LANGUAGE plpgsql AS 'BEGIN RETURN i IN (SELECT id FROM users); END'},
+        'ALTER POLICY p ON guarded USING (known(id))');
+    fails(["LOAD 'cairn_fdw'", 'SET ROLE ann', $AS_OF, 'TABLE guarded'], qr/42501.*row-level/s, 'nor is a function that it calls');
+    is(sql("LOAD 'cairn_fdw'", 'SET ROLE ann', 'BEGIN', 'SELECT FROM guarded WHERE false', $AS_OF, 'SELECT known(3)'), 't',
+        'which works once that statement has ended');
     is(sql('SET ROLE ann', $AS_OF, 'SELECT count(*) FROM few'), '0', 'a view works for a role that may read the table');
     fails(['SET ROLE eve', "SELECT $_"], qr/42501/, "no privilege on the table: $_")
         for 'cairn_history(NULL::users)', "cairn_log('users')", "cairn_diff(NULL::users, 'first')";
