@@ -51,6 +51,7 @@
  *   key_lock.c          locks on keys, and waiting for them, in PostgreSQL's lock manager
  *   cluster_lock.c      the same locks in the cluster, which exclude other servers
  *   wait_graph.c        local waits, for the detector of deadlocks between servers
+ *   view_lock.c         refuses LOCK on a view of a Cairn table
  *   index_lock.c        the lock under which a transaction changes the indexes of a prefix
  *
  * unique/, tested by t/sql/675_unique.t and t/sql/676_unique_servers.t

@@ -45,6 +45,7 @@
 #include "pgext/index/index_txn.h"
 #include "pgext/lock/cluster_lock.h"
 #include "pgext/lock/key_lock.h"
+#include "pgext/lock/view_lock.h"
 #include "pgext/plan/column_sample.h"
 #include "pgext/plan/distrust.h"
 #include "pgext/plan/fdw_plan.h"
@@ -227,6 +228,7 @@ static void on_utility(PlannedStmt *original, const char *text, bool is_read_onl
         statement_utility_end(outer);
     }
     PG_END_TRY();
+    view_lock_check(plan->utilityStmt);
     sequence_after_utility(plan->utilityStmt);
     register_commit_first();
 }

@@ -121,6 +121,7 @@ SELECT id FROM t WHERE id = (SELECT id FROM native WHERE ctid = '(0,3)') FOR SHA
 DELETE FROM t USING native n WHERE n.id = t.id AND n.ctid = '(0,2)' RETURNING t.id, n.ctid => 2|(0,2)
 DELETE FROM native n USING t WHERE n.id = t.id AND n.ctid = '(0,2)' RETURNING t.id => 2
 UPDATE plain SET email = 'x' WHERE email = 'b' RETURNING id => 3
+LOCK plain IN ROW EXCLUSIVE MODE; CREATE VIEW own AS TABLE native; LOCK own; SELECT 1 => 1
 SELECT ctid FROM near => (0,1)
 SELECT ctid FROM parted WHERE id = 1 => (0,1)
 SELECT count(ctid) FROM ONLY base => 0
@@ -142,6 +143,8 @@ The constraints => 0A000: exclusion constraints => ALTER TABLE t ADD EXCLUDE (em
 MERGE => 0A000: cannot execute MERGE => MERGE INTO t USING native n ON n.id = t.id WHEN MATCHED THEN DELETE
 MERGE => 0A000: cannot execute MERGE => MERGE INTO parted p USING native n ON n.id = p.id WHEN MATCHED THEN DELETE
 LOCK => 42809: cannot lock => LOCK t
+LOCK => 0A000: cannot lock view => LOCK plain IN SHARE MODE
+LOCK => 0A000: cannot lock view => CREATE VIEW nested AS SELECT FROM native WHERE id IN (SELECT id FROM plain); LOCK native, nested
 LOCK => 0A000: WHERE CURRENT OF => DECLARE c CURSOR FOR TABLE t FOR UPDATE; MOVE c; DELETE FROM t WHERE CURRENT OF c
 LOCK => 42809: ALTER action SET => ALTER TABLE t SET (fillfactor = 50)
 LOCK => 42601: syntax error => CREATE TEMPORARY FOREIGN TABLE u ($key) ${\ json('u')}
