@@ -7,7 +7,10 @@
  *                                         ├──gone──▶ skip the row
  *                                         └──changed──▶ recheck the plan on the new version
  *
- * Above READ COMMITTED the last two raise SQLSTATE 40001. A scan of one key avoids the second read
+ * Above READ COMMITTED the last two raise SQLSTATE 40001. So does a row that is gone because its key
+ * has changed, like one that has moved to another partition of a local table.
+ *
+ * A scan of one key avoids the second read
  * by locking the key first. It does not wait for that *early* lock, because PostgreSQL waits only
  * for rows that exist and satisfy the statement's conditions.
  * The cluster's grant of a lock reports the row's version, which also saves the second read.
@@ -21,6 +24,7 @@
 #include "pgext/lock/cluster_lock.h"
 #include "pgext/lock/key_lock.h"
 #include "pgext/cluster/lookups.h"
+#include "pgext/row/segment.h"
 #include "pgext/scan/scan_state.h"
 #include "pgext/unique/unique_check.h"
 
@@ -29,6 +33,8 @@
 #include "optimizer/clauses.h"
 #include "optimizer/optimizer.h"
 #include "utils/memutils.h"
+
+#include "client/index/generations.h"
 
 /* Up to this size, the value of a single row is fetched together with its version. */
 enum { EAGER_VALUE_BYTES = 16 << 10 };
@@ -167,6 +173,13 @@ bool row_lock_acquire(struct read_row *row, LockWaitPolicy policy)
         verify(&row, 1);
     }
     CHECK(row->state != READ_UNVERIFIED);
+    if (row->has_moved && policy != LockWaitSkip) {
+        ereport(ERROR, (errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+                        errmsg("could not serialize access due to concurrent change of a key"),
+                        errdetail("Another transaction has given the row at key %s a new key.",
+                                  key_quote(row->key, row->key_size)),
+                        errhint("Retry the transaction.")));
+    }
     return row->state != READ_GONE;
 }
 
@@ -223,6 +236,54 @@ static void settle(struct read_row *row, const struct lookups *lookups, int inde
     }
 }
 
+/* Returns true if the statement could want a row at this key. If the scan's keys depend on the rest
+ * of the plan, `set` may already belong to another run. */
+static bool may_cover(const struct scan_state *scan, const char *key, int size)
+{
+    const ForeignScan *plan = (const ForeignScan *)scan->plan_state->plan;
+    bool is_covered = key_set_find(&scan->set, key, size) >= 0;
+
+    if (depends_on_plan((Node *)plan->fdw_exprs)) {
+        return size > scan->table->prefix_size &&
+               memcmp(key, scan->table->prefix, scan->table->prefix_size) == 0;
+    }
+    for (int i = 0; i < scan->set.range_count; i++) {
+        is_covered |= key_range_contains(&scan->set.ranges[i], key, size);
+    }
+    return is_covered;
+}
+
+/* Sets has_moved of rows that are gone, by the forwarding notes of renames (cairn.h). A note needs
+ * the row's file id. The nodes' queries omit that, so it comes from the statement's snapshot. */
+static void find_moves(struct read_row **rows, int count)
+{
+    struct scan_state *scan = rows[0]->scan;
+    struct lookups *olds = lookups_new(count), *notes = lookups_new(count);
+
+    for (int i = 0; i < count; i++) {
+        olds->requests[olds->count] =
+            scan_request(scan, &(struct key_item){ rows[i]->key, rows[i]->key_size });
+        olds->requests[olds->count++].verb = CAIRN_GET_META;
+    }
+    lookups_run(olds, scan->connection);
+    for (int i = 0; i < count; i++) {
+        notes->requests[notes->count++] = (struct cairn_request){
+            .verb = CAIRN_FOLLOW,
+            .key = rows[i]->key,
+            .key_size = rows[i]->key_size,
+            .id = cairn_file_id(rows[i]->key, rows[i]->key_size, &olds->results[i].meta),
+        };
+    }
+    lookups_run(notes, scan->connection);
+    scan->round_trips += 2;
+    for (int i = 0; i < count; i++) {
+        const struct cairn_result *note = &notes->results[i];
+
+        rows[i]->has_moved =
+            note->status == 0 && may_cover(scan, note->value, (int)note->value_size);
+    }
+}
+
 static void verify(struct read_row **rows, int count)
 {
     MemoryContext context =
@@ -232,7 +293,7 @@ static void verify(struct read_row **rows, int count)
     bool has_values = needs_values && count == 1 && rows[0]->value_size <= EAGER_VALUE_BYTES;
     struct lookups *lookups = read_again(rows, count, has_values, CAIRN_LEASE);
     struct read_row **doubtful = palloc(sizeof(struct read_row *) * count);
-    int doubtful_count = 0;
+    int doubtful_count = 0, gone_count = 0;
 
     for (int i = 0; i < count; i++) {
         bool is_newer =
@@ -257,6 +318,14 @@ static void verify(struct read_row **rows, int count)
     }
     for (int i = 0; i < doubtful_count; i++) {
         settle(doubtful[i], lookups, i);
+        if (doubtful[i]->state == READ_GONE) {
+            doubtful[gone_count++] = doubtful[i];
+        }
+    }
+    /* A scan of one key wants no other. */
+    if (gone_count > 0 && rows[0]->scan->strategy != STRATEGY_POINT &&
+        cairn_generation_is_supported(rows[0]->scan->connection->handle)) {
+        find_moves(doubtful, gone_count);
     }
     MemoryContextSwitchTo(old);
     MemoryContextDelete(context);

@@ -20,6 +20,7 @@
  *     are set explicitly. Otherwise two files would share them. */
 #include "pgext/txn/move.h"
 #include "client/files/record_move.h"
+#include "client/index/generations.h"
 #include "pgext/cluster/connection.h"
 #include "pgext/row/segment.h"
 #include "pgext/txn/load.h"
@@ -29,6 +30,8 @@
 
 enum {
     LOOKUP_KEYS = 1024,
+    /* Up to so many moves, rows without a file id get one. More notes would displace those of mounts. */
+    NOTED_MOVES_MAX = 1024,
     FILE_MODE = 0644, /* the mode that a mount shows by default for a record without one */
 };
 
@@ -180,7 +183,7 @@ static void take_large(struct connection *connection, struct write_key *key)
     key->move->attributes.form = CAIRN_LARGE;
 }
 
-/* The value and the expiry come from the row. A row that has no file id does not get one. */
+/* The value and the expiry come from the row. */
 static void take_attributes(struct write_key *key)
 {
     struct cairn_entry from = record_of(key->newest->origin);
@@ -213,6 +216,17 @@ static bool arrive(struct connection *connection, struct write_key *key)
     return true;
 }
 
+/* A row with a file id leaves a note, by which a waiting statement learns that it was not deleted
+ * (scan/row_lock.c). */
+static void give_id(struct write_key *key)
+{
+    const struct write_key *origin = key->newest->origin;
+
+    if (!is_hard_link(origin)) {
+        key->move->id = cairn_file_id(origin->bytes, origin->size, &origin->move->stored);
+    }
+}
+
 /* Resets the mode and flags that the put would inherit from the stored record (I2). An owner cannot
  * be removed, so the stored one stays if the row has none. */
 static void cover_stored(struct write_key *key)
@@ -238,6 +252,8 @@ static void cover_stored(struct write_key *key)
 const struct write_key *move_prepare(struct connection *connection, uint64 *actual)
 {
     struct write_key *first;
+    uint64 count = 0;
+    bool gives_ids;
 
     if (connection->buffer == NULL || !write_buffer_has_moves(connection->buffer)) {
         return NULL;
@@ -247,13 +263,18 @@ const struct write_key *move_prepare(struct connection *connection, uint64 *actu
         if (is_arrival(key)) {
             involve(key);
             involve(key->newest->origin);
+            count++;
         }
     }
     look_up(connection);
+    gives_ids = count <= NOTED_MOVES_MAX && cairn_generation_is_supported(connection->handle);
     for (struct write_key *key = first; key != NULL; key = key->next[0]) {
         if (is_arrival(key) && !arrive(connection, key)) {
             *actual = key->newest->origin->move->stored.version;
             return key->newest->origin;
+        }
+        if (is_arrival(key) && gives_ids) {
+            give_id(key);
         }
         if (key->move != NULL && key->newest->kind == WRITE_PUT) {
             cover_stored(key);
