@@ -36,3 +36,27 @@ ALTER EVENT TRIGGER cairn_fdw_alter_start ENABLE ALWAYS;
 CREATE FUNCTION cairn_refresh(relation regclass)
     RETURNS boolean LANGUAGE C STRICT VOLATILE AS 'MODULE_PATHNAME', 'cairn_fdw_refresh';
 COMMENT ON FUNCTION cairn_refresh IS 'alters a table until it equals its published definition';
+
+-- Earlier releases did not record the members of dropped columns. Only this catalog knows that there
+-- were such columns, so an option passes that on to dumps and published definitions.
+DO $$
+DECLARE
+    name text;
+BEGIN
+    FOR name IN
+        SELECT t.ftrelid::pg_catalog.regclass::pg_catalog.text
+        FROM pg_catalog.pg_foreign_table t
+        JOIN pg_catalog.pg_foreign_server s ON s.oid = t.ftserver
+        JOIN pg_catalog.pg_foreign_data_wrapper w ON w.oid = s.srvfdw AND w.fdwname = 'cairn_fdw',
+        LATERAL (SELECT pg_catalog.jsonb_object_agg(option_name, option_value) AS options
+                 FROM pg_catalog.pg_options_to_table(t.ftoptions)) o
+        WHERE options OPERATOR(pg_catalog.?) 'keep_fields'
+          AND NOT options OPERATOR(pg_catalog.?) 'unrecorded_drops'
+          AND (SELECT pg_catalog.count(*) FROM pg_catalog.pg_attribute
+               WHERE attrelid = t.ftrelid AND attisdropped)
+              > coalesce(pg_catalog.cardinality(
+                    (options OPERATOR(pg_catalog.->>) 'dropped_fields')::pg_catalog.text[]), 0)
+    LOOP
+        EXECUTE pg_catalog.format('ALTER FOREIGN TABLE %s OPTIONS (ADD unrecorded_drops %L)', name, 'true');
+    END LOOP;
+END $$;

@@ -114,7 +114,8 @@ static struct census take_census(const struct migration *migration, AttrNumber a
 }
 
 /* The catalog keeps no name of a dropped column. So if one was dropped by 0.3.0, or before the table
- * had keep_fields, the stored values of any new member may be that column's. */
+ * had keep_fields, the stored values of any new member may be that column's. A dump or
+ * a definition lacks even the dropped column, so the extension's update also sets an option. */
 static void refuse_unknown_values(const struct migration *migration, AttrNumber attnum)
 {
     const struct shape *shape = migration->new;
@@ -124,7 +125,7 @@ static void refuse_unknown_values(const struct migration *migration, AttrNumber 
     for (AttrNumber other = 1; other < attnum; other++) {
         unrecorded += shape_column(shape, other) == NULL;
     }
-    if (unrecorded > 0 && shape_flag(shape, 0, "keep_fields") &&
+    if ((unrecorded > 0 || shape_flag(shape, 0, "unrecorded_drops")) &&
         take_census(migration, attnum).has_new) {
         ereport(ERROR,
                 (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -134,9 +135,36 @@ static void refuse_unknown_values(const struct migration *migration, AttrNumber 
                            "without recording its member.",
                            member),
                  errhint("List the members of all dropped columns in the table option "
-                         "dropped_fields. To show the stored values, add the column with OPTIONS "
+                         "dropped_fields%s. To show the stored values, add the column with OPTIONS "
                          "(field %s).",
+                         shape_flag(shape, 0, "unrecorded_drops")
+                             ? ", and drop the option unrecorded_drops"
+                             : "",
                          quote_literal_cstr(member))));
+    }
+}
+
+/* A name with a dot is a path. The new column would show a part of another column, or the reverse,
+ * and a write to one would change the other. */
+static void refuse_overlap(const struct shape *shape, AttrNumber attnum)
+{
+    const char *member = shape_member(shape, attnum);
+
+    for (AttrNumber other = 1; other <= shape_last(shape); other++) {
+        if (other != attnum && shape_has_role(shape, other, "field") &&
+            (is_within(member, shape_member(shape, other)) ||
+             is_within(shape_member(shape, other), member))) {
+            ereport(ERROR,
+                    (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+                     errmsg("%s would share its values with column \"%s\"",
+                            shape_column_text(shape, attnum),
+                            NameStr(shape_column(shape, other)->attname)),
+                     errdetail("Of their members \"%s\" and \"%s\", one is inside the other.",
+                               member, shape_member(shape, other)),
+                     errhint("Name the new column's member with the option field. To share the "
+                             "values, add it with OPTIONS (field %s).",
+                             quote_literal_cstr(member))));
+        }
     }
 }
 
@@ -159,7 +187,10 @@ static void add_member(const struct migration *migration, AttrNumber attnum)
                 (errmsg("%s uses the JSON member \"%s\"", shape_column_text(shape, attnum), member),
                  errdetail("Another column uses or has used the member \"%s\".", name)));
     }
-    refuse_unknown_values(migration, attnum);
+    if (shape_flag(shape, 0, "keep_fields")) {
+        refuse_overlap(shape, attnum);
+        refuse_unknown_values(migration, attnum);
+    }
 }
 
 static bool rows_need_old_member(const struct migration *migration, AttrNumber attnum)

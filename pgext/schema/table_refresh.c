@@ -262,7 +262,8 @@ static List *add_option(List *options, const char *name, const char *value)
 static void plan_commands(struct refresh *refresh, const char *own_stamp, const char *stamp)
 {
     /* A server may have set these for itself. */
-    static const char *const local_options[] = { "as_of", "fetch_size", "rows", "updatable" };
+    static const char *const local_options[] = { "as_of", "fetch_size", "rows", "updatable",
+                                                 "unrecorded_drops" };
     List *options = list_copy(refresh->new->options);
     ListCell *cell;
 

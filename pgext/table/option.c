@@ -70,6 +70,7 @@ static const struct option_name option_names[] = {
     { "as_of", ForeignTableRelationId },
     { "keep_fields", ForeignTableRelationId },
     { "dropped_fields", ForeignTableRelationId },
+    { "unrecorded_drops", ForeignTableRelationId },
     { "published", ForeignTableRelationId },
     { "pattern", ForeignTableRelationId },
     { "encoding", ForeignTableRelationId },
@@ -267,7 +268,8 @@ static void validate_value(DefElem *option)
         parse_bytes(name, value);
     } else if (strcmp(name, "updatable") == 0 || strcmp(name, "keep_connections") == 0 ||
                strcmp(name, "keep_fields") == 0 || strncmp(name, "force_", 6) == 0 ||
-               strcmp(name, "required") == 0 || strcmp(name, "retyped") == 0) {
+               strcmp(name, "required") == 0 || strcmp(name, "retyped") == 0 ||
+               strcmp(name, "unrecorded_drops") == 0) {
         (void)defGetBoolean(option);
     } else if (strcmp(name, "dropped_fields") == 0) {
         (void)option_dropped_fields(list_make1(option));
