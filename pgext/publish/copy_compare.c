@@ -454,6 +454,33 @@ bool copy_has_check(const struct definition *definition, const char *canonical)
     return false;
 }
 
+bool copy_adds_constraint(const struct definition *own, const struct definition *published)
+{
+    ListCell *cell;
+
+    foreach (cell, own->columns) {
+        const struct definition_column *column = lfirst(cell);
+        const struct definition_column *known = definition_find_source(published, column->source);
+
+        /* Rows that lack a new column's member show its default, or cannot be read. */
+        if (column->is_not_null && column->member != NULL &&
+            (known != NULL ? !known->is_not_null
+                           : absent_value(column) == NULL &&
+                                 definition_option(column->options, "required") == NULL)) {
+            return true;
+        }
+    }
+    foreach (cell, own->checks) {
+        const struct definition_check *check = lfirst(cell);
+
+        if (!definition_is_local(check->condition) &&
+            !copy_has_check(published, definition_canonical(own, check->condition, NULL))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static const char *compare_check(const struct sides *sides, const struct definition_check *check)
 {
     struct definition_scope scope = { .definition = sides->new, .target = sides->own };

@@ -44,5 +44,8 @@ extern bool copy_type_widens(const struct definition_column *narrow,
                              const struct definition_column *wide);
 /* `canonical` is a result of definition_canonical. */
 extern bool copy_has_check(const struct definition *definition, const char *canonical);
+/* Returns true if writers that follow `published` could break a constraint of `own`, and that
+ * constraint can be published. */
+extern bool copy_adds_constraint(const struct definition *own, const struct definition *published);
 
 #endif

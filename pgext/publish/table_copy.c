@@ -195,7 +195,8 @@ bool table_copy_must_publish(struct published *published, const struct table *ta
     comparison.relation = relation_open(table->relid, AccessShareLock);
     comparison.published = published_parse(published);
     comparison.indexes = index_cache_peek(published->id.connection);
-    must = copy_compare(&comparison) != NULL || comparison.constraints != NIL;
+    must = copy_compare(&comparison) != NULL || comparison.constraints != NIL ||
+           copy_adds_constraint(definition_of(comparison.relation), comparison.published);
     relation_close(comparison.relation, NoLock);
     return must;
 }

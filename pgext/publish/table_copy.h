@@ -17,7 +17,8 @@ struct copy_scan;
 struct published;
 
 /* Whether the table was a current copy, and has been altered so that the published definition would
- * refuse some statement or row. It asks the cluster nothing. */
+ * refuse some statement or row, or allow a row that the table refuses.
+ * It asks the cluster nothing. */
 extern bool table_copy_must_publish(struct published *published, const struct table *table);
 
 /* `wanted` is indexed by attnum - 1, and is NULL for a file table. Returns NULL if the scan needs

@@ -5,7 +5,8 @@
  * that definition to the table's own, while the writers are held back.
  *
  * ALTER publishes by itself if the old and the new definition cannot be used side by side. Without
- * that, either the altered table would be unusable, or other servers' writes would be lost. */
+ * that, either the altered table would be unusable, or other servers' writes would be lost. It
+ * also publishes a new constraint, which would otherwise bind only this server. */
 #include "pgext/publish/copy_compare.h"
 #include "pgext/publish/publish.h"
 #include "pgext/publish/published.h"

@@ -239,7 +239,8 @@ subtest 'a constraint that is published after its transaction' => sub {
     for ([ 'ADD CHECK (n < 9)', 9, 23514 ], [ 'ALTER n SET NOT NULL', 'NULL', 23502 ]) {
         my ($change, $value, $code) = @$_;
         new_table();
-        must_a("ALTER TABLE @ $change");
+        # Under another name, ALTER publishes nothing.
+        must_a('ALTER TABLE @ RENAME TO aside', "ALTER TABLE aside $change", 'ALTER TABLE aside RENAME TO @');
         must_b("UPDATE @ SET n = $value");
         like(ask_a("SELECT cairn_publish('\@')"), qr/ERROR:  $code/, "$change is checked again");
         must_b('UPDATE @ SET n = 1');

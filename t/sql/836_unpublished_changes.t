@@ -110,7 +110,8 @@ subtest 'cairn_publish checks what was written since the ALTER' => sub {
     }
 
     new_table();
-    must_a('ALTER TABLE @ ADD CHECK (n < 9)', 'BEGIN ISOLATION LEVEL REPEATABLE READ', 'TABLE @');
+    aside('ALTER TABLE @ ADD CHECK (n < 9)');
+    must_a('BEGIN ISOLATION LEVEL REPEATABLE READ', 'TABLE @');
     must_b('UPDATE @ SET n = 9');
     like(ask_a($publish, 'ROLLBACK'), qr/23514/, 'it reads the newest rows');
 };

@@ -27,6 +27,20 @@ for (
     is(ask_a("ALTER TABLE @ $change", $statement), $result, $change);
 }
 
+# A new constraint, and a write of the other server that began before it.
+for (
+    [ 'ALTER TABLE @ ADD CHECK (n < 9)',  '(2, 9)',    qr/23514/ ],
+    [ 'ALTER TABLE @ ALTER n SET NOT NULL', '(2, NULL)', qr/23502/ ],
+    [ 'ALTER TABLE @ ADD c int; UPDATE @ SET c = 1; ALTER TABLE @ ALTER c SET NOT NULL', '(2, 1)', $OUTDATED ],
+) {
+    my ($change, $row, $error) = @$_;
+    new_table();
+    must_b('BEGIN', "INSERT INTO @ VALUES $row");
+    must_a($change);
+    like(ask_b('COMMIT'), $error, "a new constraint binds all servers: $change");
+    is(ask_b($change, $refresh), 'f', 'which may repeat the migration');
+}
+
 new_table();
 must_a($REPLACE);
 like(ask_b('UPDATE @ SET n = 7'), $OUTDATED, 'a write to a replaced column is not lost');
@@ -51,7 +65,7 @@ is(ask_a('INSERT INTO @ VALUES (2, 1.5) RETURNING n, s'), '1.5|1', 'local expres
 is(ask_b($refresh, 'INSERT INTO @ VALUES (3, -1.5) RETURNING n, s'), "t\n-1.5|", 'and stay local');
 
 new_table();
-must_a('ALTER TABLE @ ADD CHECK (n < 9)');
+must_a('ALTER TABLE @ RENAME TO aside', 'ALTER TABLE aside ADD CHECK (n < 9)', 'ALTER TABLE aside RENAME TO @');
 must_b('UPDATE @ SET n = 9');
 must_a('SET client_min_messages = warning');
 like(ask_a('ALTER TABLE @ DROP s, ADD s text'), qr/WARNING: .*could not publish.*violated/,
