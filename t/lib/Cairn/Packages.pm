@@ -42,7 +42,7 @@ sub directory {
             'DEB_BUILD_OPTIONS=noautodbgsym', 'DPKG_DEB_COMPRESSOR_TYPE=none',
             'make', '--no-print-directory', 'deb-built', "DEB=$dir", "FROM=$build",
         ],
-        timeout => 300);
+        timeout => 900);
     die "cannot build the packages ($exit):\n$out$err" if $exit ne '0';
     open my $done, '>', $stamp or die "$stamp: $!";
     return $dir;
