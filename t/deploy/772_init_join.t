@@ -181,6 +181,13 @@ is_deeply(eval { decode_json($out) },
     'a repetition finishes it') or diag $err;
 like($err, qr/token stays valid.*delete/, 'and says to delete the token');
 
+stop('n3');
+{
+    my $taken = IO::Socket::INET->new(LocalAddr => $address{n3}, Listen => 1, ReuseAddr => 1) or die;
+    like((join_as('n3', $token))[2], qr/did not start.*n3 is a member/s, 'a failure after the admission says so');
+}
+is((join_as('n3', $token))[0], 0, 'and can be repeated');
+
 stop('n1');
 is(admin(qw(get a)), '1', "the cluster and the administrator's client file outlive the first node");
 cairn(@init);

@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/check.h"
 #include "client/file_access.h"
 #include "client/transport/wall_clock.h"
 #include "client/trouble.h"
@@ -437,6 +438,12 @@ static int join_node(struct join *join)
         setup.has_stopped = false; /* the package's node is gone for good */
         exit_code = start_node(join, &setup);
         setup_files_keep(&setup.files);
+        if (exit_code) {
+            fprintf(stderr,
+                    "cairn: %s is a member of the cluster, so its files are kept; repeat the "
+                    "command to continue, or run `cairn node remove %s`\n",
+                    setup.name, setup.name);
+        }
     }
     return setup_close(&setup, exit_code);
 }
@@ -448,6 +455,7 @@ int ctl_join(struct ctl *ctl)
     if (exit_code) {
         return exit_code;
     }
+    CHECK(join.token.name && join.token.endpoints);
     join.identity = (struct setup_identity){ .ca = join.token.ca,
                                              .cert = join.token.cert,
                                              .key = join.token.key };
