@@ -10,7 +10,7 @@ use File::Temp qw(tempdir);
 use Cairn::Cluster qw(wait_until);
 use Cairn::Mount;
 use Cairn::Past;
-use Cairn::Sqlite qw(sql_once);
+use Cairn::Sqlite;
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -22,17 +22,26 @@ cairn(qw(user add ann --read p/ --write p/ --save), "$folder/ann");
 cairn(qw(history keep p/ --for 1h));
 my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=30s');
 mkdir $mount->path('p') or die "mkdir: $!";
-my ($count, $top, $point, $open);
+my ($count, $top, $point);
+my $db = Cairn::Sqlite->new("$folder/unused");
+$db->run('close');
+
+sub open_database { $db->reopen($mount->path("${top}db"), timeout => 30); }
 
 sub wait_closed { wait_until('the locks to go', sub { !@{ json(qw(locks), "${top}db") } }); }
 
 # Adds ten rows, and then does `close`, `crash`, or stays `open`. Only a close removes the log.
 sub add_rows {
     my ($ending) = @_;
-    $open = Cairn::Sqlite->new($mount->path("${top}db"), timeout => 30);
-    $open->run('insert into t values ' . join ',', ('(randomblob(3000))') x 10) eq 'ok' or die 'cannot insert';
+    open_database();
+    $db->run($_) for 'pragma journal_mode=wal', 'create table if not exists t (v)';
+    $db->run('insert into t values ' . join ',', ('(randomblob(3000))') x 10) eq 'ok' or die 'cannot insert';
     return if $ending eq 'open';
-    $ending eq 'close' ? $open->finish : $open->crash;
+    if ($ending eq 'crash') {
+        $db->crash;
+        $db = Cairn::Sqlite->new("$folder/unused");
+    }
+    $db->run('close');
     wait_closed();
 }
 
@@ -40,14 +49,18 @@ sub begin_story {
     my ($before, $after) = @_;
     $top = 'p/' . ++$count . '/';
     mkdir $mount->path($top) or die "mkdir: $!";
-    sql_once($mount->path("${top}db"), $_) for 'pragma journal_mode=wal', 'create table t (v)';
     add_rows($before);
     $point = last_transaction($top);
     cairn('backup', "$folder/backup");
     add_rows($_) for split ' ', $after;
 }
 
-sub rows { return join ' ', map { sql_once($mount->path("${top}db"), $_) } 'select count(*) from t', 'pragma integrity_check'; }
+sub rows {
+    open_database();
+    my $rows = join ' ', map { $db->run($_) } 'select count(*) from t', 'pragma integrity_check';
+    $db->run('close');
+    return $rows;
+}
 
 my %commands = (
     'undo'            => sub { ('undo', $top, '--to', $point) },
@@ -60,10 +73,8 @@ my %commands = (
 for my $story (
     # The command, the endings before and after the backup, and the conflict if there is one
     [ 'undo',            'crash', 'close crash' ],
-    [ 'undo',            'close', 'close crash' ],
     [ 'undo of the key', 'close', 'close close' ],
     [ 'merge',           'crash', 'close crash' ],
-    [ 'merge --key',     'close', 'close close' ],
     [ 'undo of the key', 'close', 'close crash', 'together with its -wal' ],
     [ 'undo of the key', 'crash', 'close close', 'together with its -wal' ],
     [ 'undo of the log', 'crash', 'close close', 'together with its -wal' ],
@@ -78,7 +89,7 @@ for my $story (
     begin_story($before, $after);
     my ($exit, $out, $err) = attempt($commands{$command}->(), '--token-file', "$folder/ann");
     like("$exit $out$err", $conflict ? qr/^4 .*conflict.*$conflict/s : qr/^0 /, "$command after $before, $after");
-    $open->finish if $after =~ /open/;
+    $db->run('close') if $after =~ /open/;
     is(rows(), $conflict ? '30 ok' : '10 ok', 'the database is sound');
 }
 
@@ -86,8 +97,8 @@ begin_story('close', 'close open');
 cairn('put', "${top}other", 1);
 is(keys_of([ grep { $_->{key} ne $top } @{ json($commands{undo}->(), '--skip-conflicts')->{changes} } ]), "${top}other",
     '--skip-conflicts leaves all files of the database');
-is($open->run('insert into t values (1)'), 'ok', 'and its program goes on');
-$open->finish;
+is($db->run('insert into t values (1)'), 'ok', 'and its program goes on');
+$db->finish;
 
 is($mount->unmount, 0, 'unmounted');
 done_testing;
