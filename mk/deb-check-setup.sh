@@ -26,7 +26,7 @@ check 'it has three nodes' 'ok: 3 nodes' "$(operator health | grep -o '^ok: 3 no
 check 'and no anonymous user' admin "$(operator user list | sed -n 's/^\([a-z]*\) (no token)/\1/p')"
 
 operator user add app --read app/ --write app/ --no-token
-operator invite --client app >/tmp/app.token 2>/dev/null
+(umask 077 && operator invite --client app >/tmp/app.token) # invite cannot chmod the file of root
 check 'a token that is cut is refused' 'cut short' \
     "$(head -c 1000 /tmp/app.token | cairn join 2>&1 | grep -o 'cut short')"
 cairn join /tmp/app.token >/dev/null

@@ -110,7 +110,7 @@ echo '{"name":"Grace"}' >/mnt/cairn/users/2
 
 pg_lsclusters -h | grep -q . || pg_createcluster "$pg_major" main >/dev/null
 pg_ctlcluster "$pg_major" main start
-sql() { setpriv --reuid postgres --regid postgres --clear-groups -- env CAIRN_ENDPOINTS="$CAIRN_ENDPOINTS" "$@"; }
+sql() { setpriv --reuid postgres --regid postgres --clear-groups -- env CAIRN_ENDPOINTS="${CAIRN_ENDPOINTS:-}" "$@"; }
 wait_for 'PostgreSQL runs' sql psql -c 'SELECT 1'
 sql cairn sql setup 'dbname=postgres' >/dev/null
 check 'files and keys are rows' 'Ada Grace' \
