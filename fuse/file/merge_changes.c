@@ -130,10 +130,12 @@ static void rebase(struct data *data)
 }
 
 /* The file's new chunks were uploaded for another key. Appends are copied to the stored version,
- * whose chunks show readers that it is the same log. After other changes, the whole file is copied. */
+ * whose chunks show readers that it is the same log. After other changes, the whole file is copied.
+ * The copy cannot recognize the base, so the base's version under the new key is found first. */
 void merge_upload_again(struct data *data)
 {
-    if (data->changes.kind == DATA_APPENDED && !data->is_created) {
+    bool lacks_version = data_needs_base(data) && data->base_version == 0;
+    if ((data->changes.kind == DATA_APPENDED || lacks_version) && !data->is_created) {
         merge_start(data);
     } else {
         data->task->other_meta.version = 0;

@@ -7,7 +7,7 @@
 use strict;
 use warnings;
 use Test::More;
-use Fcntl qw(:DEFAULT :seek);
+use Fcntl qw(:DEFAULT);
 use IO::Handle;
 use Cairn::Cluster;
 use Cairn::Mount qw(can_mount error_of read_bytes write_bytes);
@@ -36,6 +36,15 @@ for (
     $bytes .= 'y';
 }
 ok(read_bytes("$T/link") eq $bytes, 'and has all bytes');
+
+# Chunks are uploaded for a key, so these must be uploaded again.
+write_bytes("$T/b/edited", 'x' x 9_000_000);
+sysopen my $edited, "$H/b/edited", O_WRONLY or die "open: $!";
+syswrite $edited, 'y' x 3_000_000 or die "write: $!";
+rename "$H/b", "$H/c" or die "rename: $!";
+ok(close $edited, 'an edit whose upload has begun follows its directory') or diag $!;
+ok(read_bytes("$T/c/edited") eq 'y' x 3_000_000 . 'x' x 6_000_000, 'and is stored');
+
 write_bytes("$T/link", 'z', O_WRONLY);
 syswrite $file, 'y';
 is(error_of(sub { close $file }), 'ESTALE', "another host's edit is still a conflict");
