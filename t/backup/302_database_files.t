@@ -93,6 +93,12 @@ for my $story (
     is(rows(), $conflict ? '30 ok' : '10 ok', 'the database is sound');
 }
 
+begin_story('close', '');
+link $mount->path("${top}db"), $mount->path("${top}copy") or die "link: $!";
+cairn('backup', "$folder/backup");
+add_rows($_) for qw(close crash);
+is((attempt($commands{merge}->()))[0] . ' ' . rows(), '4 30 ok', 'a merge does not reach it through another hard link');
+
 begin_story('close', 'close open');
 cairn('put', "${top}other", 1);
 is(keys_of([ grep { $_->{key} ne $top } @{ json($commands{undo}->(), '--skip-conflicts')->{changes} } ]), "${top}other",

@@ -7,6 +7,7 @@
 
 #include "base/internal_key.h"
 #include "client/file_access.h"
+#include "client/files/names.h"
 #include "fsformat/xattr_list.h"
 #include "tools/backup/backup_io.h"
 
@@ -17,6 +18,7 @@ void restore_note_file(struct restore_file_state *state, const struct cairn_meta
                                           .size = meta->size,
                                           .mtime_us = restore_mtime_us(meta),
                                           .number = xattr_id(meta) };
+    state->inode = state->is_link ? name_number(meta) : 0;
 }
 
 static bool has_bytes(const struct restore_file_state *state)
@@ -62,10 +64,15 @@ static int find_open(struct restore *restore, struct span name,
     return exit_code;
 }
 
-static void obstruct(struct restore *restore, struct span name, const char *remark)
+/* The files' other hard links get new inodes, so that restoring them leaves the database alone. */
+static void obstruct(struct restore *restore, struct span name,
+                     const struct restore_file_state *present, const char *remark)
 {
     for (enum sqlite_file file = 0; file < SQLITE_FILES; file++) {
         restore_add_obstacle(restore, name, sqlite_suffix(file), remark);
+        if (present[file].inode != 0 && !restore->is_missing_only) {
+            hashtab_put(&restore->kept_inodes, present[file].inode, restore);
+        }
     }
 }
 
@@ -99,7 +106,8 @@ int restore_judge_database(struct restore *restore, struct span name,
     bool may_be_open = is_changed && (has_logs || !present->is_link);
     int exit_code = may_be_open ? find_open(restore, name, present, &is_open) : 0;
     if (is_open || remark) {
-        obstruct(restore, name, is_open ? "a program has this SQLite database open" : remark);
+        obstruct(restore, name, present,
+                 is_open ? "a program has this SQLite database open" : remark);
     }
     return exit_code;
 }

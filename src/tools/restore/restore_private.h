@@ -46,6 +46,7 @@ struct restore_database {
     struct restore_file_state {
         bool exists, is_link;
         uint32_t number; /* of its extended attributes and its lock */
+        uint64_t inode;  /* of a hard link */
         uint64_t size, mtime_us;
     } saved[SQLITE_FILES], present[SQLITE_FILES];
 };
@@ -64,7 +65,7 @@ struct restore {
     struct backup_links links;
     struct fences fences;       /* of the backup and of the cluster */
     struct restore_file *files; /* one for each of links.files */
-    struct hashtab kept_inodes; /* the existing inodes that a saved file has taken */
+    struct hashtab kept_inodes; /* the existing inodes that are taken, or must not change */
     struct buf obstacles;       /* see restore_survey.c */
     uint64_t matches;           /* the saved keys that are wanted */
     bool is_prefix_a_key;
