@@ -64,8 +64,8 @@ static bool is_to_check(const struct write *write, const struct table *table)
            memcmp(write->key->bytes, table->prefix, table->prefix_size) == 0;
 }
 
-void copy_rows_check(struct connection *connection, Relation relation, const List *constraints,
-                     uint32 after)
+bool copy_rows_check(struct connection *connection, Relation relation, const List *constraints,
+                     uint32 after, bool raises)
 {
     EState *estate = CreateExecutorState();
     MemoryContext old = MemoryContextSwitchTo(estate->es_query_cxt);
@@ -75,6 +75,7 @@ void copy_rows_check(struct connection *connection, Relation relation, const Lis
     struct key_filter no_filter = { 0 };
     struct oddities oddities = { 0 };
     List *conditions = NIL;
+    bool fits = true;
     ListCell *cell;
 
     /* COMMIT has no snapshot, and some built-in functions are written in SQL. */
@@ -88,7 +89,7 @@ void copy_rows_check(struct connection *connection, Relation relation, const Lis
     }
     MemoryContextSwitchTo(context->ecxt_per_tuple_memory);
     for (const struct write *write = write_buffer_top(connection->buffer);
-         write != NULL && write->serial > after; write = write->below) {
+         fits && write != NULL && write->serial > after; write = write->below) {
         struct stored_row row = { .key = write->key->bytes,
                                   .key_size = write->key->size,
                                   .value_size = write->value_size,
@@ -105,7 +106,8 @@ void copy_rows_check(struct connection *connection, Relation relation, const Lis
             continue;
         }
         foreach (cell, conditions) {
-            if (!ExecCheck(lfirst(cell), context)) {
+            fits = fits && ExecCheck(lfirst(cell), context);
+            if (!fits && raises) {
                 refuse_row(table, list_nth(constraints, foreach_current_index(cell)), write->key);
             }
         }
@@ -114,4 +116,5 @@ void copy_rows_check(struct connection *connection, Relation relation, const Lis
     ExecDropSingleTupleTableSlot(context->ecxt_scantuple);
     PopActiveSnapshot();
     FreeExecutorState(estate);
+    return fits;
 }

@@ -6,8 +6,9 @@
 #include "pgext/cluster/connection.h"
 
 /* Checks the table's buffered rows whose write.serial is greater than `after`. `constraints` has
- * struct copy_constraint. Raises not_null_violation (23502) or check_violation (23514). */
-extern void copy_rows_check(struct connection *connection, Relation relation,
-                            const List *constraints, uint32 after);
+ * struct copy_constraint. If a row breaks one, it raises not_null_violation (23502) or
+ * check_violation (23514), or returns false unless `raises` is set. */
+extern bool copy_rows_check(struct connection *connection, Relation relation,
+                            const List *constraints, uint32 after, bool raises);
 
 #endif

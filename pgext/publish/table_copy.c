@@ -130,9 +130,10 @@ static void explain_constraint(void *published)
     }
 }
 
-/* Returns why the use does not fit, or NULL. With `checked_serial`, it also checks the rows. */
+/* Returns why the use does not fit, or NULL. With `checked_serial`, it also checks the rows. One
+ * that breaks a constraint is an error if `raises` is set, and otherwise a reason. */
 static const char *compare(struct published *published, const struct copy_use *use,
-                           const uint32 *checked_serial)
+                           const uint32 *checked_serial, bool raises)
 {
     struct copy_comparison comparison = { .is_ahead = is_ahead(published), .use = use };
     const char *reason;
@@ -151,8 +152,10 @@ static const char *compare(struct published *published, const struct copy_use *u
         ErrorContextCallback context = { error_context_stack, explain_constraint, published };
 
         error_context_stack = &context;
-        copy_rows_check(published->id.connection, comparison.relation, comparison.constraints,
-                        *checked_serial);
+        if (!copy_rows_check(published->id.connection, comparison.relation, comparison.constraints,
+                             *checked_serial, raises)) {
+            reason = "A row breaks a constraint.";
+        }
         error_context_stack = context.previous;
     }
     relation_close(comparison.relation, NoLock);
@@ -163,11 +166,11 @@ static const char *compare(struct published *published, const struct copy_use *u
 static void check_statement(struct published *published, const struct copy_use *use,
                             enum published_need need, bool must_read)
 {
-    const char *reason = must_read ? NULL : compare(published, use, NULL);
+    const char *reason = must_read ? NULL : compare(published, use, NULL, true);
 
     if (must_read || reason != NULL) {
         published_read(published, need);
-        reason = compare(published, use, NULL);
+        reason = compare(published, use, NULL, true);
     }
     if (reason != NULL) {
         refuse(published, get_rel_name((Oid)published->id.relid), reason);
@@ -459,7 +462,7 @@ static bool check_written(struct written_table *entry)
 
     entry->checked_serial = is_new ? 0 : entry->checked_serial;
     if (buffer != NULL && get_rel_name((Oid)published->id.relid) != NULL) {
-        reason = compare(published, &entry->use, &entry->checked_serial);
+        reason = compare(published, &entry->use, &entry->checked_serial, true);
         entry->checked_serial = newest != NULL ? newest->serial : 0;
     } else if (newest != NULL && is_new && is_outdated(published)) {
         reason = "This transaction has written to the table and has dropped it.";
@@ -491,6 +494,15 @@ static void follow_stamp(const struct published *published)
     }
 }
 
+/* A commit that is refused here sends no request, so it would not hear of a newer definition. */
+static bool would_refuse(const struct written_table *entry)
+{
+    static const uint32 none_checked = 0;
+
+    return get_rel_name((Oid)entry->published->id.relid) != NULL &&
+           compare(entry->published, &entry->use, &none_checked, false) != NULL;
+}
+
 static void check_tables(struct connection *connection, bool is_afresh)
 {
     ListCell *cell;
@@ -507,7 +519,7 @@ static void check_tables(struct connection *connection, bool is_afresh)
             follow_stamp(published);
         }
         /* The session may have read its own publication, which a savepoint has undone since. */
-        is_doubtful = is_afresh && published->read_at == 0;
+        is_doubtful = is_afresh && (published->read_at == 0 || would_refuse(entry));
         if (is_known(published) && (is_doubtful || published_may_have_changed(published))) {
             published_read(published, PUBLISHED_FOR_READING);
         }

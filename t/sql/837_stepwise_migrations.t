@@ -42,6 +42,12 @@ for (
 }
 
 new_table();
+must_a('ALTER TABLE @ ADD CONSTRAINT c CHECK (n < 9)');
+like(ask_b('INSERT INTO @ VALUES (2, 9)'), qr/23514/, 'a session has learned of a constraint');
+must_a('ALTER TABLE @ DROP CONSTRAINT c');
+is(ask_b('INSERT INTO @ VALUES (2, 9)'), '', 'and does not apply it once it is dropped');
+
+new_table();
 must_a($REPLACE);
 like(ask_b('UPDATE @ SET n = 7'), $OUTDATED, 'a write to a replaced column is not lost');
 is(ask_a('UPDATE @ SET n = 1.5 RETURNING n'), 1.5, 'the new column works');
