@@ -17,6 +17,9 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <linux/inet_diag.h>
+#include <linux/netlink.h>
+#include <linux/sock_diag.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <signal.h>
@@ -183,6 +186,39 @@ static int find_sender(const uint8_t *bytes, size_t size)
     return 0;
 }
 
+/* Asks the kernel for the inode of one socket. Returns 0 if there is none, or no sock_diag(7). */
+static unsigned long ask_inode(const struct sockaddr_in *local, const struct sockaddr_in *remote)
+{
+    struct {
+        struct nlmsghdr header;
+        struct inet_diag_req_v2 body;
+    } request = {
+        .header = { .nlmsg_len = sizeof request,
+                    .nlmsg_type = SOCK_DIAG_BY_FAMILY,
+                    .nlmsg_flags = NLM_F_REQUEST },
+        .body = { .sdiag_family = AF_INET,
+                  .sdiag_protocol = IPPROTO_TCP,
+                  .id = { .idiag_sport = local->sin_port,
+                          .idiag_dport = remote->sin_port,
+                          .idiag_src = { local->sin_addr.s_addr },
+                          .idiag_dst = { remote->sin_addr.s_addr },
+                          .idiag_cookie = { INET_DIAG_NOCOOKIE, INET_DIAG_NOCOOKIE } } },
+    };
+    struct {
+        struct nlmsghdr header;
+        struct inet_diag_msg body;
+    } reply = { 0 };
+    int fd = socket(AF_NETLINK, SOCK_DGRAM, NETLINK_SOCK_DIAG);
+    if (fd < 0) {
+        return 0;
+    }
+    bool is_found = send(fd, &request, sizeof request, 0) == sizeof request &&
+                    recv(fd, &reply, sizeof reply, 0) == sizeof reply &&
+                    reply.header.nlmsg_type == SOCK_DIAG_BY_FAMILY;
+    close(fd);
+    return is_found ? reply.body.idiag_inode : 0;
+}
+
 /* Returns the inode of the socket at the other end of this one, or 0. */
 static unsigned long find_peer_inode(int fd)
 {
@@ -190,6 +226,11 @@ static unsigned long find_peer_inode(int fd)
     if (getsockname(fd, (struct sockaddr *)&own, &(socklen_t){ sizeof own }) != 0 ||
         getpeername(fd, (struct sockaddr *)&peer, &(socklen_t){ sizeof peer }) != 0) {
         return 0;
+    }
+    /* Reading the whole table takes milliseconds, during which no link carries anything. */
+    unsigned long asked = ask_inode(&peer, &own);
+    if (asked != 0) {
+        return asked;
     }
     char addresses[32], line[256], inode[24] = "";
     snprintf(addresses, sizeof addresses, "%08X:%04X %08X:%04X", peer.sin_addr.s_addr,
