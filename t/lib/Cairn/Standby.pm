@@ -87,7 +87,7 @@ sub state_of {
     my ($cluster, @options) = @_;
     my %state;
     for my $line (split /\n/, must($cluster, 'export', '-', @options, { timeout => 120 })) {
-        my $digest = length $line > 10_000 && $line =~ s/"value(?:_b64)?":"([^"]*)"/"value":""/ ? md5_hex($1) : undef;
+        my $digest = length $line > 10_000 && $line =~ s/"value(?:_b64)?":"(.*?(?<!\\)(?:\\\\)*)"/"value":""/ ? md5_hex($1) : undef;
         my $row = decode_json($line);
         $row->{value} = $digest if $digest;
         $row->{mtime} //= $row->{modified_at};
