@@ -15,7 +15,9 @@ Commit n adds row n to `commits`, and rewrites one row of `slots`. Both carry a 
 commit has. So a lost commit shows even if a successor has used its number again, and half a commit
 shows as a slot that disagrees with `commits`.
 """
+import bisect
 import contextlib
+import itertools
 import json
 import os
 import random
@@ -25,7 +27,7 @@ import sys
 import time
 
 SLOTS = 64
-COMMITS_PER_SECOND = 10
+COMMITS_PER_SECOND = float(os.environ.get("SQLITE_COMMITS_PER_SECOND", 10))
 # The errors that a fault may cause. Any other means that a program has seen a damaged database.
 REFUSALS = ("disk I/O error", "database is locked", "unable to open database file")
 
@@ -137,8 +139,10 @@ def judge(*copies):
     for copy in copies:
         if fault := fault_of_copy(copy, commits):
             violations[fault[0]].append(f"{os.path.basename(copy)}: {fault[1]}")
+    commits.sort(key=lambda c: c["at"])
+    highest = [0, *itertools.accumulate((c["n"] for c in commits), max)]
     for event in reads:
-        due = max((c["n"] for c in commits if c["at"] < event["begin"]), default=0)
+        due = highest[bisect.bisect_left(commits, event["begin"], key=lambda c: c["at"])]
         if event["n"] < due:
             violations["fresh"].append(f"{event} misses commit {due}")
     violations["errors"] = [str(event) for event in errors if event["text"] not in REFUSALS]

@@ -201,6 +201,14 @@ sub host_launcher {
     return [ $^X, '-e', $script, "$self->{folder}/distances.hosts", 32 * ($host - 1) ];
 }
 
+# Makes a running process that host. Connections that it has made before keep their link.
+sub host_pid {
+    my ($self, $host, $pid) = @_;
+    open my $file, '+<', "$self->{folder}/distances.hosts" or croak "distances.hosts: $!";
+    sysseek $file, 32 * ($host - 1), 0;
+    syswrite($file, pack 'q', $pid) or die "distances.hosts: $!";
+}
+
 # Changes a host's link: ms (the round trip), bytes_per_second, is_cut. Without them it is healthy.
 sub host_link {
     my ($self, $host, %link) = @_;
