@@ -1,0 +1,100 @@
+package Soak::Resources;
+
+# Samples the memory, descriptors and disk use of the site, and judges whether they level off.
+#
+# A series has levelled off if the median of its last quarter exceeds the maximum of its second
+# quarter by at most a tenth and a small slack. The first quarter is left out, because logs, history
+# and backups fill up then. Every sample must also stay below a ceiling, however short the run.
+use strict;
+use warnings;
+use List::Util qw(max sum0);
+use Time::HiRes qw(time);
+use Cairn::Cluster qw(run_command);
+use Cairn::Mount qw(read_bytes);
+
+use constant SECONDS_TO_LEVEL => 720;
+
+my %SLACK   = (memory => 6,   descriptors => 12,  disk => 16,  log => 64);    # MiB, or a count
+my %CEILING = (memory => 400, descriptors => 500, disk => 300, log => 400);
+
+sub new { return bless { site => $_[1], series => {} }, $_[0] }
+
+# The clean pages of a mapped store are left out, because the kernel can drop them.
+sub memory_of      { return sum0(read_bytes("/proc/$_[0]/status") =~ /^(?:RssAnon|VmSwap):\s*(\d+)/mg) / 1024 }
+sub descriptors_of { return scalar(() = glob "/proc/$_[0]/fd/*") }
+sub disk_of        { return ((run_command([ 'du', '-sk', @_ ]))[1] =~ /^(\d+)/)[0] / 1024 }
+
+sub sample {
+    my ($self) = @_;
+    my $site = $self->{site};
+    my %pids = (
+        (map { ("n$_" => [ $site->live->pid($_) ]) } $site->live->nodes),
+        (map { ("mount-$_" => [ $site->mount($_)->pid ]) } @Soak::Site::HOSTS),
+        (map { ("postgres-$_" => [ $site->backends($_) ]) } 0, 1),
+        (map { ($_ => [ $site->processes->pid($_) ]) } qw(backup follower)),
+        standby => [ $site->standby->pid(1) ],
+    );
+    my %disks = ((map { ("n$_" => $site->live->folder($_)) } $site->live->nodes),
+        backup => $site->backup, standby => $site->standby->folder(1));
+    for my $name (sort keys %pids) {
+        $self->add(memory      => $name, max 0, map { memory_of($_) } @{ $pids{$name} });
+        $self->add(descriptors => $name, max 0, map { descriptors_of($_) } @{ $pids{$name} });
+        next if !$disks{$name};
+        # A node's log grows by whole segments of 32 MiB.
+        $self->add(disk => $name, disk_of('--exclude=log', $disks{$name}));
+        $self->add(log  => $name, disk_of("$disks{$name}/log")) if $name ne 'backup';
+    }
+}
+
+sub add {
+    my ($self, $resource, $name, $value) = @_;
+    push @{ $self->{series}{$resource}{$name} }, [ time, $value ];
+    open my $file, '>>', $self->{site}->run . '/logs/resources' or die "resources: $!";
+    printf $file "%.0f %s %s %.1f\n", time, $resource, $name, $value;
+}
+
+# Takes samples as [time, value]. Returns the two figures that are compared, or nothing if the
+# series is too short.
+sub figures_of {
+    my (@samples) = @_;
+    my ($begin, $seconds) = ($samples[0][0], $samples[-1][0] - $samples[0][0]);
+    my $quarter = sub { map { $_->[1] } grep { int(3.999 * ($_->[0] - $begin) / $seconds) == $_[0] } @samples };
+    return if $seconds < SECONDS_TO_LEVEL;
+    my @last = sort { $a <=> $b } $quarter->(3);
+    return (max(0, $quarter->(1)), $last[ $#last / 2 ]);
+}
+
+# Returns what is wrong with a series, or nothing.
+sub complaint_of {
+    my ($resource, @samples) = @_;
+    my $most = max map { $_->[1] } @samples;
+    return sprintf 'has reached %.0f', $most if $most > $CEILING{$resource};
+    my ($early, $late) = figures_of(@samples) or return;
+    return $late > 1.1 * $early + $SLACK{$resource} ? sprintf 'has grown from %.0f to %.0f', $early, $late : ();
+}
+
+sub complaints {
+    my ($self) = @_;
+    my @complaints;
+    for my $resource (sort keys %{ $self->{series} }) {
+        my $series = $self->{series}{$resource};
+        for my $name (sort keys %$series) {
+            push @complaints, map {"$resource of $name $_"} complaint_of($resource, @{ $series->{$name} });
+        }
+    }
+    return @complaints;
+}
+
+# Returns a line for each resource, with the compared figures or else the last sample.
+sub summary {
+    my ($self) = @_;
+    return map {
+        my $series = $self->{series}{$_};
+        "$_: " . join ', ', map {
+            my @figures = figures_of(@{ $series->{$_} });
+            "$_ " . join ' to ', map { sprintf '%.0f', $_ } @figures ? @figures : $series->{$_}[-1][1];
+        } sort keys %$series;
+    } sort keys %{ $self->{series} };
+}
+
+1;

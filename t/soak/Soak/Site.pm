@@ -1,0 +1,241 @@
+package Soak::Site;
+
+# The site of the soak: five nodes in three zones, three mounts, two PostgreSQL servers, a continuous
+# backup and a standby. It starts with the programs of 0.3.0. A third cluster, the drill, takes
+# restores. All use TLS, and each client has its own user.
+#
+# Everything is below the directory `run`. If this user may mount, each node and the backup have a
+# tmpfs of their own, which a fault can fill.
+use strict;
+use warnings;
+use Carp;
+use Cwd qw(abs_path);
+use File::Path qw(make_path remove_tree);
+use File::Temp qw(tempdir);
+use JSON::PP qw(encode_json);
+use Cairn::Cluster qw(bin free_ports run_command wait_until);
+use Cairn::Mount qw(write_bytes);
+use Cairn::Pki qw(files);
+use Cairn::Postgres;
+use Cairn::Seed;
+use Soak::Processes;
+
+our @HOSTS = qw(a b c);
+
+my %OLD_MOUNT_OPTIONS = (a => 'timeout=60s', b => 'timeout=60s,writeback', c => 'timeout=60s,noac');
+my %MOUNT_OPTIONS = (a => 'hard', b => 'writeback,defer_unlink,notify=queue', c => 'noac');
+my @ZONES = qw(x y z x y);
+
+# Everything that grows has a limit that it reaches within about three minutes.
+my @NODE_OPTIONS = qw(--partitions 16 --log-bytes 16MiB --flush-bytes 4MiB --watch-bytes 1MiB
+    --keep-replaced 1m --reserve-bytes 16MiB --scrub-interval-ms 5m);
+my @BACKUP_OPTIONS = ('--every', '2s', '--retain', 'all:30s,10s:1m');
+
+sub new {
+    my ($class, $old_build) = @_;
+    my $run = tempdir('cairn-soak-XXXXXX', DIR => '/tmp');
+    make_path(map {"$run/$_"} qw(logs records progress copies sqlite disks));
+    return bless { run => $run, old_build => $old_build, disks => [], mounts => {}, postgres => [],
+        processes => Soak::Processes->new("$run/logs") }, $class;
+}
+
+sub run       { return $_[0]{run} }
+sub processes { return $_[0]{processes} }
+sub live      { return $_[0]{clusters}{live} }
+sub standby   { return $_[0]{clusters}{standby} }
+sub mount     { return $_[0]{mounts}{ $_[1] } }
+sub postgres  { return $_[0]{postgres}[ $_[1] ] }
+sub backup    { return "$_[0]{run}/disks/backup" }
+sub has_disks { return scalar @{ $_[0]{disks} } }
+
+sub start {
+    my ($self) = @_;
+    $self->make_certificates;
+    $self->start_clusters;
+    $self->add_users_and_rules;
+    $self->start_postgres for 1 .. 2;
+    $self->start_mount($_, "$self->{old_build}/bin/cairn-fuse", $OLD_MOUNT_OPTIONS{$_}) for @HOSTS;
+    $self->add_disk($self->backup);
+    $self->start_backup("$self->{old_build}/bin/cairn");
+    $self->describe;
+}
+
+# Runs a command of the administrator until it succeeds. `$done` matches the error with which a
+# repetition shows that an earlier attempt has worked.
+sub insist {
+    my ($self, $cluster, $done, @words) = @_;
+    my ($exit, $out, $err);
+    my $works = sub {
+        ($exit, $out, $err) = $cluster->cairn(@words, { timeout => 300 });
+        return $exit eq '0' || $done && $err =~ $done || $exit !~ /^[56]$/ && die;
+    };
+    eval { wait_until("cairn @words", $works, 300) } or croak "cairn @words: exit $exit: $err";
+    return $out;
+}
+
+sub make_certificates {
+    my $pki = Cairn::Pki::directory();
+    for my $words (['ca'], (map { [ 'node', $_, '127.0.0.1' ] } qw(node standby)),
+        map { [ 'client', $_ ] } qw(admin saver sql web), map {"host-$_"} @HOSTS) {
+        my ($exit, undef, $err) = Cairn::Pki::cert(@$words, '--dir', $pki);
+        $exit eq '0' or croak "cairn cert @$words: $err";
+    }
+    @ENV{qw(CAIRN_TLS_CA CAIRN_TLS_CERT CAIRN_TLS_KEY)} = (files('admin'))[ 1, 3, 5 ];
+    chmod 0755, $pki;
+    chown scalar(getpwnam 'postgres'), -1, "$pki/sql.key" if $> == 0;
+}
+
+sub add_disk {
+    my ($self, $path) = @_;
+    make_path($path);
+    my ($exit) = run_command([ qw(mount -t tmpfs -o), 'size=640m,mode=700', 'cairn-soak', $path ]);
+    push @{ $self->{disks} }, $path if $exit eq '0';
+}
+
+sub start_clusters {
+    my ($self) = @_;
+    $self->{http} = [ free_ports(5) ];
+    for my $name (qw(live standby drill)) {
+        make_path(my $folder = "$self->{run}/disks/$name");
+        my $cluster = $self->{clusters}{$name} = Cairn::Cluster->new(folder => $folder, start => 0,
+            timeout => '60s', args => [ @NODE_OPTIONS, files($name eq 'live' ? 'node' : 'standby') ],
+            $name eq 'live' ? (nodes => 5, shims => 1, delay => 0) : (standalone => 1));
+        for my $n ($cluster->nodes) {
+            $self->add_disk($cluster->folder($n));
+            $cluster->program($n, "$self->{old_build}/bin/cairnd") if $name ne 'drill';
+            $name eq 'live' ? $self->start_node($n) : $cluster->start($n);
+        }
+    }
+    $_->wait_ready(300) for values %{ $self->{clusters} };
+}
+
+# With TLS the relay cannot tell which node connects. So each node is also one of its hosts.
+sub link_of { return $_[1] =~ /\d/ ? 3 + $_[1] : 1 + index 'abc', $_[1] }
+
+sub start_node {
+    my ($self, $n, @options) = @_;
+    my $pid = $self->live->start($n, '--zone', $ZONES[ $n - 1 ], '--host', "machine$n",
+        '--http', "127.0.0.1:$self->{http}[$n - 1]", '--http-tls', @options);
+    $self->live->host_pid($self->link_of($n), $pid);
+}
+
+sub add_users_and_rules {
+    my ($self) = @_;
+    for my $cluster ($self->live, $self->standby) {
+        $self->insist($cluster, qr/exists/, qw(user add admin --admin --no-token));
+        $self->insist($cluster, qr/no user|no such/, qw(user remove anonymous));
+    }
+    my @commands = (
+        [qw(user add saver --backup --no-token)],
+        (map { [ qw(user add), $_, qw(--read site/ --write site/ --no-token) ] }
+            qw(sql web), map {"host-$_"} @HOSTS),
+        [qw(put site/README soak)],
+        [qw(quota set site/ --bytes 1GiB --keys 10000)],
+        [qw(history keep site/ --for 1h)],
+    );
+    $self->insist($self->live, qr/exists/, @$_) for @commands;
+}
+
+sub start_postgres {
+    my ($self) = @_;
+    local $ENV{BUILD} = $self->{old_build};
+    my (undef, $ca, undef, $certificate, undef, $key) = files('sql');
+    push @{ $self->{postgres} }, Cairn::Postgres->new(endpoints => $self->live->endpoints,
+        options => "tls_ca '$ca', tls_cert '$certificate', tls_key '$key', timeout '60s'");
+}
+
+sub credentials_of { return sprintf 'tls_ca=%s,tls_cert=%s,tls_key=%s', (files("host-$_[0]"))[ 1, 3, 5 ] }
+
+sub start_mount {
+    my ($self, $host, $program, $options) = @_;
+    $self->{mounts}{$host} = Cairn::Mount->new(source => $self->live->endpoints . '/site',
+        program => $program, options => credentials_of($host) . ",$options",
+        launcher => $self->live->host_launcher($self->link_of($host)));
+}
+
+# Mounts again at the same place, with this build. A mount without -o hard may give up at first.
+sub remount {
+    my ($self, $host) = @_;
+    my $mount = $self->mount($host);
+    $mount->{program} = undef;
+    $mount->{options} = credentials_of($host) . ",$MOUNT_OPTIONS{$host},rescue=$self->{run}/rescue-$host";
+    my $error;
+    my $stands = sub {
+        return Cairn::Mount::is_mounted($mount->root) if $mount->pid && kill 0, $mount->pid;
+        return eval { $mount->mount; 1 } || ($error = $@, 0);
+    };
+    eval { wait_until('the mount', $stands, 300) } or croak "mount $host does not start: $error";
+}
+
+sub start_backup {
+    my ($self, $program) = @_;
+    $self->processes->start(backup => $program, '--endpoints', $self->live->endpoints, files('saver'),
+        qw(--timeout 60s backup --follow), $self->backup, @BACKUP_OPTIONS);
+    $self->processes->start(follower => $program, '--endpoints', $self->standby->endpoints,
+        qw(--timeout 60s restore --follow), $self->backup);
+}
+
+# Writes site.json, for the programs.
+sub describe {
+    my ($self) = @_;
+    write_bytes("$self->{run}/site.json", encode_json({
+        seed => test_seed, cairn => bin('cairn'), linear => bin('../t/linear'), lib => abs_path('t/lib'),
+        pki => Cairn::Pki::directory(), http => $self->{http}, backup => $self->backup,
+        mounts    => { map { $_ => $self->mount($_)->root } @HOSTS },
+        postgres  => [ map { $_->{folder} } @{ $self->{postgres} } ],
+        endpoints => { map { $_ => $self->{clusters}{$_}->endpoints } keys %{ $self->{clusters} } },
+    }));
+}
+
+# Returns a sentence for each server that has ended or crashed without being asked to.
+sub find_deaths {
+    my ($self) = @_;
+    my @deaths;
+    for my $name (sort keys %{ $self->{clusters} }) {
+        my $cluster = $self->{clusters}{$name};
+        push @deaths, map {"node n$_ of the $name cluster has ended with status $?"}
+            grep { $cluster->pid($_) && !$cluster->is_running($_) } $cluster->nodes;
+    }
+    for my $host (grep { $self->mount($_)->pid } @HOSTS) {
+        push @deaths, "mount $host has ended with status $?"
+            if waitpid $self->mount($host)->pid, POSIX::WNOHANG();
+    }
+    return @deaths;
+}
+
+sub postgres_log { return Cairn::Mount::read_bytes($_[0]->postgres($_[1])->{folder} . '/data/server.log') }
+
+# Ends everything. With `is_kept`, the logs, the records and the data stay in the directory.
+sub destroy {
+    my ($self, $is_kept) = @_;
+    $self->processes->signal(KILL => $self->processes->names);
+    for my $host (keys %{ $self->{mounts} }) {
+        write_bytes("$self->{run}/logs/mount-$host", $self->mount($host)->log_text);
+        $self->mount($host)->destroy;
+    }
+    $_->destroy for values %{ $self->{clusters} };
+    for my $server (keys @{ $self->{postgres} }) {
+        write_bytes("$self->{run}/logs/postgres-$server", $self->postgres_log($server));
+        kill 'CONT', $self->backends($server);
+        $self->postgres($server)->destroy;
+    }
+    for my $disk (@{ $self->{disks} }) {
+        unlink "$disk/ballast";
+        system 'cp', '-a', $disk, "$disk.kept" if $is_kept;
+        system 'umount', '-l', $disk;
+        rename "$disk.kept", $disk if $is_kept;
+    }
+    system 'cp', '-a', Cairn::Pki::directory(), "$self->{run}/pki" if $is_kept && -d Cairn::Pki::directory();
+    remove_tree($self->{run}) if !$is_kept;
+}
+
+# The pids of a server's sessions.
+sub backends {
+    my ($self, $server) = @_;
+    my ($master) = Cairn::Mount::read_bytes($self->postgres($server)->{folder} . '/data/postmaster.pid') =~ /^(\d+)/
+        or return;
+    my (undef, $out) = run_command([ qw(ps -o pid= -o args= --ppid), $master ]);
+    return $out =~ /^ *(\d+) .*\[local\]/mg;
+}
+
+1;
