@@ -227,9 +227,10 @@ static unsigned long find_peer_inode(int fd)
         getpeername(fd, (struct sockaddr *)&peer, &(socklen_t){ sizeof peer }) != 0) {
         return 0;
     }
-    /* Reading the whole table takes milliseconds, during which no link carries anything. */
+    /* Reading the whole table takes milliseconds, during which no link carries anything. So it is
+     * only for a kernel that does not even report our own socket. */
     unsigned long asked = ask_inode(&peer, &own);
-    if (asked != 0) {
+    if (asked != 0 || ask_inode(&own, &peer) != 0) {
         return asked;
     }
     char addresses[32], line[256], inode[24] = "";
@@ -272,6 +273,9 @@ static const volatile struct host *find_host(int fd)
     for (int i = 0; i < HOSTS_MAX; i++) {
         if (relay.hosts[i].pid != 0) {
             inode = inode ? inode : find_peer_inode(fd);
+            if (inode == 0) {
+                return NULL; /* the caller has gone */
+            }
             if (has_socket(relay.hosts[i].pid, inode)) {
                 return &relay.hosts[i];
             }
