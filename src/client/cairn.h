@@ -2028,6 +2028,12 @@ enum cairn_conflict_cause {
     CAIRN_CAUSE_OBSTRUCTED,
     /* It has the only copy of a file that came from an outside key, and cannot return there. */
     CAIRN_CAUSE_ONLY_COPY,
+    /* With `commit` or `by`: it would return below a directory that others have renamed. */
+    CAIRN_CAUSE_DIRECTORY_MOVED,
+    /* It is a file of an SQLite database that a program has open. */
+    CAIRN_CAUSE_DATABASE_OPEN,
+    /* It is an SQLite database or its log, and the other of the two would not be undone. */
+    CAIRN_CAUSE_DATABASE_LOG,
 };
 
 enum cairn_on_conflict {

@@ -9,8 +9,6 @@
 #include "base/lock_line.h"
 #include "client/cairn.h"
 
-enum { CAIRN_CAUSE_DIRECTORY_MOVED = 4, CAIRN_CAUSE_DATABASE_OPEN, CAIRN_CAUSE_DATABASE_LOG };
-
 enum sqlite_file { SQLITE_DATABASE, SQLITE_WAL, SQLITE_JOURNAL, SQLITE_SHM, SQLITE_FILES };
 
 static inline struct span sqlite_suffix(enum sqlite_file file)

@@ -119,7 +119,7 @@ static int take_files(struct undo *undo, struct undo_record *record)
         if (member && (member->is_selected || changes_contents(inode_of(member)))) {
             undo_join(member, record);
         } else if (is_misfit(undo, file)) {
-            add_conflict(record, (int)CAIRN_CAUSE_DATABASE_LOG);
+            add_conflict(record, CAIRN_CAUSE_DATABASE_LOG);
         }
     }
     uint32_t number = database->status == 0 ? undo_number(&database->meta) : 0;
@@ -157,7 +157,7 @@ static int take_session(struct undo *undo, struct undo_record *record)
         !sqlite_is_session_alive(&session->meta, hlc_to_us(undo->core->time))) {
         return ask_for_session(undo);
     }
-    add_conflict(record, (int)CAIRN_CAUSE_DATABASE_OPEN);
+    add_conflict(record, CAIRN_CAUSE_DATABASE_OPEN);
     return 0;
 }
 

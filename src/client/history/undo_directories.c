@@ -7,7 +7,6 @@
  * An undo of the rename creates the marker with a new id. As in undo_compare.c, a creation with the
  * undo's own claim counts as that. */
 #include "client/history/journal_merge.h"
-#include "client/history/sqlite_files.h"
 #include "client/history/undo_private.h"
 
 static bool is_doubtful(const struct undo_record *marker)
@@ -65,7 +64,7 @@ void undo_judge_directories(const struct undo *undo, struct undo_record *record)
         const struct undo_record *marker = undo_find(undo, key);
         if (marker && marker->moved.commit.time > record->time) {
             record->has_conflict = true;
-            record->cause = (int)CAIRN_CAUSE_DIRECTORY_MOVED;
+            record->cause = CAIRN_CAUSE_DIRECTORY_MOVED;
             record->other = marker->moved;
         }
     }

@@ -4,7 +4,6 @@
 
 #include "base/internal_key.h"
 #include "base/mem.h"
-#include "client/history/sqlite_files.h"
 #include "tools/history/ctl_filter.h"
 #include "tools/history/ctl_past.h"
 #include "tools/cli/ctl_progress.h"

@@ -10,7 +10,6 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "tools/history/ctl_filter.h"
-#include "client/history/sqlite_files.h"
 #include "tools/history/ctl_past.h"
 #include "tools/run/run.h"
 
