@@ -85,6 +85,8 @@ my @stories = (
     [ "one author's edit through a new link outside", 'w in/a A; x in/a 1', 'ln in/a out/; w in/a B; x in/a 2', 'in/a=A@1 out/a=B@2',
         options => [ '--by', "uid:$<" ] ],
     [ 'an edit that is saved by a new link', 'w in/a A; ln in/a in/b', 'w in/a B; ln in/a out/', 'in/a=A in/b=A out/a=B' ],
+    [ "one author's edit that is saved so", 'w in/a A; ln in/a in/b', 'w in/a B; ln in/a out/', 'in/a=A in/b=A out/a=B',
+        options => [ '--by', "uid:$<" ], only => 'in' ],
     [ 'the same after another link has gone', 'w in/a A; ln in/a in/b', 'w in/a B; ln in/a out/; rm in/b', 'in/a=A in/b=A out/a=B',
         only => 'in' ],
     [ 'an old link outside, and a new one inside', 'w in/a A; ln in/a out/', 'w in/a B; ln in/a in/b', 'in/a=A out/a=A' ],

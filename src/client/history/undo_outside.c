@@ -19,10 +19,13 @@ static void count_gained_links(struct undo_plan *plan)
 {
     for (size_t i = 0; i < plan->count; i++) {
         const struct undo_record *record = plan->records[i];
-        if (record->role == UNDO_KEY && record->current_target) {
+        if (record->role != UNDO_KEY || !record->is_selected) {
+            continue;
+        }
+        if (record->current_target) {
             record->current_target->links_gained++;
         }
-        if (record->role == UNDO_KEY && record->old_target) {
+        if (record->old_target) {
             record->old_target->links_gained--;
         }
     }
@@ -36,16 +39,16 @@ static bool may_have_new_link(const struct undo *undo, const struct undo_record 
             inode->counter->current.time_us >= hlc_to_us(undo->options.to));
 }
 
-/* Nothing leads from an inode to its names, so this compares link counts. With `by`, the plan lacks
- * the names that others have made inside, and the counts prove nothing. undo->phase is 2 while
- * undo->results has the old count of the record at undo->at. */
+/* Nothing leads from an inode to its names, so this compares link counts. With `by`, a link
+ * that others have made inside counts too. undo->phase is 2 while undo->results has the old count of
+ * the record at undo->at. */
 int undo_find_new_links(struct undo *undo)
 {
     if (undo->phase == 0) {
         count_gained_links(&undo->plan);
         undo->phase = 1;
     }
-    for (; !undo_is_selective(undo) && undo->at < undo->plan.count; undo->at++, undo->phase = 1) {
+    for (; undo->options.to != 0 && undo->at < undo->plan.count; undo->at++, undo->phase = 1) {
         struct undo_record *inode = undo->plan.records[undo->at];
         if (!may_have_new_link(undo, inode)) {
             continue;

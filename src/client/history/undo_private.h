@@ -109,7 +109,7 @@ struct undo_record {
     bool is_foreign;      /* of an inode: its log shows that its file was at another key */
     /* Of an inode: more keys outside the plan refer to it than at the undo's time. */
     bool has_new_outside_link;
-    int64_t links_gained; /* of an inode: its present links in the plan, minus its old ones */
+    int64_t links_gained; /* of an inode: the links that selected changes have added */
     bool has_old, has_current;
     struct cairn_meta old, current;
     struct undo_record *old_target, *current_target; /* the inode or attribute list referred to */

@@ -191,7 +191,8 @@ static bool belongs_outside(const struct undo *undo, const struct undo_record *i
            (!internal->is_current_target || is_left_to_others(internal) ||
             internal->has_new_outside_link) &&
            !selects_directly(undo, internal) &&
-           (!undo->options.by || (name && (name->is_selected || name->is_moved_out)));
+           (!undo->options.by || internal->has_new_outside_link ||
+            (name && (name->is_selected || name->is_moved_out)));
 }
 
 /* The undo of a later transaction may have created such a list again. With a new number, the file
