@@ -20,6 +20,7 @@ enum {
     CERTIFICATE_WARNING_S = 14 * 24 * 3600,
     FULL_PERCENT = 90,    /* warn when the store or the descriptors are this full */
     REPLACED_PERCENT = 5, /* name replaced values from this share of the store on */
+    UNUSED_BYTES_MIN = 1 << 20, /* less is not worth a compaction */
     UNUSED_PERCENT = 25,  /* name free space in the store's file from this share on */
     DISK_FREE_BYTES_MIN = 256 << 20,
     CLOCK_OFF_MS_MAX = 2000,
@@ -585,7 +586,7 @@ static void add_unused_space(json_t *troubles, const char *name, const json_t *c
         troubles_add(troubles, name, text,
                      "run `cairn compact`, or let the file grow (a larger --map-bytes, free disk "
                      "space); small writes still work");
-    } else if (is_short && unused > 0 && unused >= file / 100 * UNUSED_PERCENT) {
+    } else if (is_short && unused >= UNUSED_BYTES_MIN && unused >= file / 100 * UNUSED_PERCENT) {
         snprintf(text, sizeof text, "%s of the store's %s file is unused",
                  units_format_bytes((uint64_t)unused, size),
                  units_format_bytes((uint64_t)file, file_size));

@@ -158,6 +158,10 @@ static void an_unused_store_file_explains_a_short_disk(void **state)
     snprintf(counters, sizeof counters, format, 50 << 20);
     check(LEADS, counters, FOLLOWS,
           "degraded|b: disk: 50 MiB left|b: 90 MiB of the store's 100 MiB file is unused");
+    check(LEADS,
+          "\"counters\":{\"store_used_bytes\":24576,\"disk_free_bytes\":52428800,"
+          "\"store_file_bytes\":45056}",
+          FOLLOWS, "degraded|b: disk: 50 MiB left");
 }
 
 static void check_expiry(int from_now_s, const char *expected)
