@@ -51,7 +51,8 @@ sub asks_no_node {
     }
     return counter($cluster, qw(gets scans looks)) == $before;
 }
-ok(wait_until('the cache', \&asks_no_node, 60), 'a repeated stat of a file, or of an absent name, asks no node');
+ok(eval { wait_until('the cache', \&asks_no_node, 60) },
+    'a repeated stat of a file, or of an absent name, asks no node') or diag $@;
 
 $cluster->cairn('put', $_, 'x' x 100) for $file, "$file.new/below";
 is(-s $mount->path($file), 100, "another client's write is seen at once");
