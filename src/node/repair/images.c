@@ -71,6 +71,7 @@ enum {
     QUEUED_US = 1000 * 1000,
     /* Followers ask for a damaged replica's snapshot with every heartbeat. */
     WARN_GAP_US = 10 * 1000 * 1000,
+    SPACE_WARN_GAP_US = 60 * 1000 * 1000,
     /* Between giving up one that is received for want of room, and the next: so long its removal may take. */
     CROWDED_US = 1000 * 1000,
     /* Then none is begun for so long: all that arrived of it was for nothing. */
@@ -125,6 +126,7 @@ struct images {
     size_t receiving_count;
     int64_t tokens; /* bytes that may be read now; below zero: owed */
     uint64_t filled_us;
+    uint64_t space_warning_us; /* no warning about space before this time */
     uint64_t
         given_up_us; /* when one that was sent was given up for the pages that it kept; 0: never */
     uint64_t yielded_us; /* when one that was received was given up for want of room; 0: never */
@@ -331,6 +333,19 @@ static void give_way(struct images *images)
     }
 }
 
+/* Without this line, a new or repaired replica would wait for no visible reason. */
+static void warn_of_space(struct images *images)
+{
+    struct node *node = images->node;
+    uint64_t now_us = env_now_us(node->env);
+    if (now_us >= images->space_warning_us) {
+        images->space_warning_us = now_us + SPACE_WARN_GAP_US;
+        LOG_WARN(node->logger, "event=replica_snapshots_held other nodes wait for copies of "
+                               "partitions, but this node has too little space to send them: free "
+                               "space on its disk, or raise --map-bytes");
+    }
+}
+
 void images_want(struct images *images, struct replica *replica, const struct raft_image_want *want)
 {
     struct node *node = images->node;
@@ -342,8 +357,11 @@ void images_want(struct images *images, struct replica *replica, const struct ra
     if (is_urgent(replica)) {
         images->urgent_until_us = env_now_us(node->env) + QUEUED_US;
     }
-    if (replica_holds_move_to(replica, want->to) || !may_send(images, replica) ||
-        is_taken(images)) {
+    if (!may_send(images, replica)) {
+        warn_of_space(images);
+        return; /* it is asked again */
+    }
+    if (replica_holds_move_to(replica, want->to) || is_taken(images)) {
         return; /* it is asked again */
     }
     struct store_image *image;
