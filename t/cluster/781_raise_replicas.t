@@ -19,6 +19,7 @@ my $build  = $ENV{BUILD} // 'build';
 
 sub slurp { open my $in, '<', $_[0] or return ''; local $/; return readline($in) // '' }
 sub sizes { return uniq map { scalar @{ $_->{members} // [] } } @{ json_of($_[0], qw(partition list)) } }
+sub saved_size { return length slurp($cluster->folder($_[0]) . '/topology') }
 sub count_keys { return scalar(() = must($_[0], 'ls', 'load/') =~ /\n/g) }
 
 # Runs the code again and again in a child process, until the file `stop` exists. The code gets the
@@ -65,6 +66,7 @@ wait_for_load();
 
 like(must($cluster, qw(topology replicas 5 --dry-run)), qr/^32 replicas to create/m, 'a dry run counts them');
 is(json_of($cluster, qw(topology show))->{replicas}, 3, 'and changes nothing');
+my %saved_size = map { $_ => saved_size($_) } $cluster->nodes;
 my ($exit, $out, $err) = $cluster->cairn(qw(topology replicas 5), { timeout => 180 });
 is($exit, 0, 'the number is raised') or diag $err;
 is_deeply([ sizes($cluster) ], [5], 'when the command returns, every group has five members');
@@ -84,6 +86,10 @@ like(join("", map { $cluster->log_text($_) =~ /(event=audit.*\n)/g } $cluster->n
     qr/action=replicas_raise .*subject="5"/, 'the audit trail has the request');
 like(must($cluster, qw(topology replicas 5)), qr/^nothing has to move\neach partition has 5/,
     'the command can be repeated');
+
+# The warning at a start and a recovery read the topology file, which a node saves some seconds later.
+wait_until("n$_ to save the topology", sub { saved_size($_) > $saved_size{$_} + 100 }, 120)
+    for $cluster->nodes;
 
 # --- The loss of two nodes, one of them the primary of the control group
 
