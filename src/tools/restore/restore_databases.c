@@ -5,11 +5,9 @@
  * It does not notice a program that opens the database afterwards. */
 #include "tools/restore/restore_private.h"
 
-#include "base/internal_key.h"
-#include "client/file_access.h"
 #include "client/files/names.h"
 #include "fsformat/xattr_list.h"
-#include "tools/backup/backup_io.h"
+#include "tools/transfer/open_database.h"
 
 void restore_note_file(struct restore_file_state *state, const struct cairn_meta *meta)
 {
@@ -37,31 +35,12 @@ static bool differs(const struct restore_database *database, enum sqlite_file fi
 static int find_open(struct restore *restore, struct span name,
                      const struct restore_file_state *file, bool *is_open)
 {
-    char list[XATTR_KEY_BYTES], key[INTERNAL_KEY_BYTES];
-    struct cairn_result table = { 0 }, session;
-    uint32_t number = file->number;
-    int exit_code = 0;
-    if (file->is_link) {
-        exit_code = restore_get(restore, CAIRN_GET, name, &table);
-        number = table.status == 0 ? xattr_id(&table.meta) : 0;
-        cairn_result_free(&table);
+    struct cairn_meta inode;
+    if (!file->is_link) {
+        return database_find_open(restore->ctl, file->number, is_open);
     }
-    if (exit_code != 0 || number == 0) {
-        return exit_code;
-    }
-    xattr_key(number, list);
-    file_access_note_lock_place(ctl_open(restore->ctl), list, strlen(list));
-    exit_code =
-        restore_get(restore, CAIRN_GET, internal_key_of_place(span_of_string(list), key), &table);
-    struct span lines = span_of(table.value, table.status == 0 ? table.value_size : 0);
-    struct internal_id id = { INTERNAL_SESSION, 0 };
-    while (exit_code == 0 && !*is_open && (id.number = sqlite_take_session(&lines)) != 0) {
-        exit_code = restore_get(restore, CAIRN_GET_META, internal_key_format(id, key), &session);
-        *is_open =
-            session.status == 0 && sqlite_is_session_alive(&session.meta, backup_io_wall_us());
-    }
-    cairn_result_free(&table);
-    return exit_code;
+    int exit_code = database_look_up(restore->ctl, name, &inode);
+    return exit_code ? exit_code : database_find_open(restore->ctl, xattr_id(&inode), is_open);
 }
 
 /* The files' other hard links get new inodes, so that restoring them leaves the database alone. */
@@ -108,6 +87,29 @@ int restore_judge_database(struct restore *restore, struct span name,
     if (is_open || remark) {
         obstruct(restore, name, present,
                  is_open ? "a program has this SQLite database open" : remark);
+    }
+    return exit_code;
+}
+
+int restore_judge_lone_log(struct restore *restore, struct span name,
+                           struct restore_database *database)
+{
+    struct cairn_meta meta;
+    bool is_open = false;
+    if (!has_bytes(&database->saved[SQLITE_WAL]) && !has_bytes(&database->saved[SQLITE_JOURNAL]) &&
+        !has_bytes(&database->saved[SQLITE_SHM])) {
+        return 0;
+    }
+    int exit_code = database_look_up(restore->ctl, name, &meta);
+    if (exit_code != 0 || !sqlite_is_database_size(meta.size)) {
+        return exit_code;
+    }
+    restore_note_file(&database->present[SQLITE_DATABASE], &meta);
+    exit_code = database_find_open(restore->ctl, xattr_id(&meta), &is_open);
+    if (is_open || differs(database, SQLITE_DATABASE)) {
+        obstruct(restore, name, database->present,
+                 is_open ? "a program has this SQLite database open"
+                         : "this old log would damage the newer SQLite database");
     }
     return exit_code;
 }

@@ -147,6 +147,9 @@ void restore_note_file(struct restore_file_state *state, const struct cairn_meta
 /* Adds obstacles for the files of a database that the restore would damage. */
 int restore_judge_database(struct restore *restore, struct span name,
                            const struct restore_database *database);
+/* The same if the restore has only the other files of `name`. */
+int restore_judge_lone_log(struct restore *restore, struct span name,
+                           struct restore_database *database);
 
 /* --- restore_compare.c */
 

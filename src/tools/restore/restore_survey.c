@@ -122,9 +122,11 @@ static int move_to(struct restore *restore, struct survey *survey, struct span k
             survey->key[size - 1] != '/') {
             add_obstacle(restore, span_of(survey->key, size), directory == SAVED);
         }
+        struct span name = span_of(survey->key, size);
         if (exit_code == 0 && (file & SAVED)) {
-            exit_code = restore_judge_database(restore, span_of(survey->key, size),
-                                               &survey->databases[size]);
+            exit_code = restore_judge_database(restore, name, &survey->databases[size]);
+        } else if (exit_code == 0 && restore->is_merge) {
+            exit_code = restore_judge_lone_log(restore, name, &survey->databases[size]);
         }
         survey->as_file[size] = survey->as_directory[size] = 0;
         survey->databases[size] = (struct restore_database){ 0 };
@@ -253,6 +255,7 @@ static int visit(struct restore *restore, struct backup_walk *walk, struct layer
     }
     if (restore->into.size == 0 && span_has_prefix(restore->prefix, record->key)) {
         survey->is_saved_above[record->key.size] = true;
+        restore_note_file(survey->databases[record->key.size].saved, &record->meta);
     }
     int exit_code =
         !is_wanted && record->kind == LAYER_NAME ? note_outside_link(restore, record) : 0;
