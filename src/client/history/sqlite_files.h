@@ -30,6 +30,12 @@ static inline enum sqlite_file sqlite_file_of(struct span key)
     return SQLITE_DATABASE;
 }
 
+static inline bool sqlite_is_database(struct span value)
+{
+    static const char magic[] = "SQLite format 3";
+    return span_has_prefix(value, span_of(magic, sizeof magic));
+}
+
 static inline bool sqlite_is_database_size(uint64_t size)
 {
     return size > 0 && size % 512 == 0;

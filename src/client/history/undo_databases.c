@@ -1,12 +1,14 @@
 /* The step of an undo that keeps SQLite databases sound (sqlite_files.h). The files of a database
  * form a group. It has a conflict if the undo changes one of them, and
  *
- * - another one has changed too, but is not undone, or
+ * - another one has changed too, but is not undone,
+ * - the database has a hard link that is not undone, beside which its log may be, or
  * - a program has the database open.
  *
  * For each such file in turn, it reads:
  *
  *   FILES    the present and the old metadata of all the database's files
+ *   VALUE    the database itself if it has such a link, to see that it is one
  *   TABLE    the database's lock table
  *   SESSION  the sessions of SQLite's locks in it, until one is alive
  *
@@ -16,7 +18,7 @@
 #include "client/history/sqlite_files.h"
 #include "client/history/undo_private.h"
 
-enum { NEXT, FILES, TABLE, SESSION };
+enum { NEXT, FILES, VALUE, TABLE, SESSION };
 
 static bool changes_contents(const struct undo_record *record)
 {
@@ -106,6 +108,46 @@ static int ask_for_key(struct undo *undo, enum cairn_verb verb, struct span key,
     return undo_ask(undo, &get, 1);
 }
 
+static int ask_for_table(struct undo *undo, const struct cairn_result *database)
+{
+    uint32_t number = database->status == 0 ? undo_number(&database->meta) : 0;
+    if (number == 0) {
+        return 0;
+    }
+    char list[INTERNAL_KEY_BYTES], table[INTERNAL_KEY_BYTES];
+    struct span place =
+        internal_key_format((struct internal_id){ INTERNAL_XATTR_LIST, number }, list);
+    core_note_lock_place(undo->core, place, undo->core->now_us);
+    return ask_for_key(undo, CAIRN_GET, internal_key_of_place(place, table), TABLE);
+}
+
+/* Whether the undo changes the record's file under a name that is not in the plan. */
+static bool changes_other_name(const struct undo *undo, const struct undo_record *record)
+{
+    const struct undo_record *inode = inode_of(record);
+    uint64_t names = 0;
+    if (undo->options.to == 0 || !changes_contents(inode) || inode->chosen != UNDO_PUT ||
+        inode->is_detached || !was_opened(&inode->current)) {
+        return false;
+    }
+    for (size_t i = 0; i < undo->plan.count; i++) {
+        const struct undo_record *name = undo->plan.records[i];
+        names += name->role == UNDO_KEY && inode_of(name) == inode;
+    }
+    return inode->counter->links > names;
+}
+
+/* The first bytes of a large file are not at hand, so it counts as a database. */
+static int take_value(struct undo *undo, struct undo_record *record)
+{
+    const struct cairn_result *file = &undo->results[0];
+    if (file->status == 0 && (file->meta.attributes.form == CAIRN_LARGE ||
+                              sqlite_is_database(span_of(file->value, file->value_size)))) {
+        add_conflict(record, CAIRN_CAUSE_DATABASE_LOG);
+    }
+    return ask_for_table(undo, file);
+}
+
 static int take_files(struct undo *undo, struct undo_record *record)
 {
     const struct cairn_result *database = &undo->results[0];
@@ -122,15 +164,14 @@ static int take_files(struct undo *undo, struct undo_record *record)
             add_conflict(record, CAIRN_CAUSE_DATABASE_LOG);
         }
     }
-    uint32_t number = database->status == 0 ? undo_number(&database->meta) : 0;
-    if (number == 0) {
-        return 0;
+    if (!changes_other_name(undo, record)) {
+        return ask_for_table(undo, database);
     }
-    char list[INTERNAL_KEY_BYTES], table[INTERNAL_KEY_BYTES];
-    struct span place =
-        internal_key_format((struct internal_id){ INTERNAL_XATTR_LIST, number }, list);
-    core_note_lock_place(undo->core, place, undo->core->now_us);
-    return ask_for_key(undo, CAIRN_GET, internal_key_of_place(place, table), TABLE);
+    struct cairn_snapshot snapshot;
+    struct cairn_request get = undo_get(undo, CAIRN_GET, record->key, 0, &snapshot);
+    get.attributes.form = CAIRN_LARGE; /* follows a hard link */
+    undo->phase = VALUE;
+    return undo_ask(undo, &get, 1);
 }
 
 static int ask_for_session(struct undo *undo)
@@ -171,6 +212,7 @@ static int take_answers(struct undo *undo, struct undo_record *record)
         }
     }
     return undo->phase == FILES   ? take_files(undo, record)
+           : undo->phase == VALUE ? take_value(undo, record)
            : undo->phase == TABLE ? take_table(undo)
                                   : take_session(undo, record);
 }
