@@ -1,6 +1,7 @@
 #!/usr/bin/perl
 # Shows that neither an undo nor a restore puts an SQLite database beside a log of another time, or
-# changes one that is open. Each reports a conflict, and leaves the database as it is.
+# changes one that is open. Each reports a conflict, and leaves the database as it is. An import fails
+# in those cases.
 #
 # Tier: gate
 use strict;
@@ -68,6 +69,7 @@ my %commands = (
     'undo of the log' => sub { ('undo', "${top}db-wal", '--to', $point) },
     'merge'           => sub { (qw(restore --merge), "$folder/backup", $top) },
     'merge --key'     => sub { (qw(restore --merge), "$folder/backup", '--key', "${top}db") },
+    'merge of the log' => sub { (qw(restore --merge), "$folder/backup", '--key', "${top}db-wal") },
     '--missing'       => sub { (qw(restore --missing), "$folder/backup", $top) },
 );
 for my $story (
@@ -75,6 +77,8 @@ for my $story (
     [ 'undo',            'crash', 'close crash' ],
     [ 'undo of the key', 'close', 'close close' ],
     [ 'merge',           'crash', 'close crash' ],
+    [ 'merge of the log', 'crash', '' ],
+    [ 'merge of the log', 'crash', 'close close', 'old log would damage' ],
     [ 'undo of the key', 'close', 'close crash', 'together with its -wal' ],
     [ 'undo of the key', 'crash', 'close close', 'together with its -wal' ],
     [ 'undo of the log', 'crash', 'close close', 'together with its -wal' ],
@@ -98,6 +102,35 @@ link $mount->path("${top}db"), $mount->path("${top}copy") or die "link: $!";
 cairn('backup', "$folder/backup");
 add_rows($_) for qw(close crash);
 is((attempt($commands{merge}->()))[0] . ' ' . rows(), '4 30 ok', 'a merge does not reach it through another hard link');
+
+begin_story('close', '');
+link $mount->path("${top}db"), $mount->path("${top}copy") or die "link: $!";
+$point = last_transaction($top);
+add_rows($_) for qw(close crash);
+like(join(' ', attempt('undo', "${top}copy", '--to', $point)), qr/^4 .*its hard links/s, 'nor does an undo');
+cairn($commands{undo}->());
+is(rows(), '10 ok', 'unless it covers all names');
+
+for my $source (qw(export directory)) {
+    begin_story('close', '');
+    my $path = "$folder/$source";
+    my @import = ('import', $path, $source eq 'export' ? () : ('--prefix', $top));
+    $source eq 'export' ? cairn('export', $path, $top) : system('cp', '-r', $mount->path($top), $path);
+    add_rows('open');
+    like(join(' ', attempt(@import)), qr/^4 .*database \Q$top\Edb open/s, "the import of an open database is refused ($source)");
+    $db->run('close');
+    is(rows(), '20 ok', 'and leaves it alone');
+    add_rows('crash');
+    like(join(' ', attempt(@import)), qr/^4 .*\Q$top\Edb-wal is the log/s, 'an import beside a newer log fails');
+    cairn('del', "${top}db-wal");
+    is(rows(), '10 ok', 'and its advice helps');
+}
+begin_story('crash', '');
+cairn('export', "$folder/$_.jsonl", "$top$_") for qw(db db-wal);
+add_rows($_) for qw(close crash);
+like(join(' ', attempt('import', "$folder/db-wal.jsonl")), qr/^4 .*got a log without/s, 'so does that of a log alone');
+cairn('import', "$folder/db.jsonl");
+is(rows(), '10 ok', 'a database can be imported with its log');
 
 begin_story('close', 'close open');
 cairn('put', "${top}other", 1);

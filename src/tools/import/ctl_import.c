@@ -20,6 +20,7 @@
 #include "tools/transfer/ctl_load.h"
 #include "tools/cli/ctl_progress.h"
 #include "query/generation_list.h"
+#include "tools/import/import_databases.h"
 #include "tools/import/import_sources.h"
 #include "tools/index/index_duplicates.h"
 #include "tools/transfer/table.h"
@@ -32,6 +33,7 @@ struct import {
     struct table_reader *reader;
     struct load load;
     struct index_check indexes;
+    struct import_databases databases;
     struct buf definition; /* of a published table, with --prefix */
     struct progress progress;
     bool is_check;
@@ -90,6 +92,12 @@ static int store(struct import *import, const struct table_row *row)
         return 0;
     }
     import->open_line = import->open_line ? import->open_line : import->reader->line;
+    int exit_code = import_databases_note(&import->databases, import->ctl,
+                                          span_of(key, put.key_size),
+                                          span_of(put.value, put.value_size));
+    if (exit_code != 0) {
+        return exit_code;
+    }
     index_check_note_key(&import->indexes, span_of(key, put.key_size));
     if (prefix_size > 0 && generation_key_is_possible(span_of(key, put.key_size))) {
         buf_clear(&import->definition);
@@ -99,7 +107,6 @@ static int store(struct import *import, const struct table_row *row)
         put.value = import->definition.data;
         put.value_size = import->definition.size;
     }
-    int exit_code = 0;
     bool may_have_names = !(put.attributes.mask & (CAIRN_ATTR_EXPIRES | CAIRN_ATTR_FLAGS));
     if (row->link && may_have_names) { /* directories and keys with a TTL cannot have hard links */
         exit_code = store_name(import, row, &put);
@@ -189,15 +196,18 @@ static int import_table(struct ctl *ctl, struct table_reader *reader, enum table
     reader->key_name = ctl_option(ctl, "key");
     reader->value_name = ctl_option(ctl, "value");
     import.links = json_object();
+    import.databases.is_continued = from != NULL;
     follow_until_signal();
     load_begin(&import.load, ctl);
     import.load.over = LOAD_AS_TYPE;
     int exit_code = run(&import, reader->input.file, format);
+    exit_code = exit_code ? exit_code : import_databases_check(&import.databases, ctl);
     int duplicates = index_check_end(&import.indexes);
     exit_code = exit_code ? exit_code : duplicates;
     exit_code = ctl_print_count(ctl, import.is_check ? "rows" : "stored",
                                 import.is_check ? import.rows : import.load.stored, exit_code);
     load_fini(&import.load);
+    import_databases_fini(&import.databases);
     buf_fini(&import.definition);
     json_decref(import.links);
     return exit_code;

@@ -195,7 +195,9 @@ static int finish_import(struct target *target, int exit_code)
                           ? "nothing was stored"
                           : "the import is incomplete; it is safe to repeat the whole command");
     } else {
+        int logs = import_databases_check(&target->databases, target->ctl);
         exit_code = misfits_judge(&target->misfits);
+        exit_code = logs ? logs : exit_code;
     }
     int duplicates = index_check_end(&target->indexes);
     return ctl_print_count(target->ctl, "stored", target->load.stored,
@@ -207,6 +209,7 @@ int target_close(struct target *target, int exit_code)
     progress_end(&target->progress);
     exit_code = (target->is_check ? finish_check : finish_import)(target, exit_code);
     load_fini(&target->load);
+    import_databases_fini(&target->databases);
     buf_fini(&target->quotas);
     return exit_code;
 }

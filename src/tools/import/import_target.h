@@ -6,6 +6,7 @@
 #ifndef TOOLS_IMPORT_TARGET_H
 #define TOOLS_IMPORT_TARGET_H
 
+#include "tools/import/import_databases.h"
 #include "tools/import/misfits.h"
 #include "tools/index/index_duplicates.h"
 #include "tools/transfer/ctl_load.h"
@@ -18,6 +19,7 @@ struct target {
     uint64_t value_bytes_max;
     struct load load;
     struct index_check indexes;
+    struct import_databases databases;
     struct misfits misfits;
     struct progress progress;
     uint64_t keys, bytes; /* admitted so far */

@@ -258,6 +258,19 @@ static int add_link(struct import_file *self, struct linked *linked)
 
 /* --- One file */
 
+/* If the read fails, so will that of the whole file. */
+static int note_database(struct import_file *self, struct span key)
+{
+    struct target *target = self->target;
+    uint8_t head[IMPORT_HEAD_BYTES];
+    if (target->is_check || !self->stream) {
+        return 0;
+    }
+    ssize_t size = pread(self->source->fd, head, sizeof head, 0);
+    return import_databases_note(&target->databases, target->ctl, key,
+                                 span_of(head, size > 0 ? (size_t)size : 0));
+}
+
 static int import_opened(struct import_file *self)
 {
     struct tree_files *files = self->files;
@@ -267,6 +280,10 @@ static int import_opened(struct import_file *self)
     uint64_t size = self->put.value_size, allocated = (uint64_t)stat->st_blocks * BLOCK_BYTES;
     if (!target_fits(target, span_of_string(self->source->path), key, size)) {
         return LEFT_OUT;
+    }
+    int result = note_database(self, key);
+    if (result != 0) {
+        return result;
     }
     bool has_links = stat->st_nlink > 1;
     struct linked *linked =
@@ -281,7 +298,7 @@ static int import_opened(struct import_file *self)
     target_admit(target, key, size);
     target->hole_bytes += size > CAIRN_VALUE_BYTES_MAX && allocated < size ? size - allocated : 0;
     uint64_t link_number = has_links ? ++files->link_number : 0;
-    int result = target->is_check ? 0 : store(self, link_number);
+    result = target->is_check ? 0 : store(self, link_number);
     if (result == 0 && has_links) {
         remember_links(self, link_number);
     }
