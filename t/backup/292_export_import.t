@@ -55,6 +55,10 @@ takes("key,value\nv,\n", 'v=', 'an empty value');
 takes("key,value\ra,1\rb,2\r", 'a=1 b=2', 'lines as old Macs end them');
 takes("key, value, mtime\na, 1, 2026-01-31T12:34:56+01:00\n  \nb, \" 2\", 2026-01-31\n", 'a=1 b= 2', 'spaces behind separators');
 takes(qq({"key":"a","value":"1"}\r\n\r\n{"key":"b","value":"\\u00e4"}), "a=1 b=\xc3\xa4", 'JSON lines');
+cairn(qw(put renewed new));
+like(join(' ', cairn(qw(import --format csv -), { input => "key,value,expires_at\nrenewed,old,2001-01-01\n" })),
+    qr/^0 0\n.*1 row is left out/s, 'a row that has expired is reported');
+is((cairn(qw(get renewed)))[1], 'new', 'and does not delete its key');
 takes("key,value,mode\na,1,755\n", 'a=1', 'a mode that lost its 0');
 takes(qq({"key":"a","value":"1","mode":null,"mtime":null,"expires_at":null}\n), 'a=1', 'null for what is not set');
 for my $time ('2026-12-24 03:00:00+00', '2026-12-24 03:00:00.25+00', '2026-12-24 08:30:00+0530', '20261224T030000Z') {

@@ -12,6 +12,7 @@
 #include <string.h>
 #include <strings.h>
 #include <sys/stat.h>
+#include <time.h>
 
 #include "base/hash.h"
 #include "base/internal_key.h"
@@ -37,7 +38,7 @@ struct import {
     struct buf definition; /* of a published table, with --prefix */
     struct progress progress;
     bool is_check;
-    uint64_t rows;
+    uint64_t rows, expired;
     uint64_t open_line; /* first row that may not be stored yet; 0 if none */
     json_t *links;      /* for each linked inode, a hash of its first row */
 };
@@ -70,6 +71,16 @@ static int store_name(struct import *import, const struct table_row *row, struct
                      put->attributes.mode, first ? NULL : put);
 }
 
+/* Storing such a row would only delete the key's present value. */
+static bool has_expired(const struct cairn_attributes *attributes)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_REALTIME, &now);
+    return (attributes->mask & CAIRN_ATTR_EXPIRES) && attributes->expires_at_us != 0 &&
+           attributes->expires_at_us <=
+               (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
+}
+
 /* Stores a row, with --prefix prepended to its key. */
 static int store(struct import *import, const struct table_row *row)
 {
@@ -86,15 +97,19 @@ static int store(struct import *import, const struct table_row *row)
     put.key = key;
     put.key_size += prefix_size;
     import->rows++;
+    if (has_expired(&put.attributes)) {
+        import->expired++;
+        return 0;
+    }
     /* The mounts' lock tables and sessions would replace those of living mounts. */
     if (import->is_check ||
         span_has_prefix(span_of(key, put.key_size), span_of_string(INTERNAL_LOCKS))) {
         return 0;
     }
     import->open_line = import->open_line ? import->open_line : import->reader->line;
-    int exit_code = import_databases_note(&import->databases, import->ctl,
-                                          span_of(key, put.key_size),
-                                          span_of(put.value, put.value_size));
+    int exit_code =
+        import_databases_note(&import->databases, import->ctl, span_of(key, put.key_size),
+                              span_of(put.value, put.value_size));
     if (exit_code != 0) {
         return exit_code;
     }
@@ -170,6 +185,10 @@ static int run(struct import *import, FILE *file, enum table_format format)
     exit_code = store_all(import, &err);
     if (ferror(file)) {
         exit_code = ctl_fail(-4, "reading %s: %s", import->ctl->argv[0], strerror(errno));
+    }
+    if (import->expired > 0) {
+        ctl_warn("%llu %s left out, because expires_at has passed",
+                 (unsigned long long)import->expired, import->expired == 1 ? "row is" : "rows are");
     }
     if (exit_code == 0 && import->rows == 0) {
         fprintf(stderr, "cairn: warning: the input has no rows to import\n");
