@@ -63,6 +63,12 @@ for my $command ([ qw(restore --merge), $backup, '--key' ], [qw(undo --to before
     is(must($cluster, 'get', $sequence), '9', "$command->[0] of just its key sets a sequence back");
 }
 
+for my $case ([ 1, 9 ], [ 10, 10 ]) {
+    must($cluster, 'put', $sequence, $case->[0]);
+    must($cluster, qw(restore --missing), $backup, 'app/');
+    is(must($cluster, 'get', $sequence), $case->[1], "--missing leaves a sequence of $case->[0] at $case->[1]");
+}
+
 subtest 'copies' => sub {
     my $prefix_of = sub { decode_json(must($cluster, 'get', "$_[0].sql-tables/t"))->{options}{prefix} };
     must($cluster, 'restore', $backup, qw(app/ --into old/));

@@ -300,7 +300,7 @@ static int run(struct restore *restore)
     load_begin(&restore->load, restore->ctl);
     restore->load.over = restore->is_merge ? LOAD_AS_WAS : LOAD_INTO_NOTHING;
     restore->load.removes_rights = restore->feature_level >= LEVEL_0_3;
-    restore->load.rewinds_sequences = restore->is_one_key;
+    restore->load.rewinds_sequences = restore->is_one_key && !restore->is_missing_only;
     exit_code = report_omissions(restore, write_all(restore, &duplicates));
     load_fini(&restore->load);
     return ctl_print_count(restore->ctl, "restored", restore->load.stored + restore->unsent,

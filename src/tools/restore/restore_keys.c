@@ -11,7 +11,7 @@
  *
  * Invariants
  * K1  An existing inode goes to at most one saved file, so separate files stay separate.
- * K2  --missing writes over no key that is intact.
+ * K2  --missing writes over no key that is intact, except a sequence that is behind.
  * K3  A name that is not restored keeps its content, if it has any. */
 #include "tools/restore/restore_private.h"
 
@@ -418,6 +418,21 @@ static int restore_value(struct pass *pass)
     return restore_alone(pass);
 }
 
+/* A sequence that was lost has started again at 1, below the ids of the rows that return. */
+static int advance_sequence(struct pass *pass)
+{
+    struct cairn_result there = { 0 };
+    int exit_code = read_source(pass);
+    exit_code =
+        exit_code ? exit_code : restore_get(pass->restore, CAIRN_GET, pass->record->key, &there);
+    bool is_behind =
+        exit_code == 0 && there.status == 0 &&
+        sequence_is_ahead(buf_span(&pass->source.value), span_of(there.value, there.value_size));
+    cairn_result_free(&there);
+    pass->restore->load.spares_existing = false;
+    return is_behind ? write_key(pass) : exit_code;
+}
+
 static int restore_key(struct pass *pass)
 {
     struct restore *restore = pass->restore;
@@ -425,7 +440,10 @@ static int restore_key(struct pass *pass)
         enum reference_fault fault;
         int exit_code = probe(restore, pass->record->key, &pass->there.meta, &fault);
         if (exit_code != 0 || !fault_is_unreadable(fault)) {
-            return exit_code == 0 && fault == FAULT_XATTRS ? restore_only_xattrs(pass) : exit_code;
+            return exit_code != 0                       ? exit_code
+                   : fault == FAULT_XATTRS              ? restore_only_xattrs(pass)
+                   : sequence_is_key(pass->record->key) ? advance_sequence(pass)
+                                                        : 0;
         }
     }
     if (restore->into.size == 0 && has_expired(&pass->record->meta.attributes)) {
