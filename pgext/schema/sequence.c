@@ -101,6 +101,23 @@ static int64 read_number(const struct sequence *sequence, uint64 *version)
     return number;
 }
 
+/* The rule is that of client/history/sequence_key.h. Only a new sequence gets the warning, because
+ * schemas that have such a key would get it in every session. */
+static void warn_if_unprotected(const struct sequence *sequence)
+{
+    char *path = psprintf("/%.*s", sequence->key_size, sequence->key);
+
+    if (strstr(path, "/.sequences/") == NULL) {
+        ereport(WARNING,
+                (errmsg("sequence %s is not in a directory \".sequences\"",
+                        key_quote(sequence->key, sequence->key_size)),
+                 errdetail("An undo, a restore or an import can set it back, and it then returns "
+                           "numbers again."),
+                 errhint("Use a key such as \"app/.sequences/orders\".")));
+    }
+    pfree(path);
+}
+
 /* Returns false if the caller must read the number and try again. */
 static bool write_number(const struct sequence *sequence, uint64 version, int64 number,
                          bool is_repeatable)
@@ -126,6 +143,9 @@ static bool write_number(const struct sequence *sequence, uint64 version, int64 
         connection_raise(
             sequence->connection, status,
             psprintf("Could not write sequence %s.", key_quote(sequence->key, sequence->key_size)));
+    }
+    if (status == 0 && version == 0) {
+        warn_if_unprotected(sequence);
     }
     return status == 0;
 }

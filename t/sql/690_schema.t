@@ -53,6 +53,8 @@ subtest 'sequences' => sub {
     like(sql("SELECT cairn_nextval($_)"), qr/22023/, "refuses $_") for "''", "repeat('x', 600)", "'s/a', 0";
     is(sql("SELECT cairn_setval('s/max', 9223372036854775806) - cairn_nextval('s/max', 5)"), -1, 'the last number');
     like(sql("SELECT cairn_nextval('s/max')"), qr/2200H/, 'and none after it');
+    like(messages("SELECT cairn_nextval('s/new')"), qr/WARNING.*not in a directory ".sequences"/, 'a new one that an undo can set back');
+    is(messages(map {"SELECT cairn_nextval('$_')"} qw(s/new s/.sequences/a .sequences/a)), '', 'others get no warning');
     like(sql('BEGIN READ ONLY', $next), qr/25006/, 'not in a read-only transaction');
     like(sql('SET ROLE ann', $next), qr/42501/, 'not without USAGE');
     like(messages('BEGIN', table('x', "k $_ OPTIONS (key '2')")), qr/WARNING.*local sequence/, "a $_ key") for qw(serial bigserial);
