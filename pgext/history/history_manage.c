@@ -7,6 +7,7 @@
 #include "pgext/cluster/function.h"
 #include "pgext/history/history_args.h"
 #include "pgext/index/index_cache.h"
+#include "pgext/publish/published.h"
 #include "pgext/row/segment.h"
 #include "pgext/unique/unique_undo.h"
 
@@ -248,6 +249,23 @@ static enum cairn_on_conflict parse_on_conflict(const char *text)
                     errhint("Valid values are \"error\", \"skip\" and \"overwrite\".")));
 }
 
+/* Returns NULL if the key has simply been changed since. */
+static const char *explain_conflict(const struct cairn_undo_item *item)
+{
+    static const char *const texts[] = {
+        [CAIRN_CAUSE_BUSY] = "it kept changing during the undo",
+        [CAIRN_CAUSE_OBSTRUCTED] = "a newer file or directory of the same name is in the way",
+        [CAIRN_CAUSE_ONLY_COPY] = "it is the only copy of a file that was moved here",
+        [CAIRN_CAUSE_DIRECTORY_MOVED] = "its directory was renamed",
+        [CAIRN_CAUSE_DATABASE_OPEN] = "a program has this SQLite database open",
+        [CAIRN_CAUSE_DATABASE_LOG] = "an SQLite database and its log must be undone together",
+    };
+
+    return item->is_purged                 ? "its old value was purged"
+           : item->cause < lengthof(texts) ? texts[item->cause]
+                                           : NULL;
+}
+
 static void refuse_conflicts(const struct cairn_undo_report *report)
 {
     StringInfoData keys;
@@ -260,6 +278,9 @@ static void refuse_conflicts(const struct cairn_undo_report *report)
         if (item->is_conflict) {
             appendStringInfo(&keys, "%s%s", named++ > 0 ? ", " : "",
                              key_quote(item->key, (int)item->key_size));
+            if (explain_conflict(item) != NULL) {
+                appendStringInfo(&keys, " (%s)", explain_conflict(item));
+            }
         }
     }
     ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -314,6 +335,40 @@ static void put_items(FunctionCallInfo fcinfo, const struct cairn_undo_options *
     }
 }
 
+/* The definition is outside the table's prefix, so the undo leaves it as it is. A change
+ * goes unnoticed if the definition has no history. */
+static void warn_of_migration(struct connection *connection, const struct table *table, uint64 to)
+{
+    const char *name = published_name(table), *key = published_key(table->prefix, name);
+    struct cairn_request gets[2] = { { .verb = CAIRN_GET, .key = key, .key_size = strlen(key) } };
+    struct cairn_result found[2] = { { .status = CAIRN_FAILED }, { .status = CAIRN_FAILED } };
+    bool is_changed;
+
+    if (table->published == NULL || !published_is_possible(table, name)) {
+        return;
+    }
+    gets[1] = gets[0];
+    gets[1].consistency = CAIRN_SNAPSHOT;
+    gets[1].snapshot = as_of_snapshot(connection, to, CurrentMemoryContext);
+    connection_call_many(connection, gets, 2, found, true);
+    is_changed = found[0].status == 0 && found[1].status == 0 &&
+                 (found[0].value_size != found[1].value_size ||
+                  memcmp(found[0].value, found[1].value, found[0].value_size) != 0);
+    cairn_result_free(&found[0]);
+    cairn_result_free(&found[1]);
+    connection_rethrow(connection, NULL);
+    if (is_changed) {
+        ereport(WARNING,
+                (errmsg("the definition of foreign table \"%s\" has changed since that time",
+                        table->name),
+                 errdetail("The undo restores only rows. A column that has been added or replaced "
+                           "since reads as if the restored rows lacked it."),
+                 errhint("To go back to the old definition too, run \"cairn undo\" for key %s, "
+                         "and then cairn_refresh().",
+                         key_quote(key, (int)strlen(key)))));
+    }
+}
+
 /* The arguments on_conflict and dry_run are at `index`. `table` may be NULL. */
 static Datum undo(FunctionCallInfo fcinfo, struct connection *connection, const struct table *table,
                   struct cairn_undo_options *options, int index, const char *function)
@@ -333,6 +388,9 @@ static Datum undo(FunctionCallInfo fcinfo, struct connection *connection, const 
             connection_raise(connection, status, NULL);
         }
         connection_claim(connection);
+    }
+    if (table != NULL) {
+        warn_of_migration(connection, table, options->to);
     }
     InitMaterializedSRF(fcinfo, 0);
     status = connection_undo(connection, options, &report);

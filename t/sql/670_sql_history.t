@@ -242,6 +242,22 @@ subtest 'a timeout ends each call, and leaves nothing open' => sub {
     $session->close;
 };
 
+subtest 'the reasons of conflicts, and migrations' => sub {
+    sql("CREATE FOREIGN TABLE m (id text OPTIONS (key '1'), v int) SERVER cairn OPTIONS (prefix 'm/t/', format 'json')",
+        "SELECT cairn_publish('m')", "INSERT INTO m VALUES ('a', 1)", "SELECT cairn_history_keep('m/', '1 hour')",
+        "SELECT cairn_snapshot_create('m', 'm/')", 'DELETE FROM m');
+    my $id = sql("SELECT transaction FROM cairn_log('m', since => 'm')");
+    sql("INSERT INTO kv VALUES ('m/t/a/b', '')");
+    fails(["SELECT cairn_undo_transaction('$id')"], qr{55000.*"m/t/a" \(a newer file or directory}s, 'a conflict has its reason');
+    my @undo = ("SELECT cairn_undo('m', 'm', dry_run => true)");
+    is(($postgres->run(@undo))[2], '', 'an unchanged definition gets no warning');
+    sql('ALTER TABLE m ADD w int', "SELECT cairn_publish('m')");
+    like(($postgres->run(@undo))[2], qr{WARNING.*changed since.*m/.sql-tables/m}s, 'an undo to before a migration does');
+    $cluster->cairn(qw(undo m/.sql-tables/m --to m));
+    is(($postgres->run("SELECT cairn_refresh('m'); @undo"))[2], '', 'until the definition is undone too');
+    sql("SELECT cairn_snapshot_remove('m')", "SELECT cairn_history_stop('m/')");
+};
+
 is(sql("SELECT cairn_snapshot_remove('first')", "SELECT cairn_history_stop('users/')",
     'SELECT count(*) FROM cairn_snapshots()', 'SELECT count(*) FROM cairn_history_rules()'), "\n\n0\n0", 'rules and snapshots are removed');
 
