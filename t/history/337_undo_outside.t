@@ -190,6 +190,9 @@ is_deeply([ names_in(grep { $_->{outside} } @{ $answer->{steps} }), names_in(@{ 
 my $id = last_transaction("$top/in/b");
 shell('w out/b later');
 is((attempt('undo', $id))[0], 4, "a later change of a transaction's outside key is a conflict");
+$request->{content} = encode_json({ transaction => $id, dry_run => \1 });
+$answer = decode_json(HTTP::Tiny->new(http_proxy => undef)->post("http://127.0.0.1:$port/v1/undo", $request)->{content});
+is($answer->{conflicts}[0]{cause}, 'changed', 'HTTP gives its cause');
 is(names_in(@{ json('undo', $id, '--overwrite-conflicts')->{kept} }), 'out/b', 'and is not overwritten');
 is(tree(), 'in/b=B in/c=C out/a=E out/b=later', 'while the inside key returns');
 

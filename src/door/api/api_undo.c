@@ -33,6 +33,13 @@ static Cairn__V1__UndoKept *kept_of(struct api_call *call, const struct cairn_un
 static Cairn__V1__UndoConflict *conflict_of(struct api_call *call,
                                             const struct cairn_undo_item *item)
 {
+    static const char *const causes[] = { [CAIRN_CAUSE_CHANGED] = "changed",
+                                          [CAIRN_CAUSE_BUSY] = "busy",
+                                          [CAIRN_CAUSE_OBSTRUCTED] = "obstructed",
+                                          [CAIRN_CAUSE_ONLY_COPY] = "only_copy",
+                                          [CAIRN_CAUSE_DIRECTORY_MOVED] = "directory_moved",
+                                          [CAIRN_CAUSE_DATABASE_OPEN] = "database_open",
+                                          [CAIRN_CAUSE_DATABASE_LOG] = "database_log" };
     Cairn__V1__UndoConflict *conflict = api_alloc(call, 1, sizeof *conflict);
 
     cairn__v1__undo_conflict__init(conflict);
@@ -40,6 +47,7 @@ static Cairn__V1__UndoConflict *conflict_of(struct api_call *call,
     if (item->commit.time) {
         conflict->transaction = api_commit_text(call, item->commit);
     }
+    conflict->cause = (char *)(item->is_purged ? "purged" : causes[item->cause]);
     conflict->user = (char *)item->user;
     conflict->claim = api_copy(call, span_of_string(item->claim));
     return conflict;

@@ -80,7 +80,7 @@ interface UndoResult {
   plan: string;
   steps: UndoStep[];
   step_count: string;
-  conflicts: (Named & { user: string; claim?: string })[];
+  conflicts: (Named & { user: string; claim?: string; cause?: string })[];
   conflict_count: string;
   committed: { transaction: string }[];
   kept: Named[];

@@ -87,6 +87,17 @@ function drawPlan(plan, point, key) {
   ];
 }
 
+/** @type {Record<string, string>} */
+const CAUSES = {
+  purged: 'its old value was purged',
+  busy: 'it keeps changing',
+  obstructed: 'a newer file or directory of the same name is in the way',
+  only_copy: 'it is the only copy of a file that was moved here',
+  directory_moved: 'its directory was renamed',
+  database_open: 'a program has this SQLite database open, and the undo would damage it',
+  database_log: 'the undo would damage this SQLite database, whose log it does not cover',
+};
+
 /** @param {UndoResult} plan */
 function drawConflicts({ conflicts, conflict_count: count }) {
   return [
@@ -96,7 +107,9 @@ function drawConflicts({ conflicts, conflict_count: count }) {
       {},
       ...conflicts.slice(0, ITEMS_SHOWN).map((conflict) => {
         const author = visible(conflict.user || conflict.claim || '');
-        return element('li', {}, drawName(nameOf(conflict)), author && `, by ${author}`);
+        const cause = CAUSES[conflict.cause ?? ''];
+        const remark = (cause ? `: ${cause}` : '') + (author && `, by ${author}`);
+        return element('li', {}, drawName(nameOf(conflict)), remark);
       }),
     ),
   ];
