@@ -17,7 +17,7 @@ use List::Util qw(uniq);
 use Time::HiRes qw(time);
 use Cairn::Cluster;
 use Cairn::Follow qw(state_under);
-use Cairn::Mount qw(can_mount read_bytes);
+use Cairn::Mount qw(can_mount read_bytes write_bytes);
 use Cairn::Pki qw(files);
 use Cairn::Seed;
 use Cairn::Upgrade qw(released_build);
@@ -52,6 +52,7 @@ sub stage {
     my ($name, $code) = @_;
     return pass(elapsed() . " $name") if eval { $code->(); 1 };
     my $error = $@;
+    write_bytes($site->run . '/violations', $error) if !-s $site->run . '/violations';
     my @rules = uniq $error =~ /^(\w+)\t/mg;
     fail(elapsed() . " $name: " . (@rules ? join ', ', map {"rule $_"} @rules : 'the soak cannot go on'));
     diag join "\n", grep {defined} (split /\n/, $error)[ 0 .. 9 ];

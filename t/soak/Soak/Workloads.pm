@@ -79,7 +79,8 @@ sub stop {
             my $status = $self->processes->reap($name) // next;
             die "crash\t$name has ended with status $status\n" if $status && $name !~ /^sqlite/;
         }
-        return map {"$_ does not end"} grep { has_members($left{$_}) } sort keys %left;
+        return map {"$_ does not end"}
+            grep { $self->processes->pid($_) || has_members($left{$_}) } sort keys %left;
     });
 }
 
