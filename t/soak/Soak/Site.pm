@@ -203,6 +203,18 @@ sub find_deaths {
     return @deaths;
 }
 
+# Returns the new lines in which a node reports damage. It would repair that without a client noticing.
+sub find_damage {
+    my ($self) = @_;
+    my @lines;
+    for my $path (glob "$self->{run}/disks/*/n?.log") {
+        open $self->{logs}{$path}, '<', $path or die "$path: $!" if !$self->{logs}{$path};
+        seek $self->{logs}{$path}, 0, 1;
+        push @lines, grep {/^\S+ (?:warn|error) .*(?:ERR_CORRUPT|damaged|differ)/} readline $self->{logs}{$path};
+    }
+    return @lines;
+}
+
 sub postgres_log { return Cairn::Mount::read_bytes($_[0]->postgres($_[1])->{folder} . '/data/server.log') }
 
 # Ends everything. With `is_kept`, the logs, the records and the data stay in the directory.

@@ -116,6 +116,8 @@ sub insist {
 sub watch {
     my ($self) = @_;
     die read_bytes("$self->{run}/violations") if -s "$self->{run}/violations";
+    my @damage = $self->{site}->find_damage;
+    die map {"damage\t$_"} @damage if @damage;
     my @deaths = $self->{site}->find_deaths;
     for my $name (grep { !$self->{may_end}{$_} } $self->processes->names) {
         my $status = $self->processes->reap($name) // next;

@@ -3,6 +3,7 @@ import functools
 import http.client
 import json
 import os
+import re
 import shutil
 import ssl
 import subprocess
@@ -21,6 +22,8 @@ SQL_REFUSALS = {"08001", "08006", "40001", "40P01", "53000", "53100", "53400", "
                 "57P01", "72000"}
 SQL_UNKNOWN = {"08007", "57014"}
 HTTP_REFUSALS = {409, 429, 503, 507}
+# The errors of `cairn` that nothing in the soak explains.
+COMMAND_FAULTS = r"ERR_(BAD_REQUEST|CHECKSUM|CORRUPT|DENIED|FORMAT|INTERNAL|PROTOCOL|USAGE)\b"
 
 
 # --- Files
@@ -56,8 +59,11 @@ def run(*command, **options):
 
 def must(*command, **options):
     result = run(*command, **options)
-    if result.returncode < 0 and command[0] == SETTING["cairn"]:
-        violate("crash", f"{command} died of signal {-result.returncode}: {result.stderr}")
+    if command[0] == SETTING["cairn"]:
+        if result.returncode < 0:
+            violate("crash", f"{command} died of signal {-result.returncode}: {result.stderr}")
+        elif re.search(COMMAND_FAULTS, result.stderr):
+            violate("errors", f"{command}: {result.stderr}")
     if result.returncode != 0:
         raise Failed(f"{' '.join(command)[-120:]}: exit {result.returncode}: "
                      f"{result.stderr.strip()[-600:]}")

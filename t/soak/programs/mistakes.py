@@ -1,12 +1,13 @@
 """The operator repairs mistakes with undo and restore.
 
-Each round builds a new tree with hard links, a symbolic link, modes and extended attributes. A
+Each round builds a tree with hard links, a symbolic link, modes and extended attributes. A
 script then damages it through the mount, and SQL changes one of its files. A round in which a step
 fails is given up, because that step may still take effect later.
 
     undo     After a successful undo, another host sees the tree exactly as it was.
     restore  The same after a restore from the continuous backup.
 """
+import itertools
 import os
 import re
 import sys
@@ -14,11 +15,11 @@ import time
 
 import backups
 from interfaces import cairn, enter, must, remove_tree, shell, sql, write
-from record import Failed, Worker, attempt, body, chance, operations, violate
+from record import Failed, Worker, attempt, body, chance, operations, own, violate
 from setting import SETTING
 
 DAMAGE = ("echo more >>b/second-link", "rm a/linked", "mv a/deep b/moved", "chmod 600 b/medium",
-          "echo new >b/new && mv b/new a/plain", "ln b/medium b/another-link", "ln -sfn b symlink",
+          "echo new >b/new && mv b/new a/plain", "ln row b/another-link", "ln -sfn b symlink",
           "setfattr -n user.colour -v red b/medium", "truncate -s 70000 b/medium")
 
 
@@ -32,6 +33,13 @@ def state_of(tree):
     enter("b", "documents")
     state = must(sys.executable, "-BSE", SETTING["lib"] + "/tree_state.py", tree)
     return re.sub(r"( 0o40\d+ \d+ \d+) \d+", r"\1", state).splitlines()
+
+
+def free_name():
+    """Names are used again, because each new one would add to the mounts' caches."""
+    doubtful = {op.tree for op in operations(own.name)
+                if op.outcome != "ok" and min(op.end, op.begin + 600) > time.time() - 120}
+    return next(str(n) for n in itertools.count() if str(n) not in doubtful)
 
 
 def build(tree):
@@ -90,21 +98,22 @@ def time_between_writes():
 
 
 def snapshot_of(tree):
-    cairn("snapshot", "create", "tree" + tree, f"site/documents/{tree}/", "--for", "2m")
-    return "tree" + tree
+    name = f"tree{time.time_ns()}"
+    cairn("snapshot", "create", name, f"site/documents/{tree}/", "--for", "2m")
+    return name
 
 
 def undo(mark):
-    with attempt("undo"):
-        tree = str(time.time_ns() // 10**6)
+    enter("a", "documents")
+    with attempt("undo", tree=(tree := free_name())):
         before, point = build(tree), mark(tree)
         steps = damage(tree, removes=chance.random() < 0.3)
         repair("undo", tree, before, steps, "undo", f"site/documents/{tree}/", "--to", point)
 
 
 def restore():
-    with attempt("restore"):
-        tree = str(time.time_ns() // 10**6)
+    enter("a", "documents")
+    with attempt("restore", tree=(tree := free_name())):
         before, number = build(tree), backups.next_backup()
         steps = damage(tree, removes=True)
         repair("restore", tree, before, steps, "restore", backups.DIRECTORY,
