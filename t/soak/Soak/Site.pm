@@ -233,7 +233,7 @@ sub destroy {
     }
     for my $disk (@{ $self->{disks} }) {
         unlink "$disk/ballast";
-        system 'cp', '-a', $disk, "$disk.kept" if $is_kept;
+        system 'cp', '-a', '--sparse=always', $disk, "$disk.kept" if $is_kept;
         system 'umount', '-l', $disk;
         rename "$disk.kept", $disk if $is_kept;
     }
