@@ -32,7 +32,8 @@ SEES_pgext   := client query
 # The headers of the client library that the interfaces may include. The others are its
 # implementation. The mount's extra headers have calls that only a file system needs. They are
 # kept out of cairn.h because that header can never change. The same goes for files/record_move.h,
-# which only builds requests of cairn.h. These lists only shrink.
+# which only builds requests of cairn.h. Add a header only if it declares nothing but calls that one
+# interface needs and that should not become public.
 CLIENT_HEADERS_door     := cairn.h history/undo_digest.h
 CLIENT_HEADERS_fsformat := cairn.h
 CLIENT_HEADERS_pgext    := cairn.h files/record_move.h history/diff_end.h index/index_edit.h index/index_extra.h index/index_sweep.h index/generations.h scan/scan_numbers.h snapshot/client_tentative.h txn/txn_refusal.h
