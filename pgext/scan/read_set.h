@@ -33,7 +33,7 @@ struct read_row {
     bool is_locked;    /* row_lock.c has acquired the lock */
     bool is_lock_kept; /* and still holds it */
     bool has_waited;   /* for the lock; set only where row_lock.c needs to know */
-    bool has_moved;    /* it is gone, and has another key that the scan covers */
+    bool has_moved;    /* it may have another key, at which the scan would want it */
 };
 
 /* Saves the scan's current row, and returns its handle in *handle. */

@@ -7,8 +7,8 @@
  *                                         ├──gone──▶ skip the row
  *                                         └──changed──▶ recheck the plan on the new version
  *
- * Above READ COMMITTED the last two raise SQLSTATE 40001. So does a row that is gone because its key
- * has changed, like one that has moved to another partition of a local table.
+ * Above READ COMMITTED the last two raise SQLSTATE 40001. So does a row whose key has changed, like
+ * one that has moved to another partition of a local table. Another row may have taken its old key.
  *
  * A scan of one key avoids the second read
  * by locking the key first. It does not wait for that *early* lock, because PostgreSQL waits only
@@ -26,6 +26,7 @@
 #include "pgext/cluster/lookups.h"
 #include "pgext/row/segment.h"
 #include "pgext/scan/scan_state.h"
+#include "pgext/txn/move.h"
 #include "pgext/unique/unique_check.h"
 
 #include "access/xact.h"
@@ -41,7 +42,7 @@ enum { EAGER_VALUE_BYTES = 16 << 10 };
 /* After a changed row, so many of the next rows are read again even if their locks are not kept. */
 enum { REREADS_AFTER_CHANGE = 1024 };
 
-static void verify(struct read_row **rows, int count);
+static void verify(struct read_row **rows, int count, bool seeks_moves);
 
 static struct key_lock lock_of(const struct scan_state *scan, const char *key, int size)
 {
@@ -170,13 +171,13 @@ bool row_lock_acquire(struct read_row *row, LockWaitPolicy policy)
         }
     }
     if (row->state == READ_UNVERIFIED) {
-        verify(&row, 1);
+        verify(&row, 1, policy != LockWaitSkip);
     }
     CHECK(row->state != READ_UNVERIFIED);
     if (row->has_moved && policy != LockWaitSkip) {
         ereport(ERROR, (errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
                         errmsg("could not serialize access due to concurrent change of a key"),
-                        errdetail("Another transaction has given the row at key %s a new key.",
+                        errdetail("Another transaction may have given the row at key %s a new key.",
                                   key_quote(row->key, row->key_size)),
                         errhint("Retry the transaction.")));
     }
@@ -253,9 +254,56 @@ static bool may_cover(const struct scan_state *scan, const char *key, int size)
     return is_covered;
 }
 
-/* Sets has_moved of rows that are gone, by the forwarding notes of renames (cairn.h). A note needs
+/* Returns true if the conditions are certain to reject the row in the slot. */
+static bool fails_conditions(const struct scan_state *scan, List *conditions, ExprState *compiled,
+                             TupleTableSlot *slot)
+{
+    ExprContext *context;
+    bool passes;
+
+    if (depends_on_plan((Node *)conditions) || contain_subplans((Node *)conditions) ||
+        contain_volatile_functions((Node *)conditions)) {
+        return false;
+    }
+    context = CreateExprContext(scan->estate);
+    context->ecxt_scantuple = slot;
+    passes = ExecQual(compiled, context);
+    FreeExprContext(context, true);
+    return !passes;
+}
+
+/* Returns true if the row is still at its new key, and the scan's conditions reject it there. */
+static bool is_unwanted(struct scan_state *scan, const struct move_search *move)
+{
+    const ForeignScanState *node = (const ForeignScanState *)scan->plan_state;
+    const ForeignScan *plan = (const ForeignScan *)scan->plan_state->plan;
+    struct read_row row = { .key = move->new_key.bytes, .key_size = move->new_key.size };
+    struct read_row *rows = &row;
+    struct lookups *lookups;
+    struct stored_row stored;
+    ItemPointerData handle = { 0 };
+    TupleTableSlot *slot;
+    bool is_rejected;
+
+    row.scan = scan;
+    lookups = read_again(&rows, 1, scan->needs_value, CAIRN_LINEARIZABLE);
+    if (move->id == 0 || !lookups_found_row(lookups, 0) ||
+        lookups->results[0].meta.id != move->id) {
+        return false;
+    }
+    stored = lookups_row(lookups, 0);
+    read_set_replace(&row, &stored);
+    slot = MakeSingleTupleTableSlot(scan->row_slot->tts_tupleDescriptor, &TTSOpsVirtual);
+    is_rejected = !read_set_store(&row, &handle, slot) ||
+                  fails_conditions(scan, plan->fdw_recheck_quals, node->fdw_recheck_quals, slot) ||
+                  fails_conditions(scan, plan->scan.plan.qual, node->ss.ps.qual, slot);
+    ExecDropSingleTupleTableSlot(slot);
+    return is_rejected;
+}
+
+/* Sets has_moved of rows that other clients have renamed, by their forwarding notes. A note needs
  * the row's file id. The nodes' queries omit that, so it comes from the statement's snapshot. */
-static void find_moves(struct read_row **rows, int count)
+static void find_renames(struct read_row **rows, int count)
 {
     struct scan_state *scan = rows[0]->scan;
     struct lookups *olds = lookups_new(count), *notes = lookups_new(count);
@@ -284,7 +332,44 @@ static void find_moves(struct read_row **rows, int count)
     }
 }
 
-static void verify(struct read_row **rows, int count)
+/* Sets has_moved of the rows that have changed or are gone. They were read with these versions. */
+static void find_moves(struct read_row **rows, const uint64 *versions, int count)
+{
+    struct scan_state *scan = rows[0]->scan;
+    struct move_search *searches = palloc(sizeof *searches * count);
+    struct read_row **lost = palloc(sizeof(struct read_row *) * count);
+    int lost_count = 0, gone_count = 0;
+    bool is_bulk;
+
+    for (int i = 0; i < count; i++) {
+        if (rows[i]->state == READ_GONE || rows[i]->state == READ_CHANGED) {
+            searches[lost_count] = (struct move_search){ .key = { rows[i]->key, rows[i]->key_size },
+                                                         .version = versions[i] };
+            lost[lost_count++] = rows[i];
+        }
+    }
+    if (lost_count == 0 || !cairn_generation_is_supported(scan->connection->handle)) {
+        return;
+    }
+    is_bulk = move_find(scan->connection, scan->table,
+                        scan_request(scan, &searches[0].key).snapshot, searches, lost_count);
+    scan->round_trips++;
+    for (int i = 0; i < lost_count; i++) {
+        const struct key_item *new_key = &searches[i].new_key;
+
+        lost[i]->has_moved =
+            is_bulk || (new_key->size > 0 && may_cover(scan, new_key->bytes, new_key->size) &&
+                        !is_unwanted(scan, &searches[i]));
+        if (!is_bulk && new_key->size == 0 && lost[i]->state == READ_GONE) {
+            lost[gone_count++] = lost[i];
+        }
+    }
+    if (gone_count > 0) {
+        find_renames(lost, gone_count);
+    }
+}
+
+static void verify(struct read_row **rows, int count, bool seeks_moves)
 {
     MemoryContext context =
         AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw read again", ALLOCSET_DEFAULT_SIZES);
@@ -293,13 +378,15 @@ static void verify(struct read_row **rows, int count)
     bool has_values = needs_values && count == 1 && rows[0]->value_size <= EAGER_VALUE_BYTES;
     struct lookups *lookups = read_again(rows, count, has_values, CAIRN_LEASE);
     struct read_row **doubtful = palloc(sizeof(struct read_row *) * count);
-    int doubtful_count = 0, gone_count = 0;
+    uint64 *versions = palloc(sizeof *versions * count);
+    int doubtful_count = 0;
 
     for (int i = 0; i < count; i++) {
         bool is_newer =
             lookups_found_row(lookups, i) && lookups->results[i].meta.version > rows[i]->version;
 
         CHECK(rows[i]->scan == rows[0]->scan); /* I1 of lock_step.c */
+        versions[i] = rows[i]->version;
         if (is_unchanged(rows[i], lookups, i) ||
             (is_newer && has_values == needs_values && rows[i]->is_lock_kept)) {
             settle(rows[i], lookups, i);
@@ -318,14 +405,10 @@ static void verify(struct read_row **rows, int count)
     }
     for (int i = 0; i < doubtful_count; i++) {
         settle(doubtful[i], lookups, i);
-        if (doubtful[i]->state == READ_GONE) {
-            doubtful[gone_count++] = doubtful[i];
-        }
     }
     /* A scan of one key wants no other. */
-    if (gone_count > 0 && rows[0]->scan->strategy != STRATEGY_POINT &&
-        cairn_generation_is_supported(rows[0]->scan->connection->handle)) {
-        find_moves(doubtful, gone_count);
+    if (seeks_moves && rows[0]->scan->strategy != STRATEGY_POINT) {
+        find_moves(rows, versions, count);
     }
     MemoryContextSwitchTo(old);
     MemoryContextDelete(context);
@@ -356,7 +439,7 @@ void row_lock_verify(struct read_row **rows, int count)
     scan->round_trips += has_asked;
     scan->connection->round_trips += has_asked;
     if (unverified > 0) {
-        verify(rows, unverified);
+        verify(rows, unverified, true);
     }
 }
 
@@ -389,40 +472,23 @@ static bool is_superseded(const struct read_row *row)
     return own != NULL && own->newest != NULL && own->newest->cid >= row->scan->curcid;
 }
 
-/* Returns true if the recheck is certain to reject the row in the slot. PostgreSQL does not report
- * the result of a recheck, and COMMIT should not have to check a row that was never returned. */
-static bool fails_scan_conditions(const struct scan_state *scan, TupleTableSlot *slot)
-{
-    PlanState *node = scan->plan_state;
-    Node *conditions = (Node *)node->plan->qual;
-    ExprContext *context;
-    bool passes;
-
-    if (depends_on_plan(conditions) || contain_subplans(conditions) ||
-        contain_volatile_functions(conditions)) {
-        return false;
-    }
-    context = CreateExprContext(scan->estate);
-    context->ecxt_scantuple = slot;
-    passes = ExecQual(node->qual, context);
-    FreeExprContext(context, true);
-    return !passes;
-}
-
 /* The RefetchForeignRow callback. An empty slot makes LockRows skip the row. */
 static void lock_row(EState *estate, ExecRowMark *mark, Datum datum, TupleTableSlot *slot,
                      bool *updated)
 {
     ItemPointer handle = (ItemPointer)DatumGetPointer(datum);
     struct read_row *row = read_set_get(estate, handle);
+    const PlanState *node = row->scan->plan_state;
 
     ExecClearTuple(slot);
     if (is_superseded(row) || !row_lock_acquire(row, mark->waitPolicy)) {
         return;
     }
     *updated = row->state == READ_CHANGED;
+    /* PostgreSQL does not report the result of a recheck, and COMMIT should not have to check a row
+     * that was never returned. */
     if (!read_set_store(row, handle, slot) ||
-        (*updated && fails_scan_conditions(row->scan, slot))) {
+        (*updated && fails_conditions(row->scan, node->plan->qual, node->qual, slot))) {
         ExecClearTuple(slot);
         /* A queue's worker passes many finished jobs. They must not use up its locks. */
         if (mark->waitPolicy == LockWaitSkip) {
