@@ -5,8 +5,9 @@
  * the transaction's write buffer like all other writes, so ROLLBACK undoes them.
  *
  * truncate_init installs the callback that PostgreSQL calls. It scans the table's keys and buffers
- * one delete for each row, so a row that another client adds after the scan survives. It raises an
- * error if the table is not updatable, the scan fails, or the deletes exceed the server's
+ * one delete for each row. Until a row is locked, another server can give it a new key, so the scan
+ * is repeated once the locks are held. A row that another client adds after the last scan survives.
+ * It raises an error if the table is not updatable, a scan fails, or the deletes exceed the server's
  * write_bytes_max. */
 #include "pgext/cairn_fdw.h"
 #include "pgext/cluster/connection.h"
@@ -28,6 +29,11 @@
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 
+enum {
+    RESCANS_MAX = 3,         /* other clients may keep adding rows */
+    LOCKED_ROWS_MAX = 65536, /* if the commit follows at once, more rows are left unlocked */
+};
+
 /* The state for truncating one table. */
 struct truncation {
     struct table *table;
@@ -36,6 +42,7 @@ struct truncation {
     TupleTableSlot *slot;
     bool *wanted; /* no column */
     struct oddities oddities;
+    uint64 rows;
     MemoryContext context; /* reset for each key */
 };
 
@@ -63,6 +70,7 @@ static void delete_row(struct truncation *truncation, struct stored_row row,
         truncation->request.key = row.key;
         truncation->request.key_size = row.key_size;
         write_buffer_add(truncation->connection, &truncation->request);
+        truncation->rows++;
     }
     MemoryContextSwitchTo(old);
     MemoryContextReset(truncation->context);
@@ -122,7 +130,7 @@ static void delete_stored(struct truncation *truncation, const struct key_range 
     PG_END_TRY();
 }
 
-static void truncate_table(Relation relation)
+static void truncate_table(Relation relation, bool commits_next)
 {
     struct table *table = table_describe(relation);
     struct truncation truncation = {
@@ -154,6 +162,12 @@ static void truncate_table(Relation relation)
     key_set_make(table, NULL, 0, &set);
     delete_own(&truncation, &set.ranges[0]);
     delete_stored(&truncation, &set.ranges[0]);
+    if (!truncation.connection->options.has_local_locks &&
+        (!commits_next || truncation.rows <= LOCKED_ROWS_MAX)) {
+        for (int i = 0; i < RESCANS_MAX && (cluster_lock_acquire_deferred() || i == 0); i++) {
+            delete_stored(&truncation, &set.ranges[0]);
+        }
+    }
     ExecDropSingleTupleTableSlot(truncation.slot);
     MemoryContextDelete(truncation.context);
 }
@@ -200,8 +214,8 @@ static void truncate_tables(List *relations, DropBehavior behavior, bool restart
         if (restart_sequences) {
             refuse_restart(relation);
         }
-        truncate_table(relation);
         commits_next = commits_next && relation->trigdesc == NULL;
+        truncate_table(relation, commits_next);
     }
     if (!commits_next) {
         cluster_lock_acquire_deferred();
