@@ -263,7 +263,8 @@ bool unique_changed_since(struct connection *connection, const struct table *tab
     struct lookups *rows;
     bool is_changed;
 
-    write_buffer_get(connection); /* it holds the constraints */
+    write_buffer_get(connection);         /* it holds the constraints */
+    index_cache_invalidate(table->relid); /* COMMIT would not notice an index that is missed */
     if (unique_begin(connection, table, false) == NIL) {
         return false;
     }

@@ -28,6 +28,7 @@
 #include "pgext/txn/reading.h"
 #include "pgext/txn/statement.h"
 #include "pgext/row/row.h"
+#include "pgext/index/index_cache.h"
 #include "pgext/lock/cluster_lock.h"
 #include "pgext/scan/row_lock.h"
 #include "pgext/row/segment.h"
@@ -248,6 +249,12 @@ static void begin_modify(ModifyTableState *mtstate, ResultRelInfo *target, List 
     state = begin(estate, target, estate->es_output_cid, user_of(estate, target));
     table_copy_begin_write(state->connection, state->table, estate, target, mtstate->operation);
     if (mtstate->operation != CMD_DELETE) {
+        /* The trigger may enforce a foreign key. It then relies on the lock that a change of a unique
+         * column takes, so COMMIT is too late to learn of a new index. */
+        if (private != NIL && target->ri_TrigDesc != NULL &&
+            target->ri_TrigDesc->trig_update_after_row) {
+            index_cache_invalidate(state->table->relid);
+        }
         state->uniques = unique_begin(state->connection, state->table, false);
     }
     if (private == NIL) {
