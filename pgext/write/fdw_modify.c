@@ -42,6 +42,7 @@
 
 #include "access/sysattr.h"
 #include "access/xact.h"
+#include "catalog/pg_collation.h"
 #include "catalog/pg_type.h"
 #include "commands/explain.h"
 #include "executor/executor.h"
@@ -56,6 +57,7 @@
 #include "parser/parsetree.h"
 #include "utils/datum.h"
 #include "utils/fmgroids.h"
+#include "utils/lsyscache.h"
 #include "utils/memutils.h"
 
 enum { PENDING_MAX = 1024 };
@@ -532,6 +534,27 @@ static void lock_new_key(const struct modify_state *state, const char *key, int 
     key_lock_acquire(&lock, LockWaitBlock);
 }
 
+/* Keys are compared by their bytes, so a duplicate under such a collation would not be found. */
+static void refuse_inexact_keys(const struct table *table)
+{
+    for (int i = 0; i < table->key_count; i++) {
+        const struct column *column = table_column(table, table->key_attnums[i]);
+
+        if (OidIsValid(column->collation) && column->collation != DEFAULT_COLLATION_OID &&
+            column->collation != C_COLLATION_OID &&
+            !get_collation_isdeterministic(column->collation)) {
+            ereport(ERROR,
+                    (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+                     errmsg("cannot write a new key to foreign table \"%s\"", table->name),
+                     errdetail("Key column \"%s\" has a nondeterministic collation, but keys are "
+                               "unique only by their bytes.",
+                               column->name),
+                     errhint("Give the column COLLATE \"C\", and store its values in one form, "
+                             "such as lower case.")));
+        }
+    }
+}
+
 /* A row under a key that must have none. left, keeps_value: as in struct write_request. */
 static void add_insert(struct modify_state *state, const char *key, int key_size, const char *value,
                        int value_size, uint64_t expires_at_us, const struct write *left,
@@ -556,6 +579,7 @@ static void add_insert(struct modify_state *state, const char *key, int key_size
         .relid = state->table->relid,
     };
 
+    refuse_inexact_keys(state->table);
     if (own != NULL && own->newest != NULL) {
         if (own->newest->kind == WRITE_PUT) {
             unique_raise_key(state->table, key, key_size);
