@@ -159,9 +159,11 @@ bool knode_is_in_place(const struct mount *mount, const struct knode *knode)
 
 /* --- Dentries */
 
+/* The hash stands for the place, so the number is mixed first. xxh3 combines its seed with a short
+ * name by XOR, and neighbouring directories would share the hashes of names such as 001 and 002. */
 static uint64_t hash_place(uint64_t parent, const char *name)
 {
-    return hash_key(parent, span_of_string(name));
+    return hash_key(hash_u64(parent), span_of_string(name));
 }
 
 struct dentry *dentry_first(const struct mount *mount, uint64_t parent, const char *name)
