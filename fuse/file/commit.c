@@ -24,14 +24,17 @@
 
 #include "backlog.h"
 #include "base/check.h"
+#include "base/mem.h"
 #include "base/patch.h"
 #include "client/file_access.h"
 #include "description.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
+#include "fuse/names/name_cache.h"
 #include "fuse/op/clock.h"
 #include "fuse/op/errors.h"
 #include "fuse/op/own_change.h"
+#include "fuse/sys/host.h"
 #include "holder.h"
 #include "writeback.h"
 
@@ -42,8 +45,20 @@ enum {
 
 static void parent_located(struct data *data);
 
+/* In `: >log` the close follows the open at once, so the two count as one truncate(2). They do not
+ * if a recall shows that another client has got in between. */
+static bool is_mere_truncation(const struct data *data)
+{
+    if (!draft_is_empty(data) || data->changed_us + LATELY_US < clock_wall_us(data->mount)) {
+        return false;
+    }
+    const struct cairn_meta *record = cache_record(data->mount->cache, data->key, data->key_size);
+    return record != NULL ? !draft_is_overtaken(data, record) : !data->draft.had_lease;
+}
+
 void commit_start(struct data *data)
 {
+    data->task->is_mere_truncation = is_mere_truncation(data);
     /* A new file must not bring back a directory that was removed since the open. */
     if (data->is_created && !data->is_exclusive && data->task->locate == NULL &&
         data->meta.time_us + LATELY_US < clock_wall_us(data->mount)) {
@@ -115,6 +130,7 @@ static void stored(struct data *data, const struct cairn_meta *written)
 {
     struct task *task = data->task;
     struct cairn_meta *meta = &data->meta;
+    const struct cairn_meta replaced = *meta;
     const struct cairn_meta *sent = &task->other_meta;
     bool was_put = task->sent.size != UINT64_MAX;
     bool is_replacement = was_put && data->changes.kind == DATA_REPLACED;
@@ -143,6 +159,7 @@ static void stored(struct data *data, const struct cairn_meta *written)
     meta->id = sent->id;
     meta->ctime_us = sent->ctime_us;
     data_pass_version(data->inode, sent->version, written->version);
+    drafts_pass_record(data->inode, data->is_created ? NULL : &replaced, meta);
     data->seen_version = written->version;
     data->is_created = data->is_exclusive = data->is_late = false;
     changes_clear(&data->changes);
@@ -345,6 +362,28 @@ static bool needs_owner_check(struct data *data)
     return task->owners.count > 0;
 }
 
+/* A mere truncation must empty a log although another host keeps appending to it. */
+static bool must_give_way(const struct data *data)
+{
+    uint64_t old_size = data->draft.truncated.size;
+    bool has_grown = old_size > 0 && data->meta.size > old_size;
+    return data->meta.version != 0 && !data->is_conflicted &&
+           draft_is_overtaken(data, &data->meta) && !(has_grown && data->task->is_mere_truncation);
+}
+
+/* The truncation came first, so it must not destroy the other client's bytes. Had that client only
+ * appended, the old bytes ought to go, but the mount has not read them and cannot tell. */
+static void give_way(struct data *data)
+{
+    if (data->draft.truncated.size > 0 && data->meta.size >= data->draft.truncated.size) {
+        char *path = knode_find_path(data->mount, data->inode);
+        host_log(LOG_WARNING, "file not emptied path=%s reason=written-since-open", path);
+        mem_free(path);
+    }
+    draft_drop(data);
+    task_end(data, 0);
+}
+
 void commit_send(struct data *data)
 {
     struct task *task = data->task;
@@ -375,6 +414,10 @@ void commit_send(struct data *data)
     if (data_has_bytes_to_store(data) && content != NULL &&
         cairn_content_rename(content, data->key, data->key_size) != 0) {
         merge_upload_again(data);
+        return;
+    }
+    if (must_give_way(data)) {
+        give_way(data);
         return;
     }
     bool rests_on_base = data_needs_base(data) || data->draft.has_origin;

@@ -973,7 +973,7 @@ void data_replace(struct data *data)
     data->is_loaded = true;
     data->is_outdated = data->is_conflicted = data->is_in_doubt = data->inode->is_edited = false;
     data->torn_error = 0;
-    data->overdue_us = 0;
+    data->overdue_us = data->draft.truncated.version = 0;
     background_note_result(data, 0);
     if (data->writers > 0) {
         backlog_note_superseded(data);
@@ -1000,6 +1000,9 @@ void data_note_attributes(struct data *data, const struct cairn_attributes *set,
         data->withheld_mode = 0;
     }
     data_merge_attributes(&data->meta.attributes, set);
+    if (version != 0 && version == data->draft.truncated.version) {
+        data->draft.truncated = *record;
+    }
     if (version != 0 && version == data->seen_version) {
         data->seen_version = record->version;
     }

@@ -6,7 +6,7 @@
  *     descendants and the heirs of its descriptor see (draft.c). The last draft to be finished wins,
  *     and discards the changes in the working copy (versions.c). So each later change of the working
  *     copy is made in the drafts too, unless it belongs to another replacement (carry.c). An empty
- *     draft gives way to any other draft or file.
+ *     draft gives way to any other draft or file, and to other hosts' writes since its open.
  * O3  Only its writer finishes a draft: by the last close, by fsync, or by its own unlock or rename.
  * O4  A read-only description reads one version and what is appended to it, until it takes a lock.
  *     A lock brings any description up to date, but never to a file that took the name.
@@ -25,6 +25,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "fuse/names/name_cache.h"
 #include "pages.h"
 
 static void join_data(struct description *description, struct data *data)
@@ -139,6 +140,10 @@ void description_truncate(struct description *description, bool is_opening)
     description->has_edits = true;
     data->draft.has_own_bytes = false;
     data_replace(data);
+    if (is_opening && !data->is_created) {
+        data->draft.truncated = data->inode->meta;
+        data->draft.had_lease = cache_record(data->mount->cache, data->key, data->key_size) != NULL;
+    }
     data_note_label(data, &description->opener.label);
 }
 

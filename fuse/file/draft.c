@@ -10,6 +10,7 @@
 
 #include "base/check.h"
 #include "description.h"
+#include "fuse/inode/meta.h"
 #include "pages.h"
 #include "task.h"
 
@@ -70,6 +71,30 @@ bool draft_is_empty(const struct data *data)
 {
     return data->changes.kind == DATA_REPLACED &&
            (data_size(data) == 0 || (data->role == DATA_DRAFT && !data->draft.has_own_bytes));
+}
+
+/* A truncating open reads no bytes. So a write is recognized by the size and the modification time,
+ * which a rename, a link and a chmod keep, although they make a new version. */
+static bool has_same_bytes(const struct cairn_meta *a, const struct cairn_meta *b)
+{
+    return a->size == b->size && meta_mtime_us(a) == meta_mtime_us(b);
+}
+
+bool draft_is_overtaken(const struct data *data, const struct cairn_meta *record)
+{
+    return draft_is_empty(data) && data->draft.truncated.version != 0 && !data->is_created &&
+           !data->draft.has_origin && !has_same_bytes(&data->draft.truncated, record);
+}
+
+void drafts_pass_record(const struct inode *inode, const struct cairn_meta *from,
+                        const struct cairn_meta *to)
+{
+    for (struct data *at = NULL; (at = data_next(inode, at)) != NULL;) {
+        struct cairn_meta *truncated = &at->draft.truncated;
+        if (truncated->version != 0 && (from == NULL || has_same_bytes(truncated, from))) {
+            *truncated = *to;
+        }
+    }
 }
 
 void draft_drop(struct data *data)

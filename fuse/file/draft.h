@@ -10,9 +10,13 @@
 struct data;
 struct inode;
 
-/* The part of a struct data that only a draft uses. Zeroed at first. */
+/* The part of a struct data that only a replacement uses. Zeroed at first. */
 struct draft {
     bool has_own_bytes; /* its writers have filled it; other bytes were carried into it */
+    /* The record that a truncating open found, or what this mount has made of that since. It is
+     * also used with -o inplace. The version is 0 after any other truncation. */
+    struct cairn_meta truncated;
+    bool had_lease; /* on that record, at the open */
     /* An appender's draft remembers the stored file at its truncation, its *origin*. It is then
      * stored only over data->base_version, the last version whose appends it has taken. */
     bool has_origin;
@@ -30,6 +34,12 @@ struct data *drafts_or_data_to_change(const struct inode *inode, pid_t caller);
 
 /* Whether the data is a replacement, in a draft or in place, whose writers have put nothing in. */
 bool draft_is_empty(const struct data *data);
+/* Whether the data is an open's empty replacement, and another client has written the file between
+ * that open and this record. The record must be the one that a commit would replace. */
+bool draft_is_overtaken(const struct data *data, const struct cairn_meta *record);
+/* This mount's own commit has made the record `to` of `from`, or of nothing if that is NULL. */
+void drafts_pass_record(const struct inode *inode, const struct cairn_meta *from,
+                        const struct cairn_meta *to);
 /* Forgets an empty replacement. It begins again if its writer writes after all. */
 void draft_drop(struct data *data);
 /* Drops the file's other open drafts that are empty. Returns whether it has any other open draft. */

@@ -11,7 +11,8 @@
  *   replaced    replace it                   replace that file           create it
  *
  * An empty replacement is dropped in the last two columns: its truncation came first, and has left
- * nothing to keep. An appender's draft first takes the appends in another version (draft.c).
+ * nothing to keep. So it is in the first column if the file was written since its open (commit.c).
+ * An appender's draft first takes the appends in another version (draft.c).
  *
  * Changes that get ESTALE are saved (data_abandon). The appends among such edits go on alone.
  *

@@ -74,6 +74,53 @@ def idle_draft(m, n):
     return draft.step(), get(m + "/f"), get(n + "/f")
 
 
+def idle_draft_then(change):
+    """Returns a case that calls change(m, n) while an empty draft of f is open."""
+
+    def case(m, n):
+        put(m + "/f", b"old")
+        draft = start_draft(m + "/f", b"")
+        name = change(m, n) or "/f"
+        return draft.step(), get(m + name), get(n + name)
+
+    return case
+
+
+def rewrite_there(m, n):
+    put(n + "/f", b"precious")
+
+
+def edit_there_and_look(m, n):
+    write_at(n + "/f", os.O_WRONLY, b"new")
+    os.stat(m + "/f")
+
+
+def rewrite_there_and_rename(m, n):
+    put(n + "/f", b"precious")
+    os.rename(n + "/f", n + "/g")
+    return "/g"
+
+
+def change_no_bytes(m, n):
+    os.chmod(n + "/f", 0o600)
+    os.setxattr(n + "/f", "user.a", b"1")
+    os.rename(n + "/f", n + "/g")
+    os.link(n + "/g", n + "/h")
+    return "/h"
+
+
+def change_here(m, n):
+    os.utime(m + "/f", (5, 5))
+    write_at(m + "/f", APPEND, b"line")
+
+
+idle_and_rewritten = idle_draft_then(rewrite_there)
+idle_and_edited = idle_draft_then(edit_there_and_look)
+idle_and_moved = idle_draft_then(rewrite_there_and_rename)
+idle_and_unchanged = idle_draft_then(change_no_bytes)
+idle_and_changed_here = idle_draft_then(change_here)
+
+
 def idle_draft_with_appends(m, n):
     put(m + "/f", b"old;")
     draft = start_draft(m + "/f", b"")

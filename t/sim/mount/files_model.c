@@ -6,7 +6,8 @@
  *   F2  Each truncating open has its own draft, unless the mount has -o inplace. Its opener sees
  *       it. Finishing it discards earlier local changes. Later ones go to both versions, unless
  *       they belong to another replacement. An appender's draft also gets other hosts' appends.
- *       The last draft to be finished wins, but an empty one gives way to any other draft or file.
+ *       The last draft to be finished wins, but an empty one gives way to any other draft or file,
+ *       and to other hosts' writes.
  *   F3  Only its writer finishes a draft: by the last close, fsync, unlock or rename, or as a pid
  *       file.
  *   F4  A read-only descriptor reads one version and what is appended to it. A lock brings any
@@ -301,6 +302,7 @@ static void publish(struct place at, const struct text *next, bool is_append)
             if (each->view == VIEW_SHARED) {
                 limit_sure_size(each, text_size(&at.file->stored));
             }
+            each->is_overtaken = true;
         }
         /* A truncation can bring back the very bytes that were edited, which ends the conflict. */
         at.file->is_unknown |=
@@ -370,6 +372,12 @@ static void end_empty_drafts(struct place at)
 /* F2 */
 static void finish_draft(struct place at, struct model_descriptor *fd)
 {
+    if (fd->is_overtaken && !fd->has_written && !fd->takes_appends && at.file->has_name) {
+        fd->view = VIEW_UNKNOWN;
+        fd->is_dropped = true;
+        fd->has_changes = false;
+        return;
+    }
     text_concatenate(&fd->text, fd->foreign.letters);
     fd->foreign = (struct text){ 0 };
     fd->takes_appends = false;
@@ -627,6 +635,7 @@ static bool call_change(struct place at, struct model_descriptor *fd, const stru
     if (fd->view == VIEW_DRAFT) {
         change_text(&fd->text, fd, step);
         fd->has_own_bytes = text_size(&fd->text) > 0;
+        fd->has_written = true;
     } else if (step->call == FILES_WRITE && (fd->flags & O_APPEND)) {
         append(at, fd, step, out);
     } else if (!edit(at, fd, step, choice, out)) {

@@ -57,6 +57,8 @@ struct model_descriptor {
     bool has_changes;   /* that are not stored; with VIEW_REFUSED, it must get ESTALE */
     bool has_carried;   /* others' changes have reached its draft */
     bool has_own_bytes; /* it has put something in its draft */
+    bool has_written;   /* it has written to its draft or resized it, even to nothing */
+    bool is_overtaken;  /* the other host has written the file since its open */
     bool takes_appends; /* its draft gets `foreign` when it is finished */
     bool is_dropped;    /* its empty draft has given way; it is only examined and closed */
     bool is_orphan;     /* its file has lost its name, and its host may lack the last version */
