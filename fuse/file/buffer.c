@@ -351,7 +351,7 @@ struct buffer_digest buffer_fingerprint(struct buffer *buffer)
         buffer->has_hash = true;
         buffer->hash = share_of_hash(buffer, 0, buffer->size);
     }
-    return (struct buffer_digest){ buffer->has_hash, buffer->size, buffer->hash };
+    return (struct buffer_digest){ buffer->has_hash, buffer->size, buffer->hash, 0 };
 }
 
 bool fingerprint_matches(const struct buffer_digest *fingerprint, const void *bytes, size_t size)

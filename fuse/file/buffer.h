@@ -45,6 +45,7 @@ struct buffer {
 struct buffer_digest {
     bool is_known;
     uint64_t size, hash;
+    uint64_t record_hash; /* of the stored value or its reference, if a merge has read it; or 0 */
 };
 
 /* Frees the bytes, which leaves an empty file. */

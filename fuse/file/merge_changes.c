@@ -34,6 +34,7 @@
 #include <errno.h>
 
 #include "base/check.h"
+#include "base/hash.h"
 #include "client/large/content_local.h"
 #include "description.h"
 #include "fuse/inode/known.h"
@@ -132,7 +133,8 @@ static void rebase(struct data *data)
 
 /* The file's new chunks were uploaded for another key. Appends are copied to the stored version,
  * whose chunks show readers that it is the same log. After other changes, the whole file is copied.
- * The copy cannot recognize the base, so the base's version under the new key is found first. */
+ * The copy cannot recognize the base, so the base is read under the new key first. Its hash then
+ * identifies it, in case another host renames the file or sets attributes during the upload. */
 void merge_upload_again(struct data *data)
 {
     bool lacks_version = data_needs_base(data) && data->base_version == 0;
@@ -169,10 +171,17 @@ static void refuse_bytes(struct data *data)
     task_end(data, 0);
 }
 
+static uint64_t hash_record(const struct cairn_result *result)
+{
+    uint64_t seed = hash_u64(result->meta.attributes.form == CAIRN_LARGE);
+    return hash_key(seed, span_of(result->value, result->value_size)) | 1;
+}
+
 static bool is_base(const struct data *data, const struct cairn_result *result)
 {
     const struct cairn_content *content = data->buffer.content;
     return (content != NULL && content_local_is_base(content, result)) ||
+           (data->base.record_hash != 0 && data->base.record_hash == hash_record(result)) ||
            (result->meta.attributes.form != CAIRN_LARGE &&
             fingerprint_matches(&data->base, result->value, result->value_size));
 }
@@ -232,6 +241,9 @@ static void meet_version(struct data *data, struct cairn_result *result)
         content_local_follow_conversion(data->buffer.content, result);
     }
     bool is_same = data_needs_base(data) && is_base(data, result);
+    if (is_same && data->buffer.content != NULL) {
+        data->base.record_hash = hash_record(result);
+    }
     inode_rebind(&data->mount->inodes, data->inode, &result->meta);
     data_end_creation(data, &result->meta);
     bool is_unsure = !is_same && may_be_base_in_chunks(data, &result->meta);
@@ -268,6 +280,7 @@ static void meet_successor(struct data *data, struct cairn_result *result)
         data->is_late |= data->is_created;
         data->is_new = false;
         data->base.is_known = false; /* equal bytes do not let edits into another file */
+        data->base.record_hash = 0;
         data_succeed(data, &result->meta);
         meet_version(data, result);
     }

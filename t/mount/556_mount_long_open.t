@@ -9,6 +9,8 @@ use warnings;
 use Test::More;
 use Fcntl qw(:DEFAULT);
 use IO::Handle;
+use POSIX qw(_exit);
+use Time::HiRes qw(sleep);
 use Cairn::Cluster;
 use Cairn::Mount qw(can_mount error_of read_bytes write_bytes);
 use Cairn::Sqlite qw(sql_once);
@@ -44,6 +46,20 @@ syswrite $edited, 'y' x 3_000_000 or die "write: $!";
 rename "$H/b", "$H/c" or die "rename: $!";
 ok(close $edited, 'an edit whose upload has begun follows its directory') or diag $!;
 ok(read_bytes("$T/c/edited") eq 'y' x 3_000_000 . 'x' x 6_000_000, 'and is stored');
+
+# The fsync is in a child, so that another host can make new versions during that upload.
+sysopen $edited, "$H/c/edited", O_WRONLY or die "open: $!";
+syswrite $edited, 'z' x 3_000_000 or die "write: $!";
+rename "$H/c", "$H/d" or die "rename: $!";
+my $child = fork // die "fork: $!";
+_exit($edited->sync ? 0 : 1) unless $child;
+for my $i (1 .. 5) {
+    sleep 0.004 * $i;
+    chmod 0600 + $i, "$T/d/edited" or die "chmod: $!";
+}
+waitpid $child, 0;
+ok($? == 0 && close $edited, "another host's chmod during that upload is no conflict");
+ok(read_bytes("$T/d/edited") eq 'z' x 3_000_000 . 'x' x 6_000_000, 'and the edit is stored');
 
 write_bytes("$T/link", 'z', O_WRONLY);
 syswrite $file, 'y';
