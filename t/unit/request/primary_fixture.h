@@ -50,7 +50,8 @@ static inline void primary_timer_stop(struct env *env, struct env_timer *timer)
 {
 }
 
-static inline void primary_init(struct primary *primary)
+/* With more than one member, the replica stays a follower. */
+static inline void primary_init_members(struct primary *primary, int members)
 {
     static const struct env_ops ops = { .now_us = primary_now_us,
                                         .wall_us = primary_now_us,
@@ -71,11 +72,17 @@ static inline void primary_init(struct primary *primary)
         .env.ops = &ops,
     };
     struct world *world = &primary->world;
+    for (int i = 1; i < members; i++) {
+        primary->partitions[1].replicas[primary->partitions[1].replica_count++] =
+            (struct topology_replica){ REPLICA + i, NODE + i };
+    }
     world_init(world, 1, &primary->partitions[1]);
     world->host.reserve = disk_reserve_open(&(struct disk_reserve_config){
         .env = &world->fake->env, .logger = &world->logger, .directory = "data" });
-    world_pass(world, SECOND_US);
-    assert_true(replica_is_primary(world->replica));
+    if (members == 1) {
+        world_pass(world, SECOND_US);
+        assert_true(replica_is_primary(world->replica));
+    }
     primary->replicas[GROUP] = world->replica;
     primary->links.env = &primary->env;
     requests_init(&primary->requests, &(struct request_host){ .env = &primary->env,
@@ -88,6 +95,11 @@ static inline void primary_init(struct primary *primary)
                                                               .cache_leases = &world->cache_leases,
                                                               .node_id = NODE });
     requests_admit(&primary->requests, 0, NULL);
+}
+
+static inline void primary_init(struct primary *primary)
+{
+    primary_init_members(primary, 1);
 }
 
 static inline void primary_fini(struct primary *primary)
