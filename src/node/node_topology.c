@@ -2,6 +2,7 @@
  * says. Who leads the control group also writes new ones: when nodes have moved, or know a higher feature level. */
 #include "base/check.h"
 #include "cluster/plan.h"
+#include "node/membership/heard_topology.h"
 #include "node/node_private.h"
 
 struct publication {
@@ -323,7 +324,10 @@ int node_take_topology(struct node *node, struct span packed, struct err *err)
 void node_hear_topology(struct node *node, struct span packed)
 {
     struct err err;
+    struct topology *before = node->groups.topology ? topology_ref(node->groups.topology) : NULL;
     int status = node_take_topology(node, packed, &err);
+    heard_topology_save(node, before);
+    topology_unref(before);
     if (status == ERR_CLUSTER_MISMATCH) {
         identity_leave(node, packed, &err);
     } else if (status == ERR_FORMAT) {

@@ -87,7 +87,7 @@ like(join("", map { $cluster->log_text($_) =~ /(event=audit.*\n)/g } $cluster->n
 like(must($cluster, qw(topology replicas 5)), qr/^nothing has to move\neach partition has 5/,
     'the command can be repeated');
 
-# The warning at a start and a recovery read the topology file, which a node saves some seconds later.
+# The warning at a start reads the topology file, which a node saves some seconds later.
 wait_until("n$_ to save the topology", sub { saved_size($_) > $saved_size{$_} + 100 }, 120)
     for $cluster->nodes;
 

@@ -27,6 +27,7 @@
 #include "base/level.h"
 #include "cluster/placement.h"
 #include "node/membership/displaced.h"
+#include "node/membership/heard_topology.h"
 #include "node/node_private.h"
 #include "wire/message.h"
 
@@ -344,6 +345,10 @@ int genesis_start(struct node *node, struct err *err)
     }
     if (status == 0) {
         status = rollback_begin(node->recall, err);
+    }
+    if (status == 0 && node->log) {
+        status = heard_topology_load(node, err);
+        node_follow_users(node);
     }
     for (size_t i = 0; status == 0 && !node->config.is_offline && i < node->links.count; i++) {
         peer_link_dial(node->links.items[i]);

@@ -396,11 +396,20 @@ void salvage_report(const struct salvage *salvage, struct buf *out)
 {
     bool has_control = salvage->inventories[0].best.replica != NULL;
     report_nodes(salvage, out);
+    buf_printf(out, "replicas: %u of each partition, once there are enough nodes\n",
+               salvage->topology->replicas);
     report_partitions(salvage, true, "have no usable replica here: all their keys are LOST", out);
     report_partitions(
         salvage, false,
         "have lost their majority: their last writes may be lost, including acknowledged ones",
         out);
+    if (!has_control) {
+        buf_printf(out, "the control group has no replica here: all quotas and indexes are LOST, "
+                        "including unique indexes\n");
+    } else if (!salvage->inventories[0].has_majority) {
+        buf_printf(out, "the control group has lost its majority: the last changes to users, "
+                        "revocations and other settings may be lost, so check them\n");
+    }
     if (has_history(salvage)) {
         buf_printf(out, "history: the time between each partition's last write and the recovery "
                         "cannot be read; `cairn snapshot list` marks incomplete snapshots\n");
