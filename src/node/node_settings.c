@@ -158,6 +158,15 @@ static void save(struct node *node, enum setting_kind kind)
 
 /* --- The control group */
 
+/* A recovered node has no saved list of users, and its store may have an outdated one. It admits no
+ * client until it has applied its log, or a peer has sent the list. */
+static bool must_await_users(const struct node *node, const struct replica *control)
+{
+    return node->genesis->data_id.len > 0 && node->groups.topology->has_users &&
+           node->requests.settings[SETTING_USERS].version == 0 &&
+           replica_applied(control) < replica_raft(control)->last_index;
+}
+
 void node_check_settings(struct node *node)
 {
     struct replica *control = groups_find(&node->groups, 0);
@@ -166,6 +175,7 @@ void node_check_settings(struct node *node)
         struct err err;
         if (node->groups.topology->feature_level >= kinds[kind].level && control &&
             !replica_is_damaged(control) &&
+            !(kind == SETTING_USERS && must_await_users(node, control)) &&
             store_get(replica_store(control), span_of_string(setting_key(kind)), &record, &err) ==
                 0) {
             take(node, kind, record.value, record.version);

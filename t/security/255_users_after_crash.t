@@ -1,12 +1,12 @@
 #!/usr/bin/perl
 # Shows that a crash does not bring back a grant or a user, even while the control group has no
-# majority and the node's store has an older list of users.
+# majority and the node's store has an older list of users. Neither does a recovery.
 #
 # Tier: gate
 use strict;
 use warnings;
 use Test::More;
-use Cairn::Cluster      qw(wait_until);
+use Cairn::Cluster      qw(bin run_command wait_until);
 use Cairn::HistoryAdmin qw(counter must);
 
 my $cluster = Cairn::Cluster->new(args => [qw(--partitions 16 --flush-idle-ms 100)]);
@@ -32,10 +32,20 @@ $cluster->start(1);
 
 sub read_as {
     my (undef, $out, $err) = $cluster->cairn('--token-file', "$folder/$_[0]",
-        qw(--timeout 10s get --consistency stale secret/plan));
+        '--timeout', $_[1] // '10s', qw(get --consistency stale secret/plan));
     return $out . $err;
 }
 wait_until('a stale read', sub { read_as('carol') eq 'yes' }, 60);
 like(read_as('alice'), qr/ERR_DENIED/,          'the revoked grant stays revoked');
 like(read_as('bob'),   qr/ERR_UNAUTHENTICATED/, 'the removed user stays removed');
+
+# The recovered n1 cannot apply its log without n2.
+$cluster->kill9(1);
+my @recover = (bin('cairnd'), qw(recover --accept-loss), map { $cluster->folder($_) } 1, 2);
+is((run_command(\@recover))[0], 0, 'two nodes are recovered');
+$cluster->start(1);
+$cluster->wait_log(1, qr/event=recovery_applied/);
+isnt(read_as('bob', '2s'), 'yes', 'the removed user stays removed after a recovery');
+$cluster->start(2);
+wait_until('a user to be admitted', sub { read_as('carol') eq 'yes' }, 60);
 done_testing;
