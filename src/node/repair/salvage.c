@@ -404,8 +404,8 @@ void salvage_report(const struct salvage *salvage, struct buf *out)
         "have lost their majority: their last writes may be lost, including acknowledged ones",
         out);
     if (!has_control) {
-        buf_printf(out, "the control group has no replica here: all quotas and indexes are LOST, "
-                        "including unique indexes\n");
+        buf_printf(out, "the control group has no replica here: all quotas, indexes (also unique "
+                        "ones) and snapshot schedules are LOST, so create them again\n");
     } else if (!salvage->inventories[0].has_majority) {
         buf_printf(out, "the control group has lost its majority: the last changes to users, "
                         "revocations and other settings may be lost, so check them\n");
