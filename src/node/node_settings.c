@@ -82,7 +82,7 @@ static const struct {
 } kinds[SETTING_KINDS] = {
     [SETTING_USERS] = { LEVEL_USERS, true, node_take_users },
     [SETTING_INDEXES] = { LEVEL_0_3, true, take_indexes },
-    [SETTING_QUOTAS] = { LEVEL_0_3, false, take_quotas },
+    [SETTING_QUOTAS] = { LEVEL_0_3, true, take_quotas },
     [SETTING_GENERATIONS] = { LEVEL_0_4, true, take_generations },
 };
 
