@@ -396,8 +396,6 @@ void salvage_report(const struct salvage *salvage, struct buf *out)
 {
     bool has_control = salvage->inventories[0].best.replica != NULL;
     report_nodes(salvage, out);
-    buf_printf(out, "replicas: %u of each partition, once there are enough nodes\n",
-               salvage->topology->replicas);
     report_partitions(salvage, true, "have no usable replica here: all their keys are LOST", out);
     report_partitions(
         salvage, false,
@@ -421,6 +419,8 @@ void salvage_report(const struct salvage *salvage, struct buf *out)
         buf_printf(out, "the list of users is LOST: no user can connect until an administrator "
                         "creates the users again\n");
     }
+    buf_printf(out, "replicas: %u of each partition, once there are enough nodes\n",
+               salvage->topology->replicas);
 }
 
 /* --- Writing the data directories */
