@@ -98,7 +98,7 @@ sends_little('mapped', 'a mapped page', sub {
         . 'm[700000] = ord(sys.argv[2]); m.flush()';
     (run_command(['python3', '-c', $program, "$here/mapped", $_[0]]))[0] eq '0' or die 'no mapping';
     substr $text{mapped}, 700_000, 1, $_[0];
-}, 3 * 4096, 9);    # its first run also gives the file a number, and the others meet heartbeats
+}, 6 * 4096, 9);    # two blocks for the page; the mapping's lock, its release and two heartbeats take one each
 
 # --- Files in chunks
 edits_send_little(opened("$here/" . store_in_chunks(make('chunks')), O_RDWR),
