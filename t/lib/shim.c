@@ -10,10 +10,15 @@
  *   delay before pread of one of the store's chunk files, µs
  *
  * The delays model a device with long latencies (a full write cache, a neighbour's load): each call of each thread waits by itself.
- * They do not model a limited bandwidth, nor other reads from a slow device. */
+ * They do not model a limited bandwidth, nor other reads from a slow device.
+ *
+ * If CAIRN_SHIM_HEAP names a file, a sync writes the number of allocated bytes there, at most once a
+ * second. */
 #include <dlfcn.h>
 #include <fcntl.h>
+#include <malloc.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -87,8 +92,25 @@ static int is_named(int fd, const char *wanted)
     return name && strcmp(name, wanted) == 0;
 }
 
+static void report_heap(void)
+{
+    static _Atomic time_t reported;
+    const char *path = getenv("CAIRN_SHIM_HEAP");
+    time_t now = time(NULL);
+    if (!path || atomic_exchange(&reported, now) == now) {
+        return;
+    }
+    struct mallinfo2 heap = mallinfo2();
+    int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0644);
+    if (fd >= 0) {
+        dprintf(fd, "%20zu\n", heap.uordblks + heap.hblkhd);
+        close(fd);
+    }
+}
+
 static void before_sync(int fd)
 {
+    report_heap();
     wait_us(shim->sync_us);
     if (shim->store_hangs != 0 && is_named(fd, "/data.mdb")) {
         hang();

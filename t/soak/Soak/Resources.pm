@@ -14,8 +14,10 @@ use Cairn::Mount qw(read_bytes);
 
 use constant SECONDS_TO_LEVEL => 720;
 
-my %SLACK   = (memory => 6,   descriptors => 12,  disk => 16,  log => 64);    # MiB, or a count
-my %CEILING = (memory => 400, descriptors => 500, disk => 300, log => 400);
+# In MiB, or as a count. A node returns freed memory only when it is idle, so its resident size is
+# that of its highest peak so far. Its `memory` is therefore what it has allocated.
+my %SLACK   = (memory => 6,   resident => 48,  descriptors => 12,  disk => 16,  log => 64);
+my %CEILING = (memory => 400, resident => 400, descriptors => 500, disk => 300, log => 400);
 
 sub new { return bless { site => $_[1], series => {} }, $_[0] }
 
@@ -37,7 +39,9 @@ sub sample {
     my %disks = ((map { ("n$_" => $site->live->folder($_)) } $site->live->nodes),
         backup => $site->backup, standby => $site->standby->folder(1));
     for my $name (sort keys %pids) {
-        $self->add(memory      => $name, max 0, map { memory_of($_) } @{ $pids{$name} });
+        my ($n) = $name =~ /^n(\d)$/;
+        $self->add(memory => $name, read_bytes($site->heap_file($n)) / 2**20) if $n;
+        $self->add($n ? 'resident' : 'memory', $name, max 0, map { memory_of($_) } @{ $pids{$name} });
         $self->add(descriptors => $name, max 0, map { descriptors_of($_) } @{ $pids{$name} });
         next if !$disks{$name};
         # A node's log grows by whole segments of 32 MiB.

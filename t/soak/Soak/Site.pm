@@ -46,6 +46,7 @@ sub standby   { return $_[0]{clusters}{standby} }
 sub mount     { return $_[0]{mounts}{ $_[1] } }
 sub postgres  { return $_[0]{postgres}[ $_[1] ] }
 sub backup    { return "$_[0]{run}/disks/backup" }
+sub heap_file { return $_[0]->live->folder($_[1]) . '.heap' }
 sub has_disks { return scalar @{ $_[0]{disks} } }
 
 sub start {
@@ -114,6 +115,7 @@ sub link_of { return $_[1] =~ /\d/ ? 3 + $_[1] : 1 + index 'abc', $_[1] }
 
 sub start_node {
     my ($self, $n, @options) = @_;
+    local $ENV{CAIRN_SHIM_HEAP} = $self->heap_file($n);
     my $pid = $self->live->start($n, '--zone', $ZONES[ $n - 1 ], '--host', "machine$n",
         '--http', "127.0.0.1:$self->{http}[$n - 1]", '--http-tls', @options);
     $self->live->host_pid($self->link_of($n), $pid);
