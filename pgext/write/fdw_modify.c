@@ -534,18 +534,24 @@ static void lock_new_key(const struct modify_state *state, const char *key, int 
     key_lock_acquire(&lock, LockWaitBlock);
 }
 
-/* Keys are compared by their bytes, so a duplicate under such a collation would not be found. */
-static void refuse_inexact_keys(const struct table *table)
+/* Keys are compared by their bytes, so a duplicate under such a collation would not be found. This
+ * is no error, because a program that stores its keys in one form gets the right results. */
+static void warn_of_inexact_keys(struct modify_state *state)
 {
+    const struct table *table = state->table;
+
+    if (state->has_checked_collations) {
+        return;
+    }
+    state->has_checked_collations = true;
     for (int i = 0; i < table->key_count; i++) {
         const struct column *column = table_column(table, table->key_attnums[i]);
 
         if (OidIsValid(column->collation) && column->collation != DEFAULT_COLLATION_OID &&
             column->collation != C_COLLATION_OID &&
             !get_collation_isdeterministic(column->collation)) {
-            ereport(ERROR,
-                    (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-                     errmsg("cannot write a new key to foreign table \"%s\"", table->name),
+            ereport(WARNING,
+                    (errmsg("a new key of foreign table \"%s\" may be a duplicate", table->name),
                      errdetail("Key column \"%s\" has a nondeterministic collation, but keys are "
                                "unique only by their bytes.",
                                column->name),
@@ -579,7 +585,7 @@ static void add_insert(struct modify_state *state, const char *key, int key_size
         .relid = state->table->relid,
     };
 
-    refuse_inexact_keys(state->table);
+    warn_of_inexact_keys(state);
     if (own != NULL && own->newest != NULL) {
         if (own->newest->kind == WRITE_PUT) {
             unique_raise_key(state->table, key, key_size);

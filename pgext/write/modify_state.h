@@ -26,6 +26,7 @@ struct modify_state {
     Bitmapset *updated;  /* the targets of SET, as ExecGetUpdatedCols returns them */
     bool *is_set;        /* UPDATE: the columns to write, indexed by attnum - 1 */
     bool checks_at_once; /* report duplicate keys in this statement, not at commit */
+    bool has_checked_collations; /* of the key columns, once for each statement */
     MemoryContext row_context, pending_context;
     MemoryContextCallback callback;
     struct cairn_request *pending; /* inserted keys, not yet looked up */
