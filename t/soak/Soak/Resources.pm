@@ -17,7 +17,7 @@ use constant SECONDS_TO_LEVEL => 720;
 # In MiB, or as a count. A node returns freed memory only when it is idle, so its resident size is
 # that of its highest peak so far. Its `memory` is therefore what it has allocated.
 my %SLACK   = (memory => 6,   resident => 48,  descriptors => 12,  disk => 16,  log => 64);
-my %CEILING = (memory => 400, resident => 400, descriptors => 500, disk => 300, log => 400);
+my %CEILING = (memory => 400, resident => 400, descriptors => 500, disk => 1200, log => 400);
 
 sub new { return bless { site => $_[1], series => {} }, $_[0] }
 
@@ -36,18 +36,19 @@ sub sample {
         (map { ($_ => [ $site->processes->pid($_) ]) } qw(backup follower)),
         standby => [ $site->standby->pid(1) ],
     );
-    my %disks = ((map { ("n$_" => $site->live->folder($_)) } $site->live->nodes),
-        backup => $site->backup, standby => $site->standby->folder(1));
+    # Moves shift data between the nodes, so only their sum can level off.
+    my %disks = (nodes => [ map { $site->live->folder($_) } $site->live->nodes ],
+        backup => [ $site->backup ], standby => [ $site->standby->folder(1) ]);
     for my $name (sort keys %pids) {
         my ($n) = $name =~ /^n(\d)$/;
         $self->add(memory => $name, read_bytes($site->heap_file($n)) / 2**20) if $n;
         $self->add($n ? 'resident' : 'memory', $name, max 0, map { memory_of($_) } @{ $pids{$name} });
         $self->add(descriptors => $name, max 0, map { descriptors_of($_) } @{ $pids{$name} });
-        next if !$disks{$name};
-        # A node's log grows by whole segments of 32 MiB.
-        $self->add(disk => $name, disk_of('--exclude=log', $disks{$name}));
-        $self->add(log  => $name, disk_of("$disks{$name}/log")) if $name ne 'backup';
     }
+    $self->add(disk => $_, sum0 map { disk_of('--exclude=log', $_) } @{ $disks{$_} }) for sort keys %disks;
+    # A node's log grows by whole segments of 32 MiB.
+    $self->add(log => "n$_", disk_of($site->live->folder($_) . '/log')) for $site->live->nodes;
+    $self->add(log => 'standby', disk_of($site->standby->folder(1) . '/log'));
 }
 
 sub add {
