@@ -14,6 +14,6 @@ soak: ## sim: run all features at once through an upgrade and faults (MINUTES=40
 	@mk/deps.sh check tests
 	@mk/build.sh 'building the soak' $(MAKE) soak-programs
 	@$(if $(filter $(RELEASE),$(SOAK_BUILD)),$(MAKE) --no-print-directory release)
-	@for part in t released bench/relay; do test -e $(SOAK_BUILD)/$$part || \
-	  { mkdir -p $(SOAK_BUILD)/bench && ln -s $(abspath $(BUILD))/$$part $(SOAK_BUILD)/$$part; }; done
+	@for part in t/shim.so t/linear bench/relay released; do test -e $(SOAK_BUILD)/$$part || \
+	  { mkdir -p $(SOAK_BUILD)/t $(SOAK_BUILD)/bench && ln -s $(abspath $(BUILD))/$$part $(SOAK_BUILD)/$$part; }; done
 	@MINUTES=$(MINUTES) SEED=$(or $(SEED),1) BUILD=$(abspath $(SOAK_BUILD)) perl -It/lib t/soak/930_soak.t
