@@ -92,7 +92,8 @@ SKIP: {
         if ask_a("CREATE COLLATION any_case (provider = icu, locale = 'und-u-ks-level2', deterministic = false)") ne '';
     must_a("CREATE FOREIGN TABLE names (k text OPTIONS (key '1'), n int) SERVER cairn OPTIONS (prefix 'names/', format 'json')",
         "INSERT INTO names VALUES ('Ann'), ('Bob')", 'ALTER TABLE names ALTER k TYPE text COLLATE any_case');
-    like(ask_a($_), qr/WARNING: .*may be a duplicate/, "a case-insensitive key: $_")
+    like(ask_a("SET client_min_messages = warning; $_; SET client_min_messages = error"), qr/WARNING: .*may be a duplicate/,
+        "a case-insensitive key: $_")
         for "INSERT INTO names VALUES ('joe')", "UPDATE names SET k = 'tom' WHERE k = 'bob'";
     is(ask_a("UPDATE names SET n = 1 WHERE k = 'ANN' RETURNING k"), 'Ann', 'other columns can be changed');
     is(ask_a('ALTER TABLE names ALTER k TYPE text COLLATE "C"', "INSERT INTO names VALUES ('eve')"), '', 'the hint works');
