@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/check.h"
 #include "base/limits.h"
 #include "base/units.h"
 #include "wire/tls_certificate.h"
@@ -126,6 +127,7 @@ int setup_address_check_local(const char *address, char listen[ADDRESS_BYTES], s
     if (status) {
         return status;
     }
+    CHECK(found != NULL); /* getaddrinfo succeeds only with an address */
     for (const struct addrinfo *at = found; at; at = at->ai_next) {
         bool is_local = try_bind(at) == 0;
         has_ipv4 |= is_local && at->ai_family == AF_INET;
