@@ -72,8 +72,8 @@ static int fail_file(const struct export *export, const char *doing)
 static int write_text(struct export *export)
 {
     size_t size = export->text.size;
-    bool is_well =
-        fwrite(export->text.data, 1, size, export->file) == size && fflush(export->file) == 0;
+    bool is_well = (size == 0 || fwrite(export->text.data, 1, size, export->file) == size) &&
+                   fflush(export->file) == 0;
     buf_clear(&export->text);
     export->is_torn |= !is_well;
     return is_well ? 0 : fail_file(export, "writing");
