@@ -31,7 +31,11 @@ sub runs   { return (eval { read_page("/proc/$_[0]/cmdline") } // '') =~ /\Q$dir
 sub stop {
     for my $pid (grep { runs($_) } map { pid_of($_) } @_) {
         kill 'KILL', $pid;
-        wait_until('the node to end', sub { !(() = glob "/proc/$pid/task/*/fd/*") });
+        # Its descriptors vanish from /proc before its sockets close, so wait for a lone zombie.
+        wait_until('the node to end', sub {
+            my @threads = glob "/proc/$pid/task/*";
+            return !@threads || @threads == 1 && (eval { read_page("/proc/$pid/stat") } // ') Z') =~ /\) Z/;
+        });
     }
 }
 END { local $?; stop(map { s{.*/}{}r } glob "$dir/*") if $$ == $owner }
