@@ -24,7 +24,9 @@ sub cairn { return $cluster->cairn(@_) }
 sub rows {
     my ($prefix) = @_;
     my %rows;
-    for my $row (map { decode_json($_) } split /\n/, (cairn('export', '-', $prefix))[1]) {
+    my ($exit, $out, $err) = cairn('export', '-', $prefix);
+    die "export $prefix: $exit $err" if $exit ne '0';
+    for my $row (map { decode_json($_) } split /\n/, $out) {
         $row->{$_} = exists $row->{$_} ? encode('UTF-8', $row->{$_}) : decode_base64($row->{"${_}_b64"}) for qw(key value);
         $rows{ substr $row->{key}, length $prefix } = $row;
     }
