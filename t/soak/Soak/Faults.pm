@@ -48,9 +48,9 @@ sub change_link {
 # What others send to the node arrives when the fault ends, or up to that much later.
 sub cut_node {
     my ($site, $n, $seconds) = @_;
-    my $mend = change_link($site, $n, is_cut => 1);
+    my $reconnect = change_link($site, $n, is_cut => 1);
     $site->live->delay(1000 * $seconds, $n);
-    return sub { $site->live->delay(0, $n); $mend->() };
+    return sub { $site->live->delay(0, $n); $reconnect->() };
 }
 
 sub fill {
