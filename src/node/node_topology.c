@@ -122,7 +122,7 @@ static void use_level(struct node *node)
         node->host.feature_level = level;
         for (size_t i = 0; i < node->groups.count; i++) {
             if (node->groups.replicas[i]) {
-                replica_level_raised(node->groups.replicas[i]);
+                replica_use_level(node->groups.replicas[i]);
             }
         }
     }

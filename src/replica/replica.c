@@ -365,7 +365,6 @@ void replica_tick(struct replica *replica, uint64_t now_ms)
         replica_wake(replica);
     }
     replica->raft.is_unfit = gives_way(replica);
-    replica->raft.lease.is_on_demand = replica->host->feature_level >= LEVEL_0_4;
     /* Without a log a campaign cannot succeed. It would only depose a primary that serves reads. */
     if (replica->raft.role != RAFT_LEADER && log_is_suspended(replica->host->log)) {
         raft_clock(&replica->raft, now_ms);

@@ -162,8 +162,8 @@ bool replica_is_far_ahead_of(const struct replica *replica, uint64_t id);
 bool replica_is_wanted(const struct replica *replica);
 void replica_ask_to_leave(struct replica *replica, uint64_t now_ms);
 bool replica_is_dismissed(const struct replica *replica);
-/* The cluster's level has risen: the log may be told who the members are. */
-void replica_level_raised(struct replica *replica);
+/* Applies the cluster's feature level, when the replica opens and whenever the level rises. */
+void replica_use_level(struct replica *replica);
 /* Whether a start would find the members in the log, whatever the topology in the folder says. */
 bool replica_has_durable_members(const struct replica *replica);
 

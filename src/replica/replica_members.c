@@ -467,8 +467,9 @@ bool replica_is_dismissed(const struct replica *replica)
     return replica->is_dismissed;
 }
 
-void replica_level_raised(struct replica *replica)
+void replica_use_level(struct replica *replica)
 {
+    replica->raft.lease.is_on_demand = replica->host->feature_level >= LEVEL_0_4;
     replica->is_steered = false;
     replica_keep_members(replica);
 }

@@ -307,7 +307,7 @@ static void begin(struct replica *replica, struct raft_start *start,
     raft_init(&replica->raft, &config, start, env_now_us(host->env) / 1000);
     replica->raft.out.members_changed = false;
     replica_follow_members(replica);
-    replica_keep_members(replica);
+    replica_use_level(replica);
     if (is_damaged) {
         replica_damaged(replica); /* the store reports it too */
     } else {

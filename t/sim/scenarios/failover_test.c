@@ -136,6 +136,27 @@ static void test_kills(struct script *script)
               longest_us / MS);
 }
 
+/* A node that has only followed since its start must not ask for a lease when it begins to lead. */
+static void test_kill_after_handover(struct script *script)
+{
+    uint32_t node = script_primary(script, 1);
+    kill_node(&script->cluster, node);
+    script_run(script, SETTLE_US);
+    small_cluster_boot(&script->cluster, node);
+    uint64_t began_us = script_now_us(script);
+    while (!find_replica(&script->cluster, node, 1) ||
+           !replica_is_primary(find_replica(&script->cluster, node, 1))) {
+        script_run(script, MS);
+        CHECK(script_now_us(script) < began_us + SETTLE_US);
+    }
+    script_run(script, 10ULL * MS);
+    kill_node(&script->cluster, node);
+    uint64_t us = await_led(&script->cluster, 1, 1, node);
+    script_ok(script, us <= FAST_US, "a primary that has just taken over is replaced in %lu ms",
+              us / MS);
+    recover(script);
+}
+
 /* Returns the time of a failover of the key's group, after the writer has read the key twice. */
 static uint64_t fail_over_after_reads(struct script *script, const struct script_key *key,
                                       uint64_t pause_us)
@@ -312,6 +333,7 @@ void failover_test(void (*ok)(void *ctx, bool passed, const char *name), void *c
     struct script *script = script_begin("failover", ok, ctx);
     test_deposed_watch(script);
     test_kills(script);
+    test_kill_after_handover(script);
     test_lease_readers(script);
     test_deposed_read(script, false);
     test_deposed_read(script, true);
