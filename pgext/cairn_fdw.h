@@ -44,6 +44,7 @@
  *   serial.c            the reads of a SERIALIZABLE transaction, which COMMIT checks
  *   write_buffer.c      the transaction's writes, by key, visible by command and subtransaction
  *   commit_request.c    a key's writes -> one request
+ *   key_note.c          tells a change of a key from a delete
  *   move.c              what a row takes along when its key changes
  *   load.c              sends the writes of bulk loads while they go on
  *

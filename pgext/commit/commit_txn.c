@@ -13,6 +13,7 @@
 #include "pgext/commit/commit.h"
 #include "client/txn/txn_refusal.h"
 #include "pgext/commit/commit_order.h"
+#include "pgext/txn/key_note.h"
 #include "pgext/txn/load.h"
 #include "pgext/unique/unique_check.h"
 #include "pgext/txn/move.h"
@@ -69,6 +70,7 @@ static void list_writes(struct connection *connection, struct cairn_transaction 
     }
     transaction->writes = writes;
     move_list(connection, transaction, context);
+    key_note_list(connection, transaction, false, context);
 }
 
 static void list_checks(struct connection *connection, struct cairn_transaction *transaction,
@@ -274,6 +276,7 @@ bool commit_transact(struct commit *commit, bool is_resend)
     list_checks(connection, &transaction, true, commit->locks, context);
     if (commit->unsent != NIL) {
         list_part(commit, &transaction, context);
+        key_note_list(connection, &transaction, true, context);
     } else if (!is_load) {
         list_writes(connection, &transaction, commit->count, context);
     }

@@ -26,7 +26,7 @@
 #include "pgext/cluster/lookups.h"
 #include "pgext/row/segment.h"
 #include "pgext/scan/scan_state.h"
-#include "pgext/txn/move.h"
+#include "pgext/txn/key_note.h"
 #include "pgext/unique/unique_check.h"
 
 #include "access/xact.h"
@@ -41,6 +41,8 @@
 enum { EAGER_VALUE_BYTES = 16 << 10 };
 /* After a changed row, so many of the next rows are read again even if their locks are not kept. */
 enum { REREADS_AFTER_CHANGE = 1024 };
+/* A row that has changed its key more often counts as wanted. */
+enum { MOVES_MAX = 16 };
 
 static void verify(struct read_row **rows, int count, bool seeks_moves);
 
@@ -272,12 +274,12 @@ static bool fails_conditions(const struct scan_state *scan, List *conditions, Ex
     return !passes;
 }
 
-/* Returns true if the row is still at its new key, and the scan's conditions reject it there. */
-static bool is_unwanted(struct scan_state *scan, const struct move_search *move)
+/* Returns true if the key has no row, or one that the scan's conditions reject. */
+static bool is_unwanted(struct scan_state *scan, struct key_item key)
 {
     const ForeignScanState *node = (const ForeignScanState *)scan->plan_state;
     const ForeignScan *plan = (const ForeignScan *)scan->plan_state->plan;
-    struct read_row row = { .key = move->new_key.bytes, .key_size = move->new_key.size };
+    struct read_row row = { .key = key.bytes, .key_size = key.size };
     struct read_row *rows = &row;
     struct lookups *lookups;
     struct stored_row stored;
@@ -287,9 +289,8 @@ static bool is_unwanted(struct scan_state *scan, const struct move_search *move)
 
     row.scan = scan;
     lookups = read_again(&rows, 1, scan->needs_value, CAIRN_LINEARIZABLE);
-    if (move->id == 0 || !lookups_found_row(lookups, 0) ||
-        lookups->results[0].meta.id != move->id) {
-        return false;
+    if (!lookups_found_row(lookups, 0)) {
+        return true;
     }
     stored = lookups_row(lookups, 0);
     read_set_replace(&row, &stored);
@@ -299,6 +300,40 @@ static bool is_unwanted(struct scan_state *scan, const struct move_search *move)
                   fails_conditions(scan, plan->scan.plan.qual, node->ss.ps.qual, slot);
     ExecDropSingleTupleTableSlot(slot);
     return is_rejected;
+}
+
+/* Follows a row that has left its key. Each new key is read before its notes: if those show that
+ * the row has stayed, that read has seen it or its deletion. */
+static bool may_want_moved(struct scan_state *scan, struct key_trace *trace)
+{
+    for (int i = 0; i < MOVES_MAX && trace->fate == KEY_MOVED; i++) {
+        if (may_cover(scan, trace->key.bytes, trace->key.size) && !is_unwanted(scan, trace->key)) {
+            return true;
+        }
+        key_note_follow(scan->connection, trace, 1);
+        scan->round_trips++;
+    }
+    return trace->fate != KEY_STAYED;
+}
+
+/* The same for a file that another client may have renamed. `notes` has its first note. */
+static bool may_want_renamed(struct scan_state *scan, struct lookups *notes, int index)
+{
+    struct cairn_request request = notes->requests[index];
+    const struct cairn_result *note = &notes->results[index];
+
+    for (int i = 0; i < MOVES_MAX && note->status == 0; i++) {
+        if (may_cover(scan, note->value, (int)note->value_size)) {
+            return true;
+        }
+        request.key = note->value;
+        request.key_size = note->value_size;
+        notes = lookups_new(1);
+        notes->requests[notes->count++] = request;
+        lookups_run(notes, scan->connection);
+        note = notes->results;
+    }
+    return note->status == 0;
 }
 
 /* Sets has_moved of rows that other clients have renamed, by their forwarding notes. A note needs
@@ -325,42 +360,34 @@ static void find_renames(struct read_row **rows, int count)
     lookups_run(notes, scan->connection);
     scan->round_trips += 2;
     for (int i = 0; i < count; i++) {
-        const struct cairn_result *note = &notes->results[i];
-
-        rows[i]->has_moved =
-            note->status == 0 && may_cover(scan, note->value, (int)note->value_size);
+        rows[i]->has_moved = may_want_renamed(scan, notes, i);
     }
 }
 
-/* Sets has_moved of the rows that have changed or are gone. They were read with these versions. */
-static void find_moves(struct read_row **rows, const uint64 *versions, int count)
+/* Sets has_moved of the rows that have changed or are gone. */
+static void find_moves(struct read_row **rows, int count)
 {
     struct scan_state *scan = rows[0]->scan;
-    struct move_search *searches = palloc(sizeof *searches * count);
+    struct key_trace *traces = palloc(sizeof *traces * count);
     struct read_row **lost = palloc(sizeof(struct read_row *) * count);
     int lost_count = 0, gone_count = 0;
-    bool is_bulk;
 
     for (int i = 0; i < count; i++) {
         if (rows[i]->state == READ_GONE || rows[i]->state == READ_CHANGED) {
-            searches[lost_count] = (struct move_search){ .key = { rows[i]->key, rows[i]->key_size },
-                                                         .version = versions[i] };
+            traces[lost_count] = (struct key_trace){ .key = { rows[i]->key, rows[i]->key_size } };
             lost[lost_count++] = rows[i];
         }
     }
     if (lost_count == 0 || !cairn_generation_is_supported(scan->connection->handle)) {
         return;
     }
-    is_bulk = move_find(scan->connection, scan->table,
-                        scan_request(scan, &searches[0].key).snapshot, searches, lost_count);
+    key_note_find(scan->connection, reading_snapshot(scan->reading),
+                  reading_began_at(scan->reading), traces, lost_count);
     scan->round_trips++;
     for (int i = 0; i < lost_count; i++) {
-        const struct key_item *new_key = &searches[i].new_key;
-
-        lost[i]->has_moved =
-            is_bulk || (new_key->size > 0 && may_cover(scan, new_key->bytes, new_key->size) &&
-                        !is_unwanted(scan, &searches[i]));
-        if (!is_bulk && new_key->size == 0 && lost[i]->state == READ_GONE) {
+        if (traces[i].fate != KEY_STAYED) {
+            lost[i]->has_moved = may_want_moved(scan, &traces[i]);
+        } else if (lost[i]->state == READ_GONE) {
             lost[gone_count++] = lost[i];
         }
     }
@@ -378,7 +405,6 @@ static void verify(struct read_row **rows, int count, bool seeks_moves)
     bool has_values = needs_values && count == 1 && rows[0]->value_size <= EAGER_VALUE_BYTES;
     struct lookups *lookups = read_again(rows, count, has_values, CAIRN_LEASE);
     struct read_row **doubtful = palloc(sizeof(struct read_row *) * count);
-    uint64 *versions = palloc(sizeof *versions * count);
     int doubtful_count = 0;
 
     for (int i = 0; i < count; i++) {
@@ -386,7 +412,6 @@ static void verify(struct read_row **rows, int count, bool seeks_moves)
             lookups_found_row(lookups, i) && lookups->results[i].meta.version > rows[i]->version;
 
         CHECK(rows[i]->scan == rows[0]->scan); /* I1 of lock_step.c */
-        versions[i] = rows[i]->version;
         if (is_unchanged(rows[i], lookups, i) ||
             (is_newer && has_values == needs_values && rows[i]->is_lock_kept)) {
             settle(rows[i], lookups, i);
@@ -408,7 +433,7 @@ static void verify(struct read_row **rows, int count, bool seeks_moves)
     }
     /* A scan of one key wants no other. */
     if (seeks_moves && rows[0]->scan->strategy != STRATEGY_POINT) {
-        find_moves(rows, versions, count);
+        find_moves(rows, count);
     }
     MemoryContextSwitchTo(old);
     MemoryContextDelete(context);

@@ -15,7 +15,10 @@
 #include "pgext/txn/load.h"
 #include "pgext/txn/commit_request.h"
 #include "pgext/cluster/connection.h"
+#include "pgext/txn/key_note.h"
 #include "pgext/txn/write_buffer.h"
+
+#include "client/txn/key_notes.h"
 
 #include "pgext/invariant.h"
 #include "utils/memutils.h"
@@ -192,11 +195,21 @@ static int commit(struct connection *connection, struct load *load,
                   struct cairn_outcome *outcome)
 {
     struct cairn_load *handle = load->handle;
+    struct cairn_transaction notes = { 0 };
 
     for (size_t i = 0; i < check_count + ranges->count; i++) {
         int status = i < check_count ? connection_load_add(connection, handle, NULL, &checks[i])
                                      : connection_load_range(connection, handle,
                                                              ranges->items[i - check_count]);
+
+        if (status != 0) {
+            abandon_stream(connection, load, status);
+            return status;
+        }
+    }
+    key_note_list(connection, &notes, false, CurrentMemoryContext);
+    for (size_t i = 0; i < notes.move_count; i++) {
+        int status = cairn_load_move(handle, &notes.moves[i]);
 
         if (status != 0) {
             abandon_stream(connection, load, status);

@@ -13,12 +13,7 @@
  * move that cannot be applied atomically raises SQLSTATE 0A000. The state of each key is allocated
  * in TopTransactionContext.
  *
- * A statement that has waited for a row asks move_find whether the row has left its key. Forwarding
- * notes (cairn.h) say so. Such a statement cannot know the file id of a version that it has not
- * read, so a move also leaves a *key note*, whose id depends on the old key alone. In place of
- * ancestors, it has a struct departure. A *bulk move* has too many rows for that, or is a load. Just
- * before its commit, it leaves one key note for each table, which names one of the old keys as a
- * *witness*. The move is committed once the witness has changed.
+ * key_note.c tells waiting statements about the moves.
  *
  * I1: The attributes that move belong to the version that the statement read. The origin's write is
  *     conditional on that version. For a hard link, a check on the linked inode does the same.
@@ -29,25 +24,16 @@
 #include "client/files/record_move.h"
 #include "client/index/generations.h"
 #include "pgext/cluster/connection.h"
-#include "pgext/cluster/lookups.h"
 #include "pgext/row/segment.h"
+#include "pgext/txn/key_note.h"
 #include "pgext/txn/load.h"
 
-#include "access/relation.h"
 #include "pgext/invariant.h"
 #include "utils/memutils.h"
 
 enum {
     LOOKUP_KEYS = 1024,
-    DEPARTURE_WORDS = 2,
-    /* More moves are a bulk move, because their notes would displace those of mounts. */
-    NOTED_MOVES_MAX = 1024,
     FILE_MODE = 0644, /* the mode that a mount shows by default for a record without one */
-};
-
-struct departure {
-    uint64_t version; /* that has left the old key */
-    uint64_t id;      /* the file id at the new key, or 0 */
 };
 
 /* The state of a key that a row moves from or to. */
@@ -55,7 +41,6 @@ struct move {
     struct cairn_meta stored;           /* the key's own record; version 0 if there is none */
     struct cairn_attributes attributes; /* for the key's put, except for the expiry */
     uint64 id;                          /* the file id that arrives with the row, or 0 */
-    struct departure noted;             /* for the key note; version 0 if there is none */
     const char *reference; /* if not NULL, sent instead of the value; empty for a hard link */
     size_t reference_size;
     bool is_left_by_link, is_left_by_large;
@@ -162,145 +147,6 @@ static void fetch_reference(struct connection *connection, struct write_key *ori
     }
 }
 
-/* --- Key notes */
-
-static uint64 key_note_id(const char *key, int size)
-{
-    return cairn_file_id(key, size, &(struct cairn_meta){ .version = UINT64_MAX });
-}
-
-static struct cairn_move key_note(struct key_item from, const struct write_key *to,
-                                  const struct departure *departure)
-{
-    return (struct cairn_move){ .id = key_note_id(from.bytes, from.size),
-                                .from = from.bytes,
-                                .from_size = from.size,
-                                .to = to->bytes,
-                                .to_size = to->size,
-                                .ancestors = (const uint64_t *)departure,
-                                .ancestor_count = DEPARTURE_WORDS };
-}
-
-/* The note of a bulk move is at the table's prefix, followed by a zero byte. */
-static struct key_item table_note_key(const struct table *table)
-{
-    return (struct key_item){ memcpy(palloc0(table->prefix_size + 1), table->prefix,
-                                     table->prefix_size),
-                              table->prefix_size + 1 };
-}
-
-static void send_table_note(struct connection *connection, const struct write_key *witness)
-{
-    const struct write *removal = write_oldest(witness);
-    Relation relation = try_relation_open(removal->relid, AccessShareLock);
-    struct departure departure = { .version = removal->version };
-    struct cairn_move note;
-    struct cairn_transaction transaction = { .moves = &note,
-                                             .move_count = 1,
-                                             .timeout_ms = connection->options.commit_timeout_ms };
-    struct cairn_outcome outcome;
-    int status;
-
-    if (relation == NULL) {
-        return;
-    }
-    note = key_note(table_note_key(table_describe(relation)), witness, &departure);
-    relation_close(relation, AccessShareLock);
-    status =
-        connection_transact(connection, &transaction, &(struct range_conditions){ 0 }, &outcome);
-    connection_rethrow(connection, NULL);
-    /* A user may have the right to write only a part of the table. */
-    if (status != 0 && status != CAIRN_DENIED && status != CAIRN_USAGE) {
-        connection_raise(connection, status == CAIRN_UNKNOWN_OUTCOME ? CAIRN_TIMEOUT : status,
-                         NULL);
-    }
-}
-
-static void announce_bulk_move(struct connection *connection)
-{
-    List *relids = NIL;
-
-    for (const struct write_key *key = write_buffer_first(connection->buffer); key != NULL;
-         key = key->next[0]) {
-        const struct write_key *origin = is_arrival(key) ? key->newest->origin : NULL;
-
-        if (origin != NULL && !list_member_oid(relids, write_oldest(origin)->relid)) {
-            relids = lappend_oid(relids, write_oldest(origin)->relid);
-            send_table_note(connection, origin);
-        }
-    }
-}
-
-static struct cairn_request follow_key(struct key_item key)
-{
-    return (struct cairn_request){ .verb = CAIRN_FOLLOW,
-                                   .key = key.bytes,
-                                   .key_size = key.size,
-                                   .id = key_note_id(key.bytes, key.size) };
-}
-
-/* The result has version 0 if there is no note. */
-static struct departure departure_of(const struct cairn_result *note)
-{
-    struct departure departure = { 0 };
-
-    if (note->status == 0 && note->meta.version == DEPARTURE_WORDS) {
-        memcpy(&departure, (const char *)note->value + note->value_size, sizeof departure);
-    }
-    return departure;
-}
-
-static bool is_committed_since(struct connection *connection, const struct cairn_result *note,
-                               const struct cairn_snapshot *snapshot)
-{
-    uint64 version = departure_of(note).version;
-    struct lookups *witness;
-
-    if (version == 0 || snapshot == NULL) {
-        return false;
-    }
-    witness = lookups_new(2);
-    witness->requests[0] = witness->requests[1] = (struct cairn_request){
-        .verb = CAIRN_GET_META, .key = note->value, .key_size = note->value_size
-    };
-    witness->requests[0].consistency = CAIRN_SNAPSHOT;
-    witness->requests[0].snapshot = snapshot;
-    witness->count = 2;
-    lookups_run(witness, connection);
-    return witness->results[0].status == 0 && witness->results[0].meta.version <= version &&
-           (witness->results[1].status != 0 || witness->results[1].meta.version > version);
-}
-
-bool move_find(struct connection *connection, const struct table *table,
-               const struct cairn_snapshot *snapshot, struct move_search *rows, int count)
-{
-    struct lookups *notes = lookups_new(count + 1);
-
-    for (int i = 0; i < count; i++) {
-        notes->requests[notes->count++] = follow_key(rows[i].key);
-    }
-    notes->requests[notes->count++] = follow_key(table_note_key(table));
-    connection_call_many(connection, notes->requests, notes->count, notes->results, true);
-    connection_rethrow(connection, NULL);
-    for (int i = 0; i <= count; i++) {
-        int status = notes->results[i].status;
-
-        /* A user may have the right to read only a part of the table. */
-        if (status != 0 && status != CAIRN_NOT_FOUND && status != CAIRN_DENIED) {
-            connection_raise(connection, status, NULL);
-        }
-    }
-    for (int i = 0; i < count; i++) {
-        const struct cairn_result *note = &notes->results[i];
-
-        rows[i].id = departure_of(note).id;
-        rows[i].new_key = departure_of(note).version >= rows[i].version
-                              ? (struct key_item){ (char *)note->value, (int)note->value_size }
-                              : (struct key_item){ 0 };
-    }
-    return is_committed_since(connection, &notes->results[count], snapshot);
-}
-
 /* --- Completing the writes */
 
 static void take_hard_link(struct connection *connection, struct write_key *key)
@@ -379,7 +225,6 @@ static void prepare_notes(struct write_key *key)
     if (!is_hard_link(origin)) {
         key->move->id = cairn_file_id(origin->bytes, origin->size, &origin->move->stored);
     }
-    key->move->noted = (struct departure){ write_oldest(origin)->version, key->move->id };
 }
 
 /* Resets the mode and flags that the put would inherit from the stored record (I2). An owner cannot
@@ -423,7 +268,7 @@ const struct write_key *move_prepare(struct connection *connection, uint64 *actu
     }
     look_up(connection);
     has_notes = cairn_generation_is_supported(connection->handle);
-    is_bulk = count > NOTED_MOVES_MAX || load_is_used(connection->buffer);
+    is_bulk = count > KEY_NOTES_MAX || load_is_used(connection->buffer);
     for (struct write_key *key = first; key != NULL; key = key->next[0]) {
         if (is_arrival(key) && !arrive(connection, key)) {
             *actual = key->newest->origin->move->stored.version;
@@ -435,9 +280,6 @@ const struct write_key *move_prepare(struct connection *connection, uint64 *actu
         if (key->move != NULL && key->newest->kind == WRITE_PUT) {
             cover_stored(key);
         }
-    }
-    if (has_notes && is_bulk) {
-        announce_bulk_move(connection);
     }
     return NULL;
 }
@@ -472,7 +314,7 @@ static bool leaves_note(const struct write_key *key)
 {
     struct cairn_entry from;
 
-    if (key->move == NULL || (key->move->id == 0 && key->move->noted.version == 0)) {
+    if (key->move == NULL || key->move->id == 0) {
         return false;
     }
     from = record_of(key->newest->origin);
@@ -492,19 +334,15 @@ void move_list(struct connection *connection, struct cairn_transaction *transact
     for (struct write_key *key = first; key != NULL; key = key->next[0]) {
         count += leaves_note(key);
     }
-    moves = MemoryContextAllocHuge(context, sizeof *moves * (2 * count + 1));
+    moves = MemoryContextAllocHuge(context, sizeof *moves * (count + 1));
     transaction->moves = moves;
     for (struct write_key *key = first; key != NULL; key = key->next[0]) {
         const struct write_key *origin = leaves_note(key) ? key->newest->origin : NULL;
 
-        if (origin != NULL && key->move->id != 0) {
+        if (origin != NULL) {
             struct cairn_entry from = record_of(origin);
 
             *moves++ = record_move_note(&from, key->bytes, key->size);
-        }
-        if (origin != NULL && key->move->noted.version != 0) {
-            *moves++ =
-                key_note((struct key_item){ origin->bytes, origin->size }, key, &key->move->noted);
         }
     }
     transaction->move_count = moves - transaction->moves;

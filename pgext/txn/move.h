@@ -2,7 +2,6 @@
 #ifndef PGEXT_MOVE_H
 #define PGEXT_MOVE_H
 
-#include "pgext/table/key_set.h"
 #include "pgext/txn/write_buffer.h"
 
 /* Fetches the attributes that rows with changed keys must keep. Call it before anything is sent.
@@ -11,7 +10,7 @@
 extern const struct write_key *move_prepare(struct connection *connection, uint64 *actual);
 /* Adds what move_prepare found to the request. key->move must be set. */
 extern void move_complete(const struct write_key *key, struct cairn_request *request);
-/* Lists the forwarding notes, which descriptors on mounts and waiting statements follow. */
+/* Lists the forwarding notes, which descriptors on mounts follow. */
 extern void move_list(struct connection *connection, struct cairn_transaction *transaction,
                       MemoryContext context);
 /* Returns true if a large value moves away from this key. The key's delete must then directly
@@ -20,19 +19,5 @@ extern bool move_is_left_by_large(const struct write_key *key);
 /* Call before a non-atomic commit. Raises feature_not_supported (0A000) if a large value or a hard
  * link moves, because applying half of that would damage the file. */
 extern void move_refuse_piecemeal(const struct connection *connection);
-
-/* A row that has changed or is gone since a statement read it. */
-struct move_search {
-    struct key_item key;
-    uint64 version;          /* that the statement read; not 0 */
-    struct key_item new_key; /* the result; its size is 0 if no move is known */
-    uint64 id;               /* the file id that the row has there, or 0 */
-};
-
-/* Finds the keys that other SQL transactions have given to the rows. Returns true if any of the rows
- * may have moved, because many rows of the table have since `snapshot`, which may be NULL. The
- * results belong to the current memory context. */
-extern bool move_find(struct connection *connection, const struct table *table,
-                      const struct cairn_snapshot *snapshot, struct move_search *rows, int count);
 
 #endif

@@ -64,6 +64,7 @@ struct reading {
     bool is_single; /* it reads one key once, and nothing else reads under its snapshot */
     const PlanState *sole_plan; /* of a query under whose snapshot nothing else reads; or NULL */
     bool fetches_all;
+    TimestampTz began_at;
     MemoryContextCallback callback;
 };
 
@@ -225,6 +226,7 @@ struct reading *reading_join(struct connection *connection, EState *estate, bool
         reading = MemoryContextAllocZero(estate->es_query_cxt, sizeof *reading);
         reading->estate = estate;
         reading->connection = connection;
+        reading->began_at = connection->options.isolation_downgrade ? GetCurrentTimestamp() : 0;
         reading->callback = (MemoryContextCallback){ .func = end, .arg = reading };
         connection->scans++;
         dlist_push_head(&readings, &reading->node);
@@ -309,6 +311,11 @@ const struct cairn_snapshot *reading_snapshot(struct reading *reading)
         share(reading);
     }
     return reading->snapshot;
+}
+
+TimestampTz reading_began_at(const struct reading *reading)
+{
+    return reading->began_at;
 }
 
 bool reading_sees_latest(const struct reading *reading)

@@ -23,6 +23,8 @@ extern void reading_check_parallel(const struct table *table);
 /* Returns the snapshot to read from, or NULL to read the latest data. Raises feature_not_supported
  * (0A000) if the cluster cannot provide the isolation level. */
 extern const struct cairn_snapshot *reading_snapshot(struct reading *reading);
+/* Returns when the statement began, if it has isolation 'downgrade'; otherwise 0. */
+extern TimestampTz reading_began_at(const struct reading *reading);
 /* Returns true if the next read will see every write that has been committed by now, because no
  * snapshot has been taken for it yet. */
 extern bool reading_sees_latest(const struct reading *reading);

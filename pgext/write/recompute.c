@@ -22,6 +22,7 @@
 #include "pgext/write/recompute.h"
 #include "pgext/plan/effects.h"
 #include "pgext/table/key_set.h"
+#include "pgext/txn/key_note.h"
 #include "pgext/txn/load.h"
 #include "pgext/txn/statement.h"
 #include "pgext/cluster/lookups.h"
@@ -30,6 +31,7 @@
 
 #include "access/relation.h"
 #include "access/sysattr.h"
+#include "access/xact.h"
 #include "catalog/pg_type.h"
 #include "executor/executor.h"
 #include "lib/stringinfo.h"
@@ -38,6 +40,7 @@
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/partcache.h"
+#include "utils/timestamp.h"
 
 enum {
     BATCH_KEYS = 1024,
@@ -319,6 +322,20 @@ static struct lookups *look_up(struct run *run, const List *keys, struct cairn_r
     return lookups;
 }
 
+/* Returns true if a row may have left one of the keys, so that the row there is another one (I2).
+ * Only an autocommit statement leaves rows unlocked. Its snapshot may have ended, so the clock must
+ * do. A time that is too early only makes the statement run again. */
+static bool may_have_moved(const List *keys)
+{
+    enum { CLOCK_ERROR_MS = 10 * 1000 };
+
+    return statement_commits_next() &&
+           key_note_any(
+               saved->connection, NULL,
+               TimestampTzPlusMilliseconds(GetCurrentTransactionStartTimestamp(), -CLOCK_ERROR_MS),
+               keys);
+}
+
 /* Takes the keys' writes out of the buffer. It also waits for their row locks, which a large
  * statement has not kept: another session may be the one that changes them. */
 static void withdraw_writes(struct run *run, const List *keys)
@@ -387,7 +404,7 @@ static bool sweep_batch(struct run *run, const List *keys)
         return true;
     }
     withdraw_writes(run, changed);
-    return write_rows(run, changed);
+    return !may_have_moved(changed) && write_rows(run, changed);
 }
 
 /* A failed commit names only one key, so this checks all that are not busy. */
@@ -420,6 +437,9 @@ static bool replace_writes(struct run *run, const struct write_key *changed)
         }
     }
     withdraw_writes(run, saved->busy);
+    if (may_have_moved(saved->busy)) {
+        return false;
+    }
     if (write_buffer_count(saved->connection->buffer) >= AHEAD_WRITES_MIN) {
         load_send_ahead(saved->connection);
     }

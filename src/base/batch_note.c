@@ -4,10 +4,17 @@
 #include "base/check.h"
 #include "base/file_id.h"
 
+enum { FORM_AT = 8, FORM_KEY_NOTE = 2 };
+
+static bool is_of_directory(const struct batch_note *note)
+{
+    return !note->is_key_note && key_is_directory(note->from);
+}
+
 size_t batch_note_size(const struct batch_note *note)
 {
     size_t size = note->ancestors.size + note->to.size;
-    return key_is_directory(note->from)
+    return is_of_directory(note)
                ? BATCH_DIRECTORY_NOTE_HEAD_BYTES + size + note->from.size + note->arrivals.size
                : BATCH_FILE_NOTE_HEAD_BYTES + size + note->source.size;
 }
@@ -26,9 +33,9 @@ struct batch_item batch_note_pack(const struct batch_note *note, uint8_t *room)
     CHECK(ancestors_are_sound(note->ancestors));
     struct span value = span_of(room, batch_note_size(note));
     put_u64(room, note->id);
-    if (!key_is_directory(note->from)) {
+    if (!is_of_directory(note)) {
         CHECK(note->to.size == 0 || note->source.size == 0);
-        room[8] = note->to.size == 0;
+        room[FORM_AT] = note->is_key_note ? FORM_KEY_NOTE : note->to.size == 0;
         put_u16(room + 9, (uint16_t)note->ancestors.size);
         uint8_t *at = pack_bytes(room + BATCH_FILE_NOTE_HEAD_BYTES, note->ancestors);
         pack_bytes(pack_bytes(at, note->to), note->source);
@@ -42,11 +49,31 @@ struct batch_item batch_note_pack(const struct batch_note *note, uint8_t *room)
     return (struct batch_item){ .kind = BATCH_DIRECTORY_NOTE, .value = value };
 }
 
+bool batch_is_key_note(const struct batch_item *item)
+{
+    return item->kind == BATCH_FILE_NOTE && item->value.size > BATCH_FILE_NOTE_HEAD_BYTES &&
+           item->value.data[FORM_AT] == FORM_KEY_NOTE;
+}
+
+static bool unpack_key_note(struct reader *reader, struct batch_note *out)
+{
+    out->is_key_note = reader_u8(reader) == FORM_KEY_NOTE;
+    out->ancestors = reader_span(reader, reader_u16(reader));
+    out->to = reader_span(reader, reader->left);
+    return !reader->bad && out->ancestors.size == 0 && out->from.size > 0 &&
+           out->from.size <= LIMIT_KEY_BYTES && out->to.size <= LIMIT_KEY_BYTES &&
+           (out->id == BATCH_KEY_NOTE_ID ||
+            (out->id == BATCH_RANGE_NOTE_ID && span_compare(out->from, out->to) <= 0));
+}
+
 bool batch_note_unpack(const struct batch_item *item, struct batch_note *out)
 {
     struct reader reader = reader_of(item->value);
     bool is_directory = item->kind == BATCH_DIRECTORY_NOTE;
     *out = (struct batch_note){ .id = reader_u64(&reader), .from = item->key };
+    if (batch_is_key_note(item)) {
+        return unpack_key_note(&reader, out);
+    }
     if (is_directory) {
         size_t from_size = reader_u16(&reader);
         size_t to_size = reader_u16(&reader);

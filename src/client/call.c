@@ -36,6 +36,7 @@
 #include "client/cache/cache.h"
 #include "client/file_access.h"
 #include "client/files/ticket_cache.h"
+#include "client/txn/key_notes.h"
 #include "client/write_session.h"
 #include "client/write_outcome.h"
 
@@ -63,15 +64,19 @@ static int request_check(const struct cairn_request *request)
         return ERR_VALUE_TOO_LARGE;
     }
     bool is_read = request->verb == CAIRN_GET || request->verb == CAIRN_GET_META;
+    bool asks_time = request->verb == CAIRN_FOLLOW && request->id == CAIRN_KEY_NOTE &&
+                     request->consistency == CAIRN_SNAPSHOT;
     bool is_patch = request->verb == CAIRN_PUT && request->condition == FILE_ACCESS_PATCH;
     if ((unsigned)request->verb > CAIRN_FOLLOW ||
         ((unsigned)request->condition > CAIRN_IF_ID && !is_patch) ||
         request->condition == CAIRN_IF_VALUE || !identity_is_sound(request) ||
         (request->verb == CAIRN_FOLLOW &&
-         (request->condition != CAIRN_ALWAYS || request->consistency != CAIRN_LINEARIZABLE)) ||
+         (request->condition != CAIRN_ALWAYS ||
+          (request->consistency != CAIRN_LINEARIZABLE && !asks_time))) ||
         (unsigned)request->consistency > CAIRN_SNAPSHOT || (unsigned)request->ack > CAIRN_ACK_ALL ||
         (is_read && request->max_staleness_ms && request->consistency < CAIRN_STALE) ||
-        (request->consistency == CAIRN_SNAPSHOT && (!request->snapshot || !is_read)) ||
+        (request->consistency == CAIRN_SNAPSHOT &&
+         (!request->snapshot || !(is_read || asks_time))) ||
         (is_read && request->condition != CAIRN_ALWAYS) ||
         (request->value_size && (!request->value || request->verb != CAIRN_PUT)) ||
         request->attributes.mask >= 2 * CAIRN_ATTR_TTL) {

@@ -1,6 +1,7 @@
 /* Requests on keys as they come in: judged, and taken apart into operations (verb_kv.c). A get in its usual form has a short way. */
 #include <stdio.h>
 
+#include "base/batch_note.h"
 #include "base/file_id.h"
 #include "base/internal_key.h"
 #include "base/name.h"
@@ -149,8 +150,10 @@ static bool uses_ids(const Operation *from)
 
 static int judge_follow(const Operation *from)
 {
+    bool asks_time =
+        from->consistency == CAIRN__V1__CONSISTENCY__SNAPSHOT && from->version == BATCH_KEY_NOTE_ID;
     bool is_sound = from->kind == CAIRN__V1__OPERATION__KIND__GET && !from->is_control &&
-                    from->consistency == CAIRN__V1__CONSISTENCY__LINEARIZABLE &&
+                    (from->consistency == CAIRN__V1__CONSISTENCY__LINEARIZABLE || asks_time) &&
                     ancestors_are_sound(span_of(from->ancestors.data, from->ancestors.len));
     return is_sound ? 0 : ERR_BAD_REQUEST;
 }

@@ -5,9 +5,11 @@
  * finds out by outcome->id. The caller frees an outcome's reads with cairn_outcome_free.
  * cairn_load_commit and cairn_load_abandon free the load whatever the result, and
  * cairn_snapshot_close frees the snapshot. */
+#include "base/hlc.h"
 #include "client/client_private.h"
 #include "client/core_private.h"
 #include "client/restorer.h"
+#include "client/txn/key_notes.h"
 #include "client/txn/txn_refusal.h"
 
 /* --- Transactions */
@@ -186,6 +188,16 @@ int cairn_load_check(struct cairn_load *load, const struct cairn_check *check)
 int cairn_load_range(struct cairn_load *load, const struct cairn_range *range)
 {
     return load_add(load, NULL, NULL, range);
+}
+
+int cairn_load_move(struct cairn_load *load, const struct cairn_move *move)
+{
+    return core_load_move(load->txn, move);
+}
+
+uint64_t cairn_key_note_time(uint64_t time_us)
+{
+    return hlc_from_us(time_us);
 }
 
 int cairn_load_flush(struct cairn_load *load)

@@ -3,7 +3,16 @@
 
 #include "base/batch_note.h"
 #include "client/core_private.h"
+#include "client/txn/key_notes.h"
 #include "client/txn/range.h"
+
+_Static_assert(CAIRN_KEY_NOTE == BATCH_KEY_NOTE_ID, "the nodes get the id as it is");
+_Static_assert(CAIRN_RANGE_NOTE == BATCH_RANGE_NOTE_ID, "the nodes get the id as it is");
+
+static bool is_key_note(const struct cairn_move *move)
+{
+    return move->id == CAIRN_KEY_NOTE || move->id == CAIRN_RANGE_NOTE;
+}
 
 /* Leaves a note at the old key, and removes the one that the file may have left at the new key. */
 static int pack_file(const struct batch_note *note, txn_moves_add *add, void *ctx)
@@ -11,6 +20,9 @@ static int pack_file(const struct batch_note *note, txn_moves_add *add, void *ct
     uint8_t room[BATCH_FILE_NOTE_HEAD_BYTES + ANCESTORS_MAX * ANCESTOR_BYTES + LIMIT_KEY_BYTES];
     struct batch_item item = batch_note_pack(note, room);
     int status = add(ctx, &item);
+    if (note->is_key_note) {
+        return status;
+    }
     struct batch_note arrival = { .id = note->id, .from = note->to, .source = note->from };
     item = batch_note_pack(&arrival, room);
     return status != 0 ? status : add(ctx, &item);
@@ -86,6 +98,10 @@ static int pack_move(struct core *core, const struct cairn_transaction *transact
     if (note.from.size > LIMIT_KEY_BYTES || note.to.size > LIMIT_KEY_BYTES) {
         return ERR_KEY_TOO_LONG;
     }
+    if (is_key_note(move)) {
+        note.is_key_note = true;
+        return pack_file(&note, add, ctx);
+    }
     if (note.id == 0 || note.from.size == 0 || note.to.size == 0 ||
         span_equal(note.from, note.to) ||
         key_is_directory(note.from) != key_is_directory(note.to)) {
@@ -111,7 +127,7 @@ int txn_moves_pack(struct core *core, const struct cairn_transaction *transactio
     for (size_t i = 0, directories = 0; i < transaction->move_count && status == 0; i++) {
         const struct cairn_move *move = &transaction->moves[i];
         status = pack_move(core, transaction, move, add, ctx, &text);
-        directories += key_is_directory(span_of(move->from, move->from_size));
+        directories += !is_key_note(move) && key_is_directory(span_of(move->from, move->from_size));
         if (directories > BATCH_DIRECTORY_NOTES_MAX) {
             text = "a transaction can move at most 256 directories";
             status = ERR_LIMIT;

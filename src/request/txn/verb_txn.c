@@ -126,6 +126,9 @@ static int judge_note(struct request *request, const struct batch_item *item)
     if (!batch_note_unpack(item, &note) || locate(request->host->groups->topology, item) == 0) {
         return ERR_BAD_REQUEST;
     }
+    if (note.is_key_note && request->host->groups->topology->feature_level < LEVEL_0_4) {
+        return ERR_UNAVAILABLE; /* its client has seen the level, so this node soon will */
+    }
     struct batch_item write = { .kind = BATCH_DELETE, .key = note.from };
     int status = request_judge_write(request, &write);
     write.key = note.to.size > 0 ? note.to : note.source;

@@ -16,10 +16,15 @@
  *       20    2 size of the ancestors
  *       22    … old key, new key, the new key's ancestors (base/file_id.h)
  *
+ * Key notes (docs/internals/key-notes.md) have further buckets, the last of which takes the ranges
+ * of bulk moves. Their token is their id, and F3 replaces F2 and the second half of F1.
+ *
  * Invariants
  *   F1  A bucket has 1 to NOTES_PER_BUCKET notes, and no two for the same old key and token.
  *   F2  Notes are dropped only when their bucket changes: those older than NOTE_LIFETIME_US, and
- *       the oldest if it is full. Readers ignore a note's age, because an old note is still true. */
+ *       the oldest if it is full. Readers ignore a note's age, because an old note is still true.
+ *   F3  A key note is never dropped. A full bucket merges its two oldest notes into a range note
+ *       that covers the old keys of both, and has the later time. */
 #include "store/files/store_notes.h"
 
 #include "base/batch_note.h"
@@ -41,7 +46,8 @@ struct note_change {
     struct blob *before, *after; /* owned; NULL: the bucket is empty */
 };
 
-_Static_assert((LIMIT_PARTITIONS_BASE + 1) * NOTE_BUCKETS <= UINT16_MAX, "a bucket's number fits");
+_Static_assert((LIMIT_PARTITIONS_BASE * 3 / 2 + 1) * NOTE_BUCKETS < UINT16_MAX,
+               "a bucket's number fits");
 
 /* A file leaves its note in one partition, but a directory in all. */
 static uint64_t file_buckets(const struct store_replica *replica)
@@ -53,6 +59,18 @@ static uint16_t bucket_of(const struct store_replica *replica, uint64_t token, b
 {
     uint64_t files = file_buckets(replica);
     return (uint16_t)(is_directory ? files + token % NOTE_BUCKETS : token % files);
+}
+
+static uint16_t key_bucket(const struct store_replica *replica, struct span key)
+{
+    uint64_t files = file_buckets(replica);
+    return (uint16_t)(files + NOTE_BUCKETS + file_id_token(key, BATCH_KEY_NOTE_ID) % (files / 2));
+}
+
+/* This is the last bucket. */
+static uint16_t range_bucket(const struct store_replica *replica)
+{
+    return (uint16_t)(file_buckets(replica) * 3 / 2 + NOTE_BUCKETS);
 }
 
 static struct span bucket_key(uint16_t bucket, uint8_t room[BUCKET_KEY_BYTES])
@@ -158,6 +176,40 @@ int store_notes_judge(struct store_replica *replica, struct span key, struct spa
     return rc == ERR_NOT_FOUND ? 0 : rc;
 }
 
+/* Returns the greatest old key that a key note covers. */
+static struct span last_covered(const struct note *note)
+{
+    return note->token == BATCH_RANGE_NOTE_ID ? note->to : note->from;
+}
+
+int store_notes_find_departure(struct store_replica *replica, struct span key, uint64_t since,
+                               struct store_departure *out, struct err *err)
+{
+    const uint16_t buckets[] = { range_bucket(replica), key_bucket(replica, key) };
+    int status = ERR_NOT_FOUND;
+    for (size_t i = 0; i < sizeof buckets / sizeof buckets[0]; i++) {
+        struct span notes;
+        struct note note;
+        int rc = bucket_read(replica, buckets[i], &notes, err);
+        if (rc != 0) {
+            return rc;
+        }
+        while (note_next(&notes, &note)) {
+            if (note.time <= since || span_compare(key, note.from) < 0 ||
+                span_compare(key, last_covered(&note)) > 0) {
+                continue;
+            }
+            if (note.token == BATCH_RANGE_NOTE_ID) {
+                *out = (struct store_departure){ .time = note.time };
+                return 0;
+            }
+            *out = (struct store_departure){ note.time, note.to }; /* until an older one follows */
+            status = 0;
+        }
+    }
+    return status;
+}
+
 /* --- Locking */
 
 static bool prefix_conflicts(const struct store_replica *replica, struct span prefix)
@@ -190,11 +242,31 @@ bool store_notes_conflict(const struct store_replica *replica, const struct batc
 struct edit {
     struct note note;
     bool is_directory;
+    bool is_key_note; /* it removes nothing */
 };
 
 static int refuse_starved(struct err *err)
 {
     return err_set(err, ERR_NO_MEMORY, "no memory for a forwarding note");
+}
+
+/* F3 */
+static void merge_into(struct note *note, const struct note *older)
+{
+    struct span last = last_covered(note);
+    note->to = span_compare(last, last_covered(older)) > 0 ? last : last_covered(older);
+    note->from = span_compare(note->from, older->from) < 0 ? note->from : older->from;
+    note->time = note->time > older->time ? note->time : older->time;
+    note->token = BATCH_RANGE_NOTE_ID;
+}
+
+static uint16_t edited_bucket(const struct store_replica *replica, const struct edit *edit)
+{
+    if (!edit->is_key_note) {
+        return bucket_of(replica, edit->note.token, edit->is_directory);
+    }
+    return edit->note.token == BATCH_RANGE_NOTE_ID ? range_bucket(replica)
+                                                   : key_bucket(replica, edit->note.from);
 }
 
 /* Lists what the bucket holds after the edit. Returns false if the edit changes nothing. */
@@ -206,6 +278,13 @@ static bool apply_edit(struct span notes, const struct edit *edit,
     *count = 0;
     if (is_change) {
         kept[(*count)++] = edit->note;
+    }
+    while (edit->is_key_note && note_next(&notes, &note)) {
+        if (*count < NOTES_PER_BUCKET) {
+            kept[(*count)++] = note;
+        } else {
+            merge_into(&kept[NOTES_PER_BUCKET - 1], &note);
+        }
     }
     while (note_next(&notes, &note)) {
         if (note.token == edit->note.token && span_has_prefix(note.from, edit->note.from)) {
@@ -245,7 +324,7 @@ static int plan_edit(struct store_replica *replica, struct note_plan *plan, cons
                      struct err *err)
 {
     struct mem_gate *gate = env_gate(replica->store->config.env, MEM_STORE);
-    uint16_t bucket = bucket_of(replica, edit->note.token, edit->is_directory);
+    uint16_t bucket = edited_bucket(replica, edit);
     struct note_change *change =
         plan->places[bucket] != 0 ? &plan->changes[plan->places[bucket] - 1] : NULL;
     struct span notes = change && change->after ? blob_span(change->after) : span_of(NULL, 0);
@@ -280,8 +359,9 @@ static int plan_item(struct store_replica *replica, struct note_plan *plan,
     bool is_sound = batch_note_unpack(item, &given);
     CHECK(is_sound); /* batch_next has checked it */
     struct edit edit = {
-        .note = { file_id_token(given.from, given.id), time, given.from, given.to,
-                  given.ancestors },
+        .note = { given.is_key_note ? given.id : file_id_token(given.from, given.id), time,
+                  given.from, given.to, given.ancestors },
+        .is_key_note = given.is_key_note,
         .is_directory = item->kind == BATCH_DIRECTORY_NOTE,
     };
     int rc = plan_edit(replica, plan, &edit, err);
@@ -299,7 +379,7 @@ int store_notes_plan(struct store_replica *replica, struct span items, uint64_t 
 {
     CHECK(!plan->places);
     plan->places = mem_try_zalloc(env_gate(replica->store->config.env, MEM_STORE),
-                                  sizeof *plan->places * (file_buckets(replica) + NOTE_BUCKETS));
+                                  sizeof *plan->places * (range_bucket(replica) + 1U));
     if (!plan->places) {
         return refuse_starved(err);
     }

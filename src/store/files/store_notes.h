@@ -27,6 +27,16 @@ struct store_note {
 int store_notes_follow(struct store_replica *replica, struct span key, uint64_t id,
                        struct span ancestors, struct store_note *out, struct err *err);
 
+struct store_departure {
+    uint64_t time;
+    struct span to; /* borrowed; empty if a row may have left for an unknown key */
+};
+
+/* Finds the first key note of `key` after the commit time `since`. ERR_NOT_FOUND proves that there
+ * has never been one. */
+int store_notes_find_departure(struct store_replica *replica, struct span key, uint64_t since,
+                               struct store_departure *out, struct err *err);
+
 /* Sets *status to ERR_MOVED if one of the key's ancestors has left a note, and otherwise to 0. */
 int store_notes_judge(struct store_replica *replica, struct span key, struct span ancestors,
                       int *status, struct err *err);

@@ -275,7 +275,7 @@ static bool renames_init(struct renames *renames, struct span items, struct mem_
     struct batch_item item;
     size_t capacity = 0;
     while (batch_next(&items, &item)) {
-        if (!batch_is_note(&item)) {
+        if (!batch_is_note(&item) || batch_is_key_note(&item)) {
             continue;
         }
         capacity = mem_try_grow(gate, &renames->notes, capacity, renames->count + 1,

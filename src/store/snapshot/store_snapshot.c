@@ -41,6 +41,7 @@ struct snapshot_part {
     struct overlay *saved;         /* NULL until a record is saved */
     struct expiry_table expired;   /* M5 */
     uint64_t applied;              /* the replica's applied index when the snapshot was opened */
+    uint64_t time;                 /* all writes that are applied after that have later times */
 };
 
 struct store_snapshot {
@@ -388,6 +389,17 @@ static bool note_expired(void *ctx, const struct expiry *expiry)
     return expiry->is_gone;
 }
 
+static uint64_t settled_time(const struct store_replica *replica)
+{
+    uint64_t time = replica->time;
+    LIST_FOR(link, &replica->txns->prepared)
+    {
+        const struct txn_prepared *prepared = container_of(link, struct txn_prepared, link);
+        time = prepared->time < time ? prepared->time : time;
+    }
+    return time;
+}
+
 struct store_snapshot *store_snapshot_open(struct store_replica *const *replicas, size_t count)
 {
     struct store *store = replicas[0]->store;
@@ -410,6 +422,7 @@ struct store_snapshot *store_snapshot_open(struct store_replica *const *replicas
     for (size_t i = 0; i < count; i++) {
         snapshot->parts[i].snapshot = snapshot;
         snapshot->parts[i].applied = replicas[i]->applied;
+        snapshot->parts[i].time = settled_time(replicas[i]);
         list_append(&replicas[i]->moments, &snapshot->parts[i].link);
     }
     list_append(&store->moments, &snapshot->link);
@@ -480,7 +493,7 @@ static struct snapshot_part *find_part(struct store_snapshot *snapshot,
     return NULL;
 }
 
-int store_snapshot_get(struct store_snapshot *snapshot, struct store_replica *replica,
+static int get_undated(struct store_snapshot *snapshot, struct store_replica *replica,
                        struct span key, struct record *out, struct err *err)
 {
     struct snapshot_part *part = find_part(snapshot, replica, err);
@@ -497,11 +510,32 @@ int store_snapshot_get(struct store_snapshot *snapshot, struct store_replica *re
         }
         if (node) {
             overlay_record(node, out);
-            record_show(out);
             return 0;
         }
     }
-    return store_get(replica, key, out, err);
+    return store_get_undated(replica, key, out, err);
+}
+
+int store_snapshot_get(struct store_snapshot *snapshot, struct store_replica *replica,
+                       struct span key, struct record *out, struct err *err)
+{
+    int rc = get_undated(snapshot, replica, key, out, err);
+    if (rc == 0) {
+        record_show(out);
+    }
+    return rc;
+}
+
+int store_snapshot_time(struct store_snapshot *snapshot, struct store_replica *replica,
+                        struct span key, uint64_t *time, struct err *err)
+{
+    const struct snapshot_part *part = find_part(snapshot, replica, err);
+    struct record record = { 0 };
+    int rc = part ? get_undated(snapshot, replica, key, &record, err) : ERR_SNAPSHOT_LOST;
+    if (rc == 0) {
+        *time = record.time > part->time ? record.time : part->time;
+    }
+    return rc;
 }
 
 bool store_snapshots_have_saved(struct store_replica *replica, struct span key,

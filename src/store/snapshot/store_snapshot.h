@@ -38,6 +38,10 @@ bool store_snapshot_is_settled(const struct store_snapshot *snapshot,
  * replica. */
 int store_snapshot_get(struct store_snapshot *snapshot, struct store_replica *replica,
                        struct span key, struct record *out, struct err *err);
+/* Sets *time to a commit time that separates the snapshot's record of the key from all later
+ * changes of that key, and that is close to the snapshot's own. Errors are as above. */
+int store_snapshot_time(struct store_snapshot *snapshot, struct store_replica *replica,
+                        struct span key, uint64_t *time, struct err *err);
 /* Whether `matches` is true of any old record of the key that the replica's snapshots have saved. */
 bool store_snapshots_have_saved(struct store_replica *replica, struct span key,
                                 bool (*matches)(const void *arg, const struct record *record),

@@ -147,6 +147,7 @@ static void add_note(struct buf *items, uint64_t id, const char *from, const cha
 {
     uint8_t room[BATCH_DIRECTORY_NOTE_HEAD_BYTES + 2 * KEY_BYTES];
     struct batch_note note = { .id = id, .from = span_of_string(from), .to = span_of_string(to) };
+    note.is_key_note = id == BATCH_KEY_NOTE_ID || id == BATCH_RANGE_NOTE_ID;
     struct batch_item item = batch_note_pack(&note, room);
     uint32_t group = 1;
     item.key = item.kind == BATCH_DIRECTORY_NOTE ? span_of(&group, sizeof group) : item.key;
@@ -336,6 +337,42 @@ static void renames_of_files_evict_no_directory(void **state)
     assert_true(has_note(fixture, 7, "a/", "b/"));
 }
 
+/* `to` is "" for an unknown key, and NULL if no row has left. */
+static void assert_departure(struct fixture *fixture, const char *key, uint64_t since,
+                             const char *to)
+{
+    struct store_departure found;
+    int rc = store_notes_find_departure(fixture->replica, span_of_string(key), since, &found, NULL);
+    assert_int_equal(rc, to ? 0 : ERR_NOT_FOUND);
+    assert_true(!to || span_equal(found.to, span_of_string(to)));
+    store_turn_end(fixture->store);
+}
+
+static void key_notes_are_merged_and_never_dropped(void **state)
+{
+    struct fixture *fixture = *state;
+    enum { COUNT = NOTES_PER_BUCKET + 2, MERGED = 3 };
+    static const char *const keys[COUNT] = { "c", "e", "b", "k", "l", "m", "n", "o", "p", "q/" };
+    uint64_t before[COUNT];
+    for (int i = 0; i < COUNT; i++) {
+        before[i] = store_replica_time(fixture->replica);
+        leave_note(fixture, BATCH_KEY_NOTE_ID, "z/", keys[i]);
+        leave_note(fixture, BATCH_RANGE_NOTE_ID, keys[i], keys[i]);
+        fixture->time += hlc_from_us(2 * NOTE_LIFETIME_US);
+    }
+    fixture_flush(fixture);
+    fixture_reopen(fixture);
+    for (int i = 0; i < COUNT; i++) {
+        assert_departure(fixture, "z/", before[i], i < MERGED ? "" : keys[i]);
+        assert_departure(fixture, keys[i], before[i], "");
+    }
+    assert_departure(fixture, "a", 0, NULL);
+    assert_departure(fixture, "f", 0, NULL);
+    assert_departure(fixture, "c", before[MERGED], NULL);
+    assert_departure(fixture, "z/", store_replica_time(fixture->replica), NULL);
+    assert_int_equal(fixture_scrub(fixture, 1 << 20), 0);
+}
+
 static void malformed_notes_are_refused(void **state)
 {
     static const char *const keys[][2] = {
@@ -365,6 +402,7 @@ int main(void)
                                         teardown),
         cmocka_unit_test_setup_teardown(one_partition_keeps_the_notes_of_sixteen, setup, teardown),
         cmocka_unit_test_setup_teardown(renames_of_files_evict_no_directory, setup, teardown),
+        cmocka_unit_test_setup_teardown(key_notes_are_merged_and_never_dropped, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
