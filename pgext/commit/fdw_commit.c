@@ -17,6 +17,7 @@
 #include "pgext/lock/cluster_lock.h"
 #include "pgext/lock/key_lock.h"
 #include "pgext/txn/load.h"
+#include "pgext/write/fdw_modify.h"
 #include "pgext/write/recompute.h"
 #include "pgext/txn/serial.h"
 #include "pgext/publish/table_copy.h"
@@ -324,6 +325,15 @@ static bool remedy(struct commit *commit, enum commit_step step)
     }
 }
 
+static bool lock_truncated(struct commit_attempts *attempts)
+{
+    TimestampTz start = GetCurrentTimestamp();
+    bool has_locked = truncate_lock_rows();
+
+    attempts->deadline += GetCurrentTimestamp() - start;
+    return has_locked;
+}
+
 /* Looks up the version for the message about a conflict. */
 static void find_actual(struct commit *commit)
 {
@@ -416,7 +426,7 @@ bool commit_run(struct commit_attempts *attempts)
         case STEP_RECOMPUTE:
             CHECK(commit.applied == 0);
             CHECK_FOR_INTERRUPTS();
-            if (recompute_writes(result->key)) {
+            if (lock_truncated(attempts) || recompute_writes(result->key)) {
                 begin(&commit, attempts);
             }
             break;

@@ -17,4 +17,8 @@ extern void modify_init(FdwRoutine *routine);
 extern void direct_init(FdwRoutine *routine);
 extern void truncate_init(FdwRoutine *routine);
 
+/* Call when a commit has found a changed row. If a TRUNCATE has left its locks to that commit, this
+ * takes them, completes its deletes, makes them unconditional, and returns true. */
+extern bool truncate_lock_rows(void);
+
 #endif

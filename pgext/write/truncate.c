@@ -5,16 +5,21 @@
  * the transaction's write buffer like all other writes, so ROLLBACK undoes them.
  *
  * truncate_init installs the callback that PostgreSQL calls. It scans the table's keys and buffers
- * one delete for each row. Until a row is locked, another server can give it a new key, so the scan
- * is repeated once the locks are held. A row that another client adds after the last scan survives.
+ * one delete for each row. A row that another client adds after the last scan survives.
  * It raises an error if the table is not updatable, a scan fails, or the deletes exceed the server's
- * write_bytes_max. */
+ * write_bytes_max.
+ *
+ * I1: No row escapes by a change of its key. The last scan reads a snapshot, and each row in it was
+ *     locked before that, or has kept its key until it was locked, or is deleted on condition of its
+ *     version. */
 #include "pgext/cairn_fdw.h"
 #include "pgext/cluster/connection.h"
 #include "pgext/lock/cluster_lock.h"
 #include "pgext/write/fdw_modify.h"
 #include "pgext/table/key_set.h"
 #include "pgext/table/option.h"
+#include "pgext/txn/key_note.h"
+#include "pgext/txn/load.h"
 #include "pgext/txn/statement.h"
 #include "pgext/publish/table_copy.h"
 #include "pgext/row/row.h"
@@ -28,9 +33,12 @@
 #include "rewrite/rewriteHandler.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
+#include "utils/snapmgr.h"
+#include "utils/timestamp.h"
 
 enum {
     RESCANS_MAX = 3,         /* other clients may keep adding rows */
+    SCANS_MAX = 8,           /* or keep changing keys */
     LOCKED_ROWS_MAX = 65536, /* if the commit follows at once, more rows are left unlocked */
 };
 
@@ -42,9 +50,16 @@ struct truncation {
     TupleTableSlot *slot;
     bool *wanted; /* no column */
     struct oddities oddities;
-    uint64 rows;
-    MemoryContext context; /* reset for each key */
+    struct key_set set;
+    struct cairn_snapshot *snapshot; /* during a scan; NULL if there is none */
+    List *found;                     /* the write keys that the last scan has added */
+    MemoryContext memory;            /* holds all of this */
+    MemoryContext context;           /* reset for each key */
+    MemoryContextCallback callback;
 };
+
+/* The truncation that has left its locks to the commit, or NULL. */
+static struct truncation *unlocked;
 
 /* Deletes the key if it is a row. `own` is the transaction's write of the key, or NULL. */
 static void delete_row(struct truncation *truncation, struct stored_row row,
@@ -70,7 +85,9 @@ static void delete_row(struct truncation *truncation, struct stored_row row,
         truncation->request.key = row.key;
         truncation->request.key_size = row.key_size;
         write_buffer_add(truncation->connection, &truncation->request);
-        truncation->rows++;
+        MemoryContextSwitchTo(truncation->memory);
+        truncation->found =
+            lappend(truncation->found, write_buffer_top(truncation->connection->buffer)->key);
     }
     MemoryContextSwitchTo(old);
     MemoryContextReset(truncation->context);
@@ -98,6 +115,10 @@ static void delete_stored(struct truncation *truncation, const struct key_range 
                                           .to = range->to.data,
                                           .to_size = range->to.len,
                                           .page_entries = FETCH_SIZE_MAX,
+                                          .consistency = truncation->snapshot != NULL
+                                                             ? CAIRN_SNAPSHOT
+                                                             : CAIRN_LINEARIZABLE,
+                                          .snapshot = truncation->snapshot,
                                           .meta_only = !truncation->table->skips_values };
     struct cairn_scan *volatile scan = connection_scan_open(connection, &options);
     struct cairn_entry entry;
@@ -118,6 +139,8 @@ static void delete_stored(struct truncation *truncation, const struct key_range 
                                           .value_size = (int)entry.value_size,
                                           .size = entry.meta.size };
 
+                truncation->request.version =
+                    truncation->request.condition == CAIRN_IF_VERSION ? entry.meta.version : 0;
                 delete_row(truncation, row, NULL);
             }
         }
@@ -130,46 +153,150 @@ static void delete_stored(struct truncation *truncation, const struct key_range 
     PG_END_TRY();
 }
 
-static void truncate_table(Relation relation, bool commits_next)
+/* Scans the table once. Returns true if it has found further rows. With `traces`, it locks them, and
+ * returns true only if one may have left its key before that. */
+static bool scan_table(struct truncation *truncation, bool traces)
 {
+    struct connection *connection = truncation->connection;
+    TimestampTz began_at = GetCurrentTimestamp();
+    volatile bool has_more = false;
+
+    truncation->found = NIL;
+    if (!connection->options.isolation_downgrade && !connection->options.has_local_locks) {
+        int status = connection_snapshot_open(connection, &truncation->snapshot);
+
+        if (status != 0 && status != CAIRN_UNSUPPORTED) {
+            connection_raise(connection, status, NULL);
+        }
+    }
+    PG_TRY();
+    {
+        delete_stored(truncation, &truncation->set.ranges[0]);
+        has_more = truncation->found != NIL;
+        if (traces) {
+            cluster_lock_acquire_deferred();
+            has_more = key_note_any(connection, truncation->snapshot, began_at, truncation->found);
+        }
+    }
+    PG_FINALLY();
+    {
+        if (truncation->snapshot != NULL) {
+            connection_snapshot_close(connection, truncation->snapshot);
+            truncation->snapshot = NULL;
+        }
+    }
+    PG_END_TRY();
+    return has_more;
+}
+
+static void drop_conditions(struct truncation *truncation)
+{
+    ListCell *cell;
+
+    truncation->request.condition = CAIRN_ALWAYS;
+    foreach (cell, truncation->found) {
+        struct write *write = write_oldest(lfirst(cell));
+
+        write->condition = CAIRN_ALWAYS;
+        write->version = 0;
+    }
+    load_spoil(*write_buffer_load(truncation->connection->buffer));
+}
+
+/* Locks the rows of the first scan, scans until I1 holds, and frees the truncation. */
+static void finish(struct truncation *truncation)
+{
+    bool has_more = truncation->found != NIL && !truncation->connection->options.has_local_locks;
+
+    if (truncation->request.condition == CAIRN_IF_VERSION) {
+        drop_conditions(truncation);
+    }
+    for (int scans = 1; has_more; scans++) {
+        if (scans == SCANS_MAX) {
+            ereport(ERROR, (errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+                            errmsg("could not serialize access due to concurrent change of a key"),
+                            errdetail("Other transactions keep changing keys of foreign table "
+                                      "\"%s\".",
+                                      truncation->table->name),
+                            errhint("Retry the transaction.")));
+        }
+        cluster_lock_acquire_deferred();
+        has_more = scan_table(truncation, scans >= RESCANS_MAX);
+    }
+    MemoryContextDelete(truncation->memory);
+}
+
+bool truncate_lock_rows(void)
+{
+    if (unlocked == NULL) {
+        return false;
+    }
+    PushActiveSnapshot(GetTransactionSnapshot()); /* for the constraints of domains */
+    finish(unlocked);
+    PopActiveSnapshot();
+    return true;
+}
+
+static void forget(void *truncation)
+{
+    unlocked = unlocked != truncation ? unlocked : NULL;
+}
+
+static struct truncation *truncation_new(Relation relation)
+{
+    MemoryContext memory =
+        AllocSetContextCreate(CurTransactionContext, "cairn_fdw truncate", ALLOCSET_DEFAULT_SIZES);
+    MemoryContext old = MemoryContextSwitchTo(memory);
     struct table *table = table_describe(relation);
-    struct truncation truncation = {
+    struct truncation *truncation = palloc(sizeof *truncation);
+
+    *truncation = (struct truncation){
         .table = table,
         .connection = connection_get(table->server_id, GetUserId()),
         .request = { .kind = WRITE_DELETE,
                      .cid = GetCurrentCommandId(true),
                      .condition = CAIRN_ALWAYS,
                      .relid = table->relid },
-        .slot = MakeSingleTupleTableSlot(RelationGetDescr(relation), &TTSOpsVirtual),
+        .slot = MakeSingleTupleTableSlot(CreateTupleDescCopyConstr(RelationGetDescr(relation)),
+                                         &TTSOpsVirtual),
         .wanted = palloc0(sizeof(bool) * table->column_count),
-        .oddities = { .context = CurrentMemoryContext },
-        .context = AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw truncated key",
-                                         ALLOCSET_SMALL_SIZES),
+        .oddities = { .context = memory },
+        .memory = memory,
+        .context = AllocSetContextCreate(memory, "cairn_fdw truncated key", ALLOCSET_SMALL_SIZES),
+        .callback = { .func = forget, .arg = truncation },
     };
-    struct key_set set;
+    MemoryContextRegisterResetCallback(memory, &truncation->callback);
+    key_set_make(table, NULL, 0, &truncation->set);
+    MemoryContextSwitchTo(old);
+    return truncation;
+}
+
+static void truncate_table(Relation relation, bool commits_next)
+{
+    struct truncation *truncation = truncation_new(relation);
+    struct table *table = truncation->table;
+    bool may_defer = commits_next && !truncation->connection->options.has_local_locks;
 
     if (!table->updatable) {
         ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
                         errmsg("foreign table \"%s\" does not allow truncates", table->name)));
     }
     modify_check_allowed(table);
-    write_buffer_get(truncation.connection); /* so that COMMIT checks even a table without rows */
-    table_copy_begin_write(truncation.connection, table, NULL, NULL, CMD_DELETE);
+    write_buffer_get(truncation->connection); /* so that COMMIT checks even a table without rows */
+    table_copy_begin_write(truncation->connection, table, NULL, NULL, CMD_DELETE);
     if (table->on_invalid == INVALID_IS_ERROR) { /* an invalid key stays, and stops nothing */
         table->on_invalid = INVALID_DEFAULT;
     }
+    truncate_lock_rows();
     cluster_lock_acquire_deferred(); /* the holders of an earlier table's rows may add rows here */
-    key_set_make(table, NULL, 0, &set);
-    delete_own(&truncation, &set.ranges[0]);
-    delete_stored(&truncation, &set.ranges[0]);
-    if (!truncation.connection->options.has_local_locks &&
-        (!commits_next || truncation.rows <= LOCKED_ROWS_MAX)) {
-        for (int i = 0; i < RESCANS_MAX && (cluster_lock_acquire_deferred() || i == 0); i++) {
-            delete_stored(&truncation, &set.ranges[0]);
-        }
+    delete_own(truncation, &truncation->set.ranges[0]);
+    truncation->request.condition = may_defer ? CAIRN_IF_VERSION : CAIRN_ALWAYS;
+    scan_table(truncation, false);
+    if (may_defer && list_length(truncation->found) > LOCKED_ROWS_MAX) {
+        unlocked = truncation;
+    } else {
+        finish(truncation);
     }
-    ExecDropSingleTupleTableSlot(truncation.slot);
-    MemoryContextDelete(truncation.context);
 }
 
 static bool calls_nextval(Node *node, void *arg)
