@@ -96,6 +96,7 @@
  *   rescan_cache.c      scans that run for each row of another table read once
  *   read_set.c          what was read of the rows that a statement changes or locks
  *   row_lock.c          locks those rows and reads them again; SELECT … FOR UPDATE
+ *   unconfirmed.c       checks that an error does not come from an outdated row
  *   fdw_changes.c       cairn_changes
  *
  * write/, tested by sql/regress

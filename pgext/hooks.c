@@ -53,6 +53,7 @@
 #include "pgext/plan/unique.h"
 #include "pgext/plan/upsert.h"
 #include "pgext/scan/lookahead.h"
+#include "pgext/scan/unconfirmed.h"
 #include "pgext/schema/alter.h"
 #include "pgext/schema/sequence.h"
 #include "pgext/commit/attempt_view.h"
@@ -136,6 +137,7 @@ static void on_join_paths(PlannerInfo *root, RelOptInfo *joinrel, RelOptInfo *ou
 
 static void on_executor_start(QueryDesc *query, int flags)
 {
+    unconfirmed_forget(query->plannedstmt);
     next.start(query, flags);
     as_of_statement_start(query->estate);
     reading_statement_start(query);
@@ -157,7 +159,7 @@ static void install_check_privileges(void)
     }
 }
 
-static void on_executor_run(COMPAT_RUN_PARAMETERS)
+static void run(COMPAT_RUN_PARAMETERS)
 {
     reading_statement_run(query, count);
     cluster_lock_renew();
@@ -176,6 +178,23 @@ static void on_executor_run(COMPAT_RUN_PARAMETERS)
     }
 }
 
+static void on_executor_run(COMPAT_RUN_PARAMETERS)
+{
+    ErrorContextCallback *volatile callbacks = error_context_stack;
+
+    PG_TRY();
+    {
+        run(COMPAT_RUN_ARGUMENTS);
+        callbacks = error_context_stack;
+    }
+    PG_CATCH();
+    {
+        unconfirmed_rethrow(query->plannedstmt);
+    }
+    PG_END_TRY();
+    error_context_stack = callbacks; /* keeps the one that a commit has added (commit_order.c) */
+}
+
 static void on_executor_finish(QueryDesc *query)
 {
     if (!query->estate->es_finished) { /* repeat_run_and_commit finishes it before the commit */
@@ -186,7 +205,15 @@ static void on_executor_finish(QueryDesc *query)
 static void on_executor_end(QueryDesc *query)
 {
     reading_statement_end(query);
-    next.end(query);
+    PG_TRY();
+    {
+        next.end(query); /* looks for duplicates */
+    }
+    PG_CATCH();
+    {
+        unconfirmed_rethrow(query->plannedstmt);
+    }
+    PG_END_TRY();
     register_commit_first();
 }
 

@@ -33,6 +33,7 @@
 #include "pgext/txn/statement.h"
 #include "pgext/row/row.h"
 #include "pgext/scan/row_lock.h"
+#include "pgext/scan/unconfirmed.h"
 #include "pgext/row/segment.h"
 #include "pgext/txn/serial.h"
 #include "pgext/txn/write_buffer.h"
@@ -183,7 +184,7 @@ static bool judges_rows(Relation relation, const struct table *table)
 
 /* Does the statement do nothing but change the one row that this scan reads by its key? That row
  * may then be outdated, because COMMIT checks its version. Nothing would check a row that was
- * skipped, returned to the client, or refused with an error. */
+ * skipped or returned to the client. unconfirmed.c checks one that causes an error. */
 static bool is_of_change_alone(ForeignScanState *node, const struct scan_state *state)
 {
     const Plan *plan = node->ss.ps.plan;
@@ -585,6 +586,7 @@ static void fetch_one(struct scan_state *state)
         request->consistency = CAIRN_LEASE;
         if (connection_call(state->connection, request, result) == 0 &&
             (result->meta.attributes.flags & CAIRN_FLAG_DIRECTORY) == 0) {
+            unconfirmed_note(state, request->key, request->key_size, result->meta.version);
             return;
         }
         cairn_result_free(result);

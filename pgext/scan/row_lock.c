@@ -26,6 +26,7 @@
 #include "pgext/cluster/lookups.h"
 #include "pgext/row/segment.h"
 #include "pgext/scan/scan_state.h"
+#include "pgext/scan/unconfirmed.h"
 #include "pgext/txn/key_note.h"
 #include "pgext/unique/unique_check.h"
 
@@ -232,6 +233,7 @@ static void settle(struct read_row *row, const struct lookups *lookups, int inde
         struct stored_row newer = lookups_row(lookups, index);
 
         read_set_replace(row, &newer);
+        unconfirmed_note(row->scan, row->key, row->key_size, row->version);
         row->state = READ_CHANGED;
     } else {
         give_up_lock(row);

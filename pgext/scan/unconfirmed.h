@@ -1,0 +1,19 @@
+/* unconfirmed.h: keeps an outdated row from causing a false error.
+ *
+ * A simple UPDATE or DELETE by key reads its row from a primary that may be deposed. COMMIT checks
+ * the row's version, but a statement that fails never gets there. So the error path checks it. */
+#ifndef PGEXT_UNCONFIRMED_H
+#define PGEXT_UNCONFIRMED_H
+
+#include "pgext/scan/scan_state.h"
+
+/* Records the version on which the statement works, if the scan has is_checked. */
+extern void unconfirmed_note(const struct scan_state *scan, const void *key, size_t key_size,
+                             uint64 version);
+/* Call when the statement starts. */
+extern void unconfirmed_forget(const PlannedStmt *plan);
+/* Call in PG_CATCH. If the error is about data and the statement's row is outdated, this raises
+ * serialization_failure (40001) instead. If no majority answers, it raises that failure. */
+extern void unconfirmed_rethrow(const PlannedStmt *plan);
+
+#endif
