@@ -63,9 +63,8 @@ static int known_result(const struct description *description, bool is_close)
     if (description->is_stale) {
         return ESTALE;
     }
-    /* fsync may come through any descriptor, but only a writer's finishes a draft. */
-    bool may_store = description_may_store(description) ||
-                     (!is_close && (description->can_write || data->role != DATA_DRAFT));
+    /* fsync may come through any descriptor. Only its writer's processes have one of a draft. */
+    bool may_store = !is_close || description_may_store(description);
     return data_needs_commit(data) && may_store ? -1 : data->lost_error;
 }
 

@@ -58,6 +58,16 @@ for my $kind (@kinds) {
     }
 }
 
+# As in a script that begins with `exec >report`, and ends with `sync report`.
+for my $kind (@kinds) {
+    make_file("$kind-report");
+    my $file = opened("$kind-report", O_WRONLY | O_TRUNC, 'new');
+    is(system('sync', "$H/$kind-report"), 0,     "$kind: a writer's child syncs the file by name");
+    is(read_bytes("$T/$kind-report"),     'new', "$kind: which stores the rewrite");
+    syswrite $file, 'er' and close $file or die "write: $!";
+    is(read_bytes("$T/$kind-report"), 'newer', "$kind: the writer can continue");
+}
+
 make_file('sparse');
 my $sparse = opened('sparse', O_WRONLY | O_TRUNC, 'new');
 is(error_of(sub { truncate $sparse, 1 << 31 }), 'EFBIG', 'a rewrite cannot get its size');
