@@ -31,9 +31,10 @@ struct mount {
     struct cache *cache;
     struct past *past;
     struct notifier *notifier;
-    struct notify *notify; /* this and the next two are NULL without `-o notify` */
+    struct notify *notify; /* this and the next three are NULL without `-o notify` */
     void (*note_own)(struct mount *mount, const struct own_change *change);
     bool (*begin_move)(struct mount *mount, const struct knode *directory, pid_t thread);
+    bool (*awaits_event)(struct mount *mount, const struct knode *knode);
     struct list revocations;   /* inode/revoke.c: in progress, with their waiters, oldest first */
     struct locks *locks;       /* NULL: nobody has locked anything yet */
     struct list ownerships;    /* shm/ownership.c */

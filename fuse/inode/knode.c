@@ -61,6 +61,7 @@ struct knode *knode_new(struct mount *mount, struct inode *inode)
     knode->number = ++mount->knodes.last_number;
     knode->inode = inode;
     knode->turn = inode->turn;
+    knode->made_us = clock_now_us();
     list_init(&knode->dentries);
     list_init(&knode->descriptions);
     list_append(&inode->knodes, &knode->sibling);

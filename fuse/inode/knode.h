@@ -18,6 +18,7 @@ struct knode {
     struct list dentries; /* struct dentry */
     /* The reply that returned it last: the directory's knode, the name, and the inode's turn. */
     uint64_t parent, name_hash, turn, returned_us;
+    uint64_t made_us;
     uint64_t attributes_until_us; /* the kernel may cache them until then; 0: it does not */
     uint64_t timed_until_us;      /* the latest timeout of a name, even if revoked; 0: none */
     uint64_t untimed_until_us;    /* it gets no entry timeout until then */

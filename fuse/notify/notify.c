@@ -22,6 +22,7 @@ void notify_init(struct mount *mount, const char *directory)
     mount->notify = notify;
     mount->note_own = own_note;
     mount->begin_move = move_begin;
+    mount->awaits_event = arrival_is_pending;
 }
 
 int notify_start_status(const struct mount *mount)

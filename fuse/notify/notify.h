@@ -1,5 +1,5 @@
 /* `-o notify`: inotify events for changes that this kernel has not made. This header is all that the
- * rest of the mount sees of this directory, apart from the two hooks in struct mount.
+ * rest of the mount sees of this directory, apart from the hooks in struct mount.
  *
  * The kernel raises events only for local system calls. So a child process repeats each change as a
  * system call, which the mount answers from memory. docs/internals/notify.md has the rules. */

@@ -259,6 +259,14 @@ static bool has_left(const struct notify *notify)
     return name->parent != NULL && find_parent(notify, name) == NULL;
 }
 
+/* A recursive watcher adds a watch only on IN_CREATE, so a directory needs that event even if a
+ * local process has found it first. One that has come along with another is found through that. */
+static bool needs_create(const struct notify *notify)
+{
+    const struct inode *inode = deliver_inode(notify, notify->delivery.name);
+    return notify->delivery.is_directory && (inode == NULL || !has_come_along(inode));
+}
+
 void deliver_note_told(struct notify *notify, enum notifier_event event)
 {
     const struct delivery *delivery = &notify->delivery;
@@ -291,6 +299,10 @@ static void raised(void *arg, int error)
     }
     error = error == ETXTBSY ? 0 : error;
     bool is_known = step->event == NOTIFIER_CREATE && error == EEXIST;
+    if (is_known && !step->may_detach && needs_create(notify)) {
+        step->may_detach = true;
+        return;
+    }
     if (error != 0 && !is_known && !is_final(error) && ++delivery->attempts < ATTEMPTS_MAX) {
         delivery->due_us = delivery->attempts > 1 ? clock_now_us() + POLL_US : 0;
         return;
@@ -309,7 +321,7 @@ static void raised(void *arg, int error)
     }
     delivery->attempts = 0;
     if (step->event == NOTIFIER_CREATE && error != 0 && delivery->is_directory) {
-        step->event = NOTIFIER_MODIFY;
+        *step = (struct step){ .event = NOTIFIER_MODIFY };
     } else {
         delivery->next_step++;
     }
@@ -325,6 +337,7 @@ static void raise_next(struct notify *notify)
         .is_directory = delivery->is_directory,
         .needs_lookup =
             step->needs_stand_in || step->knode != 0 || follows_other || delivery->attempts > 0,
+        .may_detach = step->may_detach,
         .device = notify->mount->device,
     };
     if (move_holds_call(notify)) {

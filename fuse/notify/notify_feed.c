@@ -59,6 +59,13 @@ static void note_write(struct notify *notify, struct tree_name *name,
 
 /* --- The directory's keys */
 
+bool feed_covers(const struct notify *notify, const struct mapping_path *path)
+{
+    const struct mapping_path *watched = &notify->directory;
+    return path->size >= watched->size && memcmp(path->text, watched->text, watched->size) == 0 &&
+           (watched->size == 0 || path->size == watched->size || path->text[watched->size] == '/');
+}
+
 static bool is_hidden(const struct notify *notify, struct span key)
 {
     return notify->prefix.key_size == 0 &&

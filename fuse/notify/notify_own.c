@@ -5,8 +5,6 @@
  * that the mount never learns, costs a second event, and never hides another client's change. */
 #include "notify_private.h"
 
-#include <string.h>
-
 #include "base/hash.h"
 
 uint64_t own_stamp(struct span key, uint64_t version)
@@ -38,13 +36,11 @@ bool own_was_removed(const struct notify *notify, const struct mapping_path *pat
 
 static void note_name(struct notify *notify, const struct own_change *change)
 {
-    const struct mapping_path *watched = &notify->directory;
     const struct inode *directory = change->directory;
     struct mapping_path path;
     if (inode_path_error(directory) != 0 ||
         mapping_join(directory->path, directory->path_size, change->name, &path) != 0 ||
-        path.size < watched->size || memcmp(path.text, watched->text, watched->size) != 0 ||
-        (watched->size > 0 && path.size > watched->size && path.text[watched->size] != '/')) {
+        !feed_covers(notify, &path)) {
         return;
     }
     uint64_t stamp = removal_stamp(&path);

@@ -30,6 +30,7 @@ struct step {
     enum notifier_event event;
     uint64_t knode; /* to return for the name; 0: the latest one, or else the stand-in */
     bool needs_stand_in;
+    bool may_detach; /* a new directory is reported although the kernel has it already */
 };
 
 /* The events of one name. */
@@ -77,6 +78,8 @@ struct notify {
 /* --- notify_feed.c: from the cluster's changes to the tree */
 
 void feed_tick(struct notify *notify, struct feed *feed);
+/* Whether the path is that of the watched directory, or below it. */
+bool feed_covers(const struct notify *notify, const struct mapping_path *path);
 
 /* --- notify_own.c: this mount's changes */
 
@@ -101,6 +104,13 @@ bool move_holds_call(struct notify *notify);
 /* The knode that the child gets for a directory, in place of `latest`. NULL: decline the request. */
 struct knode *move_choose_knode(struct notify *notify, struct knode *latest, uint64_t parent,
                                 const char *text);
+
+/* --- notify_arrival.c: new directories that a local process has found before their event */
+
+/* Whether processes must not enter this directory yet. False for a file. */
+bool arrival_is_pending(struct mount *mount, const struct knode *knode);
+/* Answers a GETATTR for it once they may. */
+void arrival_await(fuse_req_t request, const struct knode *knode);
 
 /* --- notify_deliver.c: from the tree's queue to calls of the child */
 

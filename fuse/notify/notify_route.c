@@ -173,7 +173,8 @@ static void look_up_last(struct notify *notify, fuse_req_t request, fuse_ino_t p
     }
     if (delivery->is_outdated) {
         fuse_reply_err(request, DECLINED);
-    } else if (step->event == NOTIFIER_CREATE && (!is_in_kernel || delivery->is_replaced)) {
+    } else if (step->event == NOTIFIER_CREATE &&
+               (!is_in_kernel || delivery->is_replaced || step->may_detach)) {
         fuse_reply_err(request, ENOENT);
     } else if (latest != NULL && !step->needs_stand_in) {
         bool is_same_file = chosen != NULL && chosen->inode == latest->inode;
@@ -208,14 +209,21 @@ static bool may_raise(const struct notify *notify, enum notifier_event event, fu
            find_on_path(notify, parent, text) == notify->delivery.name;
 }
 
+/* If the lookup has detached a live dentry, a reply with its knode makes the kernel attach it again. */
 static void create(struct notify *notify, fuse_req_t request, fuse_ino_t parent, const char *text)
 {
-    struct fuse_entry_param entry = stand_in_entry(notify, request);
-    if (may_raise(notify, NOTIFIER_CREATE, parent, text)) {
-        deliver_note_told(notify, NOTIFIER_CREATE);
-        fuse_reply_entry(request, &entry);
-    } else {
+    if (!may_raise(notify, NOTIFIER_CREATE, parent, text)) {
         fuse_reply_err(request, DECLINED);
+        return;
+    }
+    struct knode *latest = deliver_latest_knode(deliver_inode(notify, notify->delivery.name));
+    deliver_note_told(notify, NOTIFIER_CREATE);
+    if (current_step(notify)->may_detach && latest != NULL && latest->inode->is_directory &&
+        is_placed(latest, parent, text)) {
+        reply_knode(notify, request, latest, parent, text);
+    } else {
+        struct fuse_entry_param entry = stand_in_entry(notify, request);
+        fuse_reply_entry(request, &entry);
     }
 }
 
@@ -248,8 +256,14 @@ static void route_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_fil
     struct notify *notify = notify_of(request);
     if (notify != NULL) {
         reply_attributes(notify, request, number);
+        return;
+    }
+    struct mount *mount = mount_of(request);
+    const struct knode *knode = knode_find(mount, number);
+    move_end(mount->notify, number, fuse_req_ctx(request)->pid);
+    if (knode != NULL && arrival_is_pending(mount, knode)) {
+        arrival_await(request, knode);
     } else {
-        move_end(mount_of(request)->notify, number, fuse_req_ctx(request)->pid);
         past_operations.getattr(request, number, file);
     }
 }

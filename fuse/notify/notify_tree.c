@@ -183,6 +183,16 @@ void tree_queue(struct tree *tree, struct tree_name *name)
     }
 }
 
+void tree_hurry(struct tree *tree, struct tree_name *name)
+{
+    for (; name != NULL && tree_kind(name) == RESOLVE_DIRECTORY; name = name->parent) {
+        if (list_is_linked(&name->queued) && name->told != RESOLVE_DIRECTORY) {
+            list_remove(&name->queued);
+            list_prepend(&tree->queue, &name->queued);
+        }
+    }
+}
+
 struct tree_name *tree_take(struct tree *tree)
 {
     if (list_is_empty(&tree->queue)) {

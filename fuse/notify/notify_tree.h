@@ -68,6 +68,8 @@ void tree_skip(struct tree_name *name);
 void tree_tell(struct tree_name *name, enum resolve_kind kind, uint64_t id);
 void tree_set_link(struct tree *tree, struct tree_name *name, uint64_t link);
 void tree_queue(struct tree *tree, struct tree_name *name);
+/* Moves a queued directory to the front, behind the new directories above it. */
+void tree_hurry(struct tree *tree, struct tree_name *name);
 /* Takes the first queued name, or returns NULL. It stays allocated until tree_release. */
 struct tree_name *tree_take(struct tree *tree);
 void tree_release(struct tree *tree, struct tree_name *name);

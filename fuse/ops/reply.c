@@ -73,6 +73,7 @@ static double grant(struct mount *mount, struct knode *knode, struct dentry *den
     const struct inode *inode = knode->inode;
     bool must_ask =
         knode->turn != inode->turn ||
+        (mount->awaits_event != NULL && mount->awaits_event(mount, knode)) ||
         (inode->is_directory && (!knode_is_in_place(mount, knode) ||
                                  meta_asks_to_yield(&inode->meta, clock_wall_us(mount))));
     /* A rename or removal has made sure that its names are untimed (dentry_change.c). A protected

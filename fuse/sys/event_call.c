@@ -60,6 +60,11 @@ static int touch(int directory, const char *name, enum notifier_event event)
 
 static int call_in(int directory, const char *name, const struct notifier_call *call)
 {
+    /* mkdir checks the permission after its lookup, and would leave the dentry detached. */
+    if (call->may_detach && faccessat(directory, ".", W_OK, 0) != 0) {
+        errno = EEXIST;
+        return -1;
+    }
     if (call->event == NOTIFIER_CREATE) {
         return call->is_directory ? mkdirat(directory, name, 0700)
                                   : mknodat(directory, name, S_IFREG | 0600, 0);

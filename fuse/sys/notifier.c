@@ -21,6 +21,7 @@
 #include "base/check.h"
 #include "base/list.h"
 #include "event_call.h"
+#include "submounts.h"
 
 struct job {
     struct list link;
@@ -133,6 +134,8 @@ static void *work(void *arg)
         struct job *job = await_job(worker);
         if (worker == &notifier->names) {
             expire_name(notifier->session, job);
+        } else if (job->call.may_detach && submounts_exist(job->call.device, job->name)) {
+            job->error = EEXIST;
         } else if (worker == &notifier->visits || worker == &notifier->events) {
             call_in_child(worker, job);
         } else if (job->grows_to > 0) {

@@ -60,6 +60,7 @@ struct notifier_call {
     enum notifier_event event;
     bool is_directory;
     bool needs_lookup; /* of the last component, even if the kernel has cached it */
+    bool may_detach;   /* the name's dentry; the call gives EEXIST if that would unmount anything */
     dev_t device;      /* of the mount */
 };
 
