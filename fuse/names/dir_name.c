@@ -259,6 +259,9 @@ static struct inode *bind(struct name *name, struct inode_table *table,
     inode = match_or_get(table, table->linked, path.text + 2, false, name_record(name));
     if (inode != NULL) {
         linked_note(&name->locate.linked, inode);
+        /* A rename writes only the name's record. */
+        uint64_t named_us = meta_ctime_us(&found->value_meta);
+        inode->changed_us = named_us > inode->changed_us ? named_us : inode->changed_us;
     }
     return inode;
 }

@@ -74,6 +74,14 @@ P
     cmp_ok($after[10], '>', $before[10], 'and that moves the ctime');
 }
 
+# An incremental tar finds a moved file only by its ctime.
+is(py(<<'P'), "True True\n", 'the rename of a hard link moves the ctime on both hosts');
+open(m + '/first', 'w').close(); os.link(m + '/first', m + '/second')
+before = max(os.stat(root + '/second').st_ctime_ns for root in (m, n))
+time.sleep(.1); os.rename(m + '/second', m + '/third')
+print(*(os.stat(root + '/third').st_ctime_ns > before for root in (m, n)))
+P
+
 # Each rename and each link is a transaction across several nodes, which exchange the log's time.
 # New files get that time.
 {
