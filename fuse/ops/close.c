@@ -6,6 +6,9 @@
  * last (sys/holders.c). RELEASE follows the last close for certain, but no program waits for it, so
  * it stores only what a FLUSH has left.
  *
+ * A thread cannot know that another one is starting a child, which has a copy of every descriptor
+ * until its exec. So a FLUSH waits for such copies to go, and then for the commit.
+ *
  * If /proc is blind, every FLUSH commits, except that a truncation is not stored before a write has
  * followed it.
  *
@@ -30,6 +33,9 @@
 
 /* A file that was just written is often renamed next, which an entry timeout would delay. */
 enum { UNTIMED_US = 100 * 1000 };
+
+/* A child that has not called exec by then shares the file. */
+enum { SPAWN_US = 1000 * 1000, SPAWN_POLL_US = 500 };
 
 struct sync {
     struct op op;
@@ -140,6 +146,34 @@ void ops_fsync(fuse_req_t request, fuse_ino_t number, int only_data, struct fuse
     database_admit_sync(request, &(struct shm_call){ .handle = sync_region, .file = *file });
 }
 
+static bool may_be_spawning(const struct description *description, pid_t closing)
+{
+    struct held_file file = { .device = description->data->mount->device,
+                              .shown = description->knode->shown,
+                              .is_append = description->is_append,
+                              .can_read = description->can_read,
+                              .is_only_writer = true };
+    return !description->is_blind && holders_may_be_spawning(&description->holders, closing, &file);
+}
+
+/* The child's own FLUSH finds out that it is the last. */
+static void await_spawn(struct op *op, int error)
+{
+    struct description *description = OP_STATE(struct sync, op)->description;
+    uint64_t waited_us = clock_now_us() - op->started_us;
+    if (op_failed(op, error)) {
+        return;
+    }
+    if (description->is_closed || !data_needs_commit(description->data)) {
+        op->is_close = true;
+        op_await_writeback(op, commit_in_turn);
+    } else if (waited_us < SPAWN_US && may_be_spawning(description, op->thread)) {
+        op_sleep(op, SPAWN_POLL_US + waited_us / 4, await_spawn);
+    } else {
+        op_fail(op, 0);
+    }
+}
+
 void ops_flush(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file)
 {
     struct description *description = description_of(file);
@@ -152,6 +186,10 @@ void ops_flush(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *fil
     description->holders.descriptors = 0; /* a second FLUSH proves that there were copies */
     if (description->is_closed) {
         commit(request, description, true);
+    } else if (may_be_spawning(description, fuse_req_ctx(request)->pid)) {
+        struct sync *self = OP_START(struct sync, request, NULL);
+        self->description = description;
+        op_sleep(&self->op, SPAWN_POLL_US, await_spawn);
     } else {
         fuse_reply_err(request, 0);
     }

@@ -197,6 +197,7 @@ static bool is_writer(pid_t thread, const char *fdinfo, const struct held_file *
 {
     unsigned long long flags = proc_number(fdinfo, "flags:", 8);
     return (flags & O_ACCMODE) == (file->can_read ? O_RDWR : O_WRONLY) &&
+           !(file->must_survive_exec && (flags & O_CLOEXEC)) &&
            (has_no_rival(file) || !(flags & O_APPEND) == !file->is_append) &&
            is_of_file(thread, fdinfo, file->device, &file->shown);
 }
@@ -286,7 +287,8 @@ static bool younger_holds(const struct holders *holders, const struct held_file 
         searched = last;
         last = read_last_pid();
     }
-    for (int round = 0; round < ROUNDS_MAX && last != searched && are_few(searched, last); round++) {
+    for (int round = 0; round < ROUNDS_MAX && last != searched && are_few(searched, last);
+         round++) {
         for (uint32_t pid = searched + 1; pid <= last; pid++) {
             if (!is_thread_of(holders->process, (pid_t)pid) && holds((pid_t)pid, file, 0)) {
                 return true;
@@ -329,6 +331,24 @@ bool holders_remain(const struct holders *holders, pid_t closing, const struct h
                         : opener_holds(holders, file);
     return has_copy || (!is_opener && closing > 0 && holds(closing, file, 0)) ||
            younger_holds(holders, file);
+}
+
+/* The directory has two links, and one for each thread. */
+static bool has_several_threads(pid_t process)
+{
+    char path[40];
+    struct stat tasks;
+    snprintf(path, sizeof path, "/proc/%ld/task", (long)process);
+    return stat(path, &tasks) == 0 && tasks.st_nlink > 3;
+}
+
+bool holders_may_be_spawning(const struct holders *holders, pid_t closing,
+                             const struct held_file *file)
+{
+    struct held_file lasting = *file;
+    lasting.must_survive_exec = true;
+    return is_thread_of(holders->process, closing) && has_several_threads(holders->process) &&
+           !opener_holds(holders, file) && !younger_holds(holders, &lasting);
 }
 
 /* --- Other questions */

@@ -31,10 +31,11 @@ struct held_file {
     struct shown_numbers shown;
     bool is_append, can_read;
     uint64_t position;
-    bool is_only_writer;  /* on its mount, so the position and O_APPEND need not match */
-    bool is_openers_only; /* the same within the opener's process */
-    bool is_rewritten;    /* readers must not get a part of it, which is worth a longer search */
-    unsigned lookalikes;  /* other descriptions with these flags that the opener certainly has */
+    bool is_only_writer;    /* on its mount, so the position and O_APPEND need not match */
+    bool is_openers_only;   /* the same within the opener's process */
+    bool is_rewritten;      /* readers must not get a part of it, which is worth a longer search */
+    bool must_survive_exec; /* descriptors with FD_CLOEXEC do not count */
+    unsigned lookalikes;    /* other descriptions with these flags that the opener certainly has */
 };
 
 /* The state of the host when a file was opened. */
@@ -53,6 +54,10 @@ bool holders_are_visible(pid_t thread);
 /* Whether the closing process, the opener, or a process forked since the open has another writable
  * descriptor of the file. Takes a few microseconds if nothing was forked. */
 bool holders_remain(const struct holders *holders, pid_t closing, const struct held_file *file);
+/* Whether any remaining descriptors may be only those of children that other threads of the opener
+ * are starting: the opener has closed its last one, and all others end with an exec. */
+bool holders_may_be_spawning(const struct holders *holders, pid_t closing,
+                             const struct held_file *file);
 /* Calls `each` for the thread's writable descriptors that have this file and its flags. The position
  * and the fields after it are ignored. */
 void holders_list(pid_t thread, const struct held_file *file, void (*each)(void *arg, int fd),

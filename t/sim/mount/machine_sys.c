@@ -189,6 +189,13 @@ bool holders_remain(const struct holders *holders, pid_t closing, const struct h
     return false;
 }
 
+/* No simulated descriptor has FD_CLOEXEC. */
+bool holders_may_be_spawning(const struct holders *holders, pid_t closing,
+                             const struct held_file *file)
+{
+    return false;
+}
+
 bool holders_have_heir(const struct holders *holders, pid_t asking, const struct held_file *file)
 {
     const struct vfs_process *at = find_leader(asking);
