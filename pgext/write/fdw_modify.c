@@ -267,7 +267,7 @@ static void begin_modify(ModifyTableState *mtstate, ResultRelInfo *target, List 
     state->effects = linitial_int(private);
     state->updated = ExecGetUpdatedCols(target, estate);
     statement_note_modify(estate, state->effects != EFFECTS_NONE || target->ri_TrigDesc != NULL ||
-                                   mtstate->rootResultRelInfo->ri_TrigDesc != NULL);
+                                      mtstate->rootResultRelInfo->ri_TrigDesc != NULL);
     if (mtstate->operation == CMD_INSERT) {
         conflict_begin(target, mtstate, list_copy_tail(private, 1));
     } else {
@@ -444,6 +444,19 @@ static void add_pending(struct modify_state *state, const char *key, int size)
 
 /* --- Rows */
 
+void modify_check_values(EState *estate, ResultRelInfo *target, TupleTableSlot *slot)
+{
+    /* The target has only the policies of its statement's commands. So a row that an UPDATE moves
+     * here from another partition is checked as an update, although it arrives as an insert. */
+    if (target->ri_WithCheckOptions != NIL) {
+        ExecWithCheckOptions(WCO_RLS_INSERT_CHECK, target, slot, estate);
+        ExecWithCheckOptions(WCO_RLS_UPDATE_CHECK, target, slot, estate);
+    }
+    if (target->ri_RelationDesc->rd_att->constr != NULL) {
+        ExecConstraints(target, slot, estate);
+    }
+}
+
 void modify_check_constraints(EState *estate, ResultRelInfo *target, TupleTableSlot *slot,
                               bool is_update)
 {
@@ -452,9 +465,7 @@ void modify_check_constraints(EState *estate, ResultRelInfo *target, TupleTableS
     if (((struct modify_state *)target->ri_FdwState)->table->has_overlap) {
         return; /* overlap.c checks the row when it is complete */
     }
-    if (relation->rd_att->constr != NULL) {
-        ExecConstraints(target, slot, estate);
-    }
+    modify_check_values(estate, target, slot);
     /* A row that was routed here fits, unless a trigger has changed it since. An updated row that
      * no longer fits would have to move, which core does not do for a foreign table. */
     if (relation->rd_rel->relispartition &&

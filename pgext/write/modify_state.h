@@ -52,7 +52,10 @@ struct modify_state {
 
 /* --- fdw_modify.c */
 
-/* Checks the CHECK, NOT NULL and partition constraints, and raises an error on a violation. */
+/* Raises an error if the row violates CHECK, NOT NULL, or a row-level security policy of the parent
+ * table that the statement names. PostgreSQL checks none of these for a foreign table. */
+extern void modify_check_values(EState *estate, ResultRelInfo *target, TupleTableSlot *slot);
+/* Checks those and the partition's bounds, unless overlap.c does that later. */
 extern void modify_check_constraints(EState *estate, ResultRelInfo *target, TupleTableSlot *slot,
                                      bool is_update);
 /* Returns false if this command has changed the row already. Raises an error if a function or

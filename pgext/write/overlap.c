@@ -14,6 +14,7 @@
  * I3: An update decodes only the columns that it affects, so an invalid member elsewhere in the
  *     document does not prevent it. */
 #include "pgext/write/overlap.h"
+#include "pgext/write/modify_state.h"
 #include "pgext/row/column_default.h"
 #include "pgext/row/document.h"
 #include "pgext/row/dump_loss.h"
@@ -89,9 +90,7 @@ static void check_row(EState *estate, ResultRelInfo *target, const struct table 
             slot->tts_isnull[i] = false;
         }
     }
-    if (relation->rd_att->constr != NULL) {
-        ExecConstraints(target, slot, estate);
-    }
+    modify_check_values(estate, target, slot);
     /* Also for a routed row, because it was routed by the columns that the statement gave. */
     if (relation->rd_rel->relispartition) {
         ExecPartitionCheck(target, slot, estate, true);
