@@ -25,13 +25,20 @@ static bool is_written_in_c(Oid function_id)
     return language == INTERNALlanguageId || language == ClanguageId;
 }
 
+/* Returns true for a built-in function by which one expression learns what another has done. */
+static bool shows_progress(Oid function_id)
+{
+    return function_id == F_CURRVAL || function_id == F_LASTVAL || function_id == F_SET_CONFIG;
+}
+
 static bool note_function(Oid function_id, void *arg)
 {
     enum effects *effects = arg;
     char volatility = func_volatile(function_id);
 
     if (volatility == PROVOLATILE_VOLATILE) {
-        *effects = is_written_in_c(function_id) ? EFFECTS_LOCAL : EFFECTS_QUERIES;
+        *effects = is_written_in_c(function_id) && !shows_progress(function_id) ? EFFECTS_LOCAL
+                                                                                : EFFECTS_QUERIES;
     } else if (volatility == PROVOLATILE_STABLE && function_id >= FirstNormalObjectId) {
         *effects = EFFECTS_LOCAL; /* it may call a volatile function */
     }

@@ -12,7 +12,7 @@ enum effects {
     EFFECTS_NONE,
     /* They may change something other than the statement's rows, as pg_notify does. */
     EFFECTS_LOCAL,
-    /* They may run queries that see the rows that the statement has written so far. */
+    /* They may see how far the statement has got, by a query of its rows or as currval does. */
     EFFECTS_QUERIES,
 };
 

@@ -689,6 +689,7 @@ TupleTableSlot **conflict_insert_batch(EState *estate, ResultRelInfo *target,
     old = MemoryContextSwitchTo(state->batch_context);
     keys = palloc(sizeof *keys * *count);
     for (int i = 0; i < *count; i++) {
+        slots[i]->tts_tableOid = state->table->relid;              /* PostgreSQL's copy lacks it */
         modify_check_constraints(estate, target, slots[i], false); /* report errors in row order */
         initStringInfo(&keys[i]);
         row_key(state->table, slots[i], &keys[i]);

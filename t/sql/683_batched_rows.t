@@ -1,0 +1,36 @@
+#!/usr/bin/perl
+# A statement's expressions cannot tell that the wrapper handles rows in batches.
+#
+# Tier: gate
+use strict;
+use warnings;
+use lib 't/lib';
+use Cairn::Cluster;
+use Cairn::Postgres;
+use Test::More;
+
+my $cluster = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 8)]);
+my $postgres =
+    Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '30s', commit_timeout '30s'");
+my $session = $postgres->session;
+
+sub sql { return $session->ask(join ";\n", @_) =~ s/\n\z//r }
+
+is(sql(<<'END'), '', 'a table');
+CREATE SEQUENCE q;
+CREATE FOREIGN TABLE t (id int OPTIONS (key '1'), n int) SERVER cairn OPTIONS (prefix 't/', format 'json');
+INSERT INTO t VALUES (1), (2), (3)
+END
+
+for ([ "nextval('q')", "currval('q')" ], [ "nextval('q')", 'lastval()' ],
+    [ "set_config('my.n', id::text, true)::int", "current_setting('my.n')::int" ]) {
+    my ($set, $get) = @$_;
+    is(sql("UPDATE t SET n = $set RETURNING n = $get"), "t\nt\nt", "$get in RETURNING");
+    is(sql("INSERT INTO t SELECT id, $set FROM t ON CONFLICT (id) DO UPDATE SET n = excluded.n - $get",
+        'SELECT DISTINCT n FROM t'), '0', "$get in DO UPDATE");
+}
+is(sql("ALTER TABLE t ADD CHECK (tableoid = 't'::regclass)", 'INSERT INTO t VALUES (3), (4) ON CONFLICT DO NOTHING'),
+    '', 'a constraint sees tableoid');
+
+$session->close;
+done_testing;
