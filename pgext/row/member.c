@@ -45,6 +45,7 @@ struct conversion {
     FmgrInfo input, output, to_json, populate;
     Oid input_param;
     bool is_structure; /* array or composite: decoded by jsonb_populate_record */
+    bool avoids_jsonb; /* it is decoded by json_populate_record instead */
     bool is_literal;   /* written as a string that holds the type's text form */
     bool has_dates;    /* it is a structure with a date or a timestamp somewhere inside */
     TupleDesc wrapper; /* for jsonb_populate_record: a row type with one column of this type */
@@ -79,17 +80,25 @@ static bool type_is_literal(Oid declared)
            find_coercion_pathway(JSONOID, type, COERCION_EXPLICIT, &cast) == COERCION_PATH_FUNC;
 }
 
-static bool type_has_dates(Oid declared)
+/* Returns true if the type, or an element or attribute at any depth, matches. */
+static bool type_contains(Oid declared, bool (*matches)(Oid))
 {
     Oid type = getBaseType(declared), element = get_element_type(type);
     TupleDesc desc = type_is_rowtype(type) ? lookup_rowtype_tupdesc_copy(type, -1) : NULL;
-    bool has_dates = OidIsValid(element) ? type_has_dates(element) : date_style_applies(type);
+    bool contains = matches(type) || (OidIsValid(element) && type_contains(element, matches));
 
     for (int i = 0; desc != NULL && i < desc->natts; i++) {
-        has_dates |= !TupleDescAttr(desc, i)->attisdropped &&
-                     type_has_dates(TupleDescAttr(desc, i)->atttypid);
+        contains |= !TupleDescAttr(desc, i)->attisdropped &&
+                    type_contains(TupleDescAttr(desc, i)->atttypid, matches);
     }
-    return has_dates;
+    return contains;
+}
+
+/* jsonb would reorder the members of a json value, and drop the sign of -0. Other types do pass
+ * through it, because it turns another writer's 1e2 into a valid integer. */
+static bool is_changed_by_jsonb(Oid type)
+{
+    return type == JSONOID || type == FLOAT4ARRAYOID || type == FLOAT8ARRAYOID;
 }
 
 static struct conversion *conversion_of(const struct table *table, struct column *column)
@@ -120,17 +129,22 @@ static struct conversion *conversion_of(const struct table *table, struct column
     conversion->is_structure =
         type_is_rowtype(column->type) || OidIsValid(get_element_type(column->type));
     if (conversion->is_structure) {
-        conversion->has_dates = type_has_dates(column->type);
+        Oid populate;
+
+        conversion->avoids_jsonb = type_contains(column->type, is_changed_by_jsonb);
+        populate = conversion->avoids_jsonb ? F_JSON_POPULATE_RECORD : F_JSONB_POPULATE_RECORD;
+        conversion->has_dates = type_contains(column->type, date_style_applies);
         conversion->wrapper = CreateTemplateTupleDesc(1);
         TupleDescInitEntry(conversion->wrapper, 1, "member", column->declared, column->typmod, 0);
         BlessTupleDesc(conversion->wrapper);
         conversion->empty =
             HeapTupleGetDatum(heap_form_tuple(conversion->wrapper, &nothing, &null));
-        fmgr_info_cxt(F_JSONB_POPULATE_RECORD, &conversion->populate, context);
-        args = list_make2(makeNullConst(RECORDOID, -1, InvalidOid),
-                          makeNullConst(JSONBOID, -1, InvalidOid));
-        fmgr_info_set_expr((Node *)makeFuncExpr(F_JSONB_POPULATE_RECORD, RECORDOID, args,
-                                                InvalidOid, InvalidOid, COERCE_EXPLICIT_CALL),
+        fmgr_info_cxt(populate, &conversion->populate, context);
+        args = list_make2(
+            makeNullConst(RECORDOID, -1, InvalidOid),
+            makeNullConst(conversion->avoids_jsonb ? JSONOID : JSONBOID, -1, InvalidOid));
+        fmgr_info_set_expr((Node *)makeFuncExpr(populate, RECORDOID, args, InvalidOid, InvalidOid,
+                                                COERCE_EXPLICIT_CALL),
                            &conversion->populate);
     }
     MemoryContextSwitchTo(old);
@@ -270,8 +284,10 @@ static void check_dates(const struct table *table, const struct column *column, 
 /* Decodes an array or a composite, by reading {"member": …} as a row with one column. */
 static Datum decode_structure(struct conversion *conversion, const char *json, bool *isnull)
 {
-    Datum row = FunctionCall2(&conversion->populate, conversion->empty,
-                              parse_jsonb(psprintf("{\"member\":%s}", json)));
+    const char *object = psprintf("{\"member\":%s}", json);
+    Datum row =
+        FunctionCall2(&conversion->populate, conversion->empty,
+                      conversion->avoids_jsonb ? CStringGetTextDatum(object) : parse_jsonb(object));
     HeapTupleData tuple = { .t_data = DatumGetHeapTupleHeader(row) };
 
     tuple.t_len = HeapTupleHeaderGetDatumLength(tuple.t_data);
@@ -468,25 +484,84 @@ void member_modes_leave(int nest_level)
     }
 }
 
-/* Returns true if this array or composite must be written as a string. A JSON array cannot record a
- * lower bound other than 1, and jsonb cannot read \u0000. */
-static bool value_is_literal(const struct column *column, Datum value, const char *json)
-{
-    ArrayType *array;
+static bool value_is_literal(Oid declared, Datum value);
 
-    if (strstr(json, "\\u0000") != NULL) {
-        return true;
-    }
-    if (!OidIsValid(get_element_type(column->type))) {
+/* Returns true if the value is json or jsonb, and of the kind that json_typeof calls `kind`. */
+static bool is_json_of_kind(Oid type, Datum value, const char *kind)
+{
+    if (type != JSONOID && type != JSONBOID) {
         return false;
     }
-    array = DatumGetArrayTypeP(value);
+    value = DirectFunctionCall1(type == JSONOID ? json_typeof : jsonb_typeof, value);
+    return strcmp(TextDatumGetCString(value), kind) == 0;
+}
+
+/* A JSON array cannot record a lower bound other than 1. If its first element is an array too, that
+ * reads back as another dimension. */
+static bool array_is_literal(ArrayType *array)
+{
+    Oid type = getBaseType(ARR_ELEMTYPE(array));
+    bool is_literal = false, isnull;
+    ArrayIterator elements;
+    Datum element;
+
     for (int i = 0; i < ARR_NDIM(array); i++) {
-        if (ARR_LBOUND(array)[i] != 1) {
-            return true;
-        }
+        is_literal |= ARR_LBOUND(array)[i] != 1;
     }
-    return false;
+    if (type != JSONOID && type != JSONBOID && !type_is_rowtype(type)) {
+        return is_literal;
+    }
+    elements = array_create_iterator(array, 0, NULL);
+    for (int i = 0; !is_literal && array_iterate(elements, &element, &isnull); i++) {
+        is_literal = !isnull && (value_is_literal(type, element) ||
+                                 (i == 0 && is_json_of_kind(type, element, "array")));
+    }
+    array_free_iterator(elements);
+    return is_literal;
+}
+
+static bool row_is_literal(HeapTupleHeader row)
+{
+    TupleDesc desc =
+        lookup_rowtype_tupdesc(HeapTupleHeaderGetTypeId(row), HeapTupleHeaderGetTypMod(row));
+    bool is_literal = false;
+
+    for (int i = 0; !is_literal && i < desc->natts; i++) {
+        Form_pg_attribute attribute = TupleDescAttr(desc, i);
+        bool isnull;
+        Datum value = GetAttributeByNum(row, attribute->attnum, &isnull);
+
+        is_literal =
+            !attribute->attisdropped && !isnull && value_is_literal(attribute->atttypid, value);
+    }
+    ReleaseTupleDesc(desc);
+    return is_literal;
+}
+
+/* Returns true if the JSON form of this structure, or part of one, would read back as another value
+ * (I1). Inside a structure, JSON's null means SQL's NULL. */
+static bool value_is_literal(Oid declared, Datum value)
+{
+    Oid type = getBaseType(declared);
+
+    check_stack_depth();
+    if (OidIsValid(get_element_type(type))) {
+        return array_is_literal(DatumGetArrayTypeP(value));
+    }
+    if (type_is_rowtype(type)) {
+        return row_is_literal(DatumGetHeapTupleHeader(value));
+    }
+    return is_json_of_kind(type, value, "null");
+}
+
+/* The type json accepts \u0000 and unpaired surrogates, but decode_structure does not. */
+static bool has_unreadable_escape(const char *json)
+{
+    const char *problem;
+    int size;
+
+    return strstr(json, "\\u") != NULL &&
+           json_unescape(json, (int)strlen(json), &size, &problem) == NULL;
 }
 
 static void append_other(StringInfo out, const struct table *table, struct column *column,
@@ -497,7 +572,8 @@ static void append_other(StringInfo out, const struct table *table, struct colum
     if (!conversion->is_literal) {
         char *json = text_to_cstring(DatumGetTextPP(FunctionCall1(&conversion->to_json, value)));
 
-        if (!conversion->is_structure || !value_is_literal(column, value, json)) {
+        if (!conversion->is_structure ||
+            !(has_unreadable_escape(json) || value_is_literal(column->type, value))) {
             appendStringInfoString(out, json);
             return;
         }

@@ -145,7 +145,6 @@ doc[]|{"{\\"a\\": 1}"}
 SET client_min_messages = warning;
 SET timezone = 'UTC';
 SELECT count(*) AS tried FROM vals;
--- (null among the elements of json[] is NULL.)
 SELECT type, literal, got FROM (SELECT *, trip(type, literal) AS got FROM vals) t WHERE got IS NOT NULL;
 -- As keys.
 CREATE FUNCTION key_trip(type text, literal text) RETURNS text LANGUAGE plpgsql AS $$
