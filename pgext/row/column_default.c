@@ -8,6 +8,7 @@
  * it reads as the column's default. The default must be constant, or a row would change between
  * reads. */
 #include "pgext/row/column_default.h"
+#include "pgext/row/member.h"
 
 #include "access/htup_details.h"
 #include "access/sysattr.h"
@@ -40,11 +41,13 @@ static Const *find_absent(const struct table *table, const struct column *column
 
     value->constisnull = column->missing == NULL;
     if (column->missing != NULL) {
+        int nest_level = member_input_modes_enter(table);
         Oid input, parameter;
 
         getTypeInputInfo(column->declared, &input, &parameter);
         value->constvalue =
             OidInputFunctionCall(input, pstrdup(column->missing), parameter, column->typmod);
+        member_modes_leave(nest_level);
     } else if (!column->is_required) {
         Relation relation = RelationIdGetRelation(table->relid);
         Node *expression = plan_default(relation, attnum);

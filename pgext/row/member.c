@@ -39,6 +39,7 @@
 #include "utils/numeric.h"
 #include "utils/timestamp.h"
 #include "utils/typcache.h"
+#include "utils/xml.h"
 
 /* A column's conversion functions, looked up on first use. */
 struct conversion {
@@ -48,6 +49,7 @@ struct conversion {
     bool avoids_jsonb; /* it is decoded by json_populate_record instead */
     bool is_literal;   /* written as a string that holds the type's text form */
     bool has_dates;    /* it is a structure with a date or a timestamp somewhere inside */
+    bool has_names;    /* it is or contains a type such as regclass */
     TupleDesc wrapper; /* for jsonb_populate_record: a row type with one column of this type */
     Datum empty;       /* an all-null row of `wrapper` */
 };
@@ -101,6 +103,21 @@ static bool is_changed_by_jsonb(Oid type)
     return type == JSONOID || type == FLOAT4ARRAYOID || type == FLOAT8ARRAYOID;
 }
 
+/* These types print a name without its schema if search_path finds it. */
+static bool is_object_name(Oid type)
+{
+    return type == REGCLASSOID || type == REGTYPEOID || type == REGPROCOID ||
+           type == REGPROCEDUREOID || type == REGOPEROID || type == REGOPERATOROID ||
+           type == REGCONFIGOID || type == REGDICTIONARYOID || type == REGCOLLATIONOID;
+}
+
+/* The setting lasts until member_modes_leave, or until an error ends the subtransaction. */
+static void set_mode(const char *name, const char *value)
+{
+    (void)set_config_option(name, value, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0,
+                            false);
+}
+
 static struct conversion *conversion_of(const struct table *table, struct column *column)
 {
     struct conversion *conversion = column->state;
@@ -126,6 +143,7 @@ static struct conversion *conversion_of(const struct table *table, struct column
                                             COERCE_EXPLICIT_CALL),
                        &conversion->to_json);
     conversion->is_literal = type_is_literal(column->declared);
+    conversion->has_names = type_contains(column->declared, is_object_name);
     conversion->is_structure =
         type_is_rowtype(column->type) || OidIsValid(get_element_type(column->type));
     if (conversion->is_structure) {
@@ -392,8 +410,8 @@ bool member_errors_are_caught(const struct table *table, const struct column *co
            column->declared == column->type && !OidIsValid(get_element_type(column->type));
 }
 
-Datum member_decode(const struct table *table, struct column *column, const char *json, int size,
-                    bool *isnull, const char **problem)
+static Datum decode_catching(const struct table *table, struct column *column, const char *json,
+                             int size, bool *isnull, const char **problem)
 {
     MemoryContext context = CurrentMemoryContext;
     volatile Datum value = (Datum)0;
@@ -427,6 +445,29 @@ Datum member_decode(const struct table *table, struct column *column, const char
         }
     }
     PG_END_TRY();
+    return value;
+}
+
+int member_input_modes_enter(const struct table *table)
+{
+    int nest_level;
+
+    if ((Array_nulls && xmloption == XMLOPTION_CONTENT) || table->format != FORMAT_JSON) {
+        return 0;
+    }
+    nest_level = NewGUCNestLevel();
+    set_mode("array_nulls", "on");
+    set_mode("xmloption", "content");
+    return nest_level;
+}
+
+Datum member_decode(const struct table *table, struct column *column, const char *json, int size,
+                    bool *isnull, const char **problem)
+{
+    int nest_level = member_input_modes_enter(table);
+    Datum value = decode_catching(table, column, json, size, isnull, problem);
+
+    member_modes_leave(nest_level);
     return value;
 }
 
@@ -471,8 +512,7 @@ int member_modes_enter(const struct table *table)
     }
     nest_level = NewGUCNestLevel();
     for (size_t i = 0; i < lengthof(modes); i++) {
-        (void)set_config_option(modes[i][0], modes[i][1], PGC_USERSET, PGC_S_SESSION,
-                                GUC_ACTION_SAVE, true, 0, false);
+        set_mode(modes[i][0], modes[i][1]);
     }
     return nest_level;
 }
@@ -599,7 +639,7 @@ void member_append(StringInfo out, const struct table *table, struct column *col
 {
     char buffer[MAXDATELEN + 1];
     const int utc = 0;
-    int from = out->len;
+    int from = out->len, nest_level = 0;
 
     switch (column->declared) {
     case TEXTOID:
@@ -625,7 +665,12 @@ void member_append(StringInfo out, const struct table *table, struct column *col
         }
         /* FALLTHROUGH */
     default:
+        if (conversion_of(table, column)->has_names) {
+            nest_level = NewGUCNestLevel();
+            set_mode("search_path", "pg_catalog");
+        }
         append_other(out, table, column, value);
+        member_modes_leave(nest_level);
         refuse_json_null(table, column, out->data + from);
     }
     text_tail_to_cluster(out, from);

@@ -25,6 +25,9 @@ extern void member_append(StringInfo out, const struct table *table, struct colu
                           Datum value);
 extern int member_modes_enter(const struct table *table);
 extern void member_modes_leave(int nest_level);
+/* Like member_modes_enter, for the settings that would make an input function misread its own
+ * type's output. member_decode calls it itself. */
+extern int member_input_modes_enter(const struct table *table);
 /* Unescapes the contents of a valid JSON string, given without its quotes, and returns UTF-8.
  * Returns NULL and sets *problem if a text value cannot hold the result. */
 extern const char *json_unescape(const char *text, int size, int *out_size, const char **problem);

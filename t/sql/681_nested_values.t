@@ -54,5 +54,11 @@ is(round_trip($_->[0]), $_->[1], 'it is stored as JSON')
     [ q{ROW('[null]', NULL, '{1}')::part}, '{"b":[null],"j":null,"a":[1]}' ],
     [ q{'{-0,NaN,NULL}'::float8[]}, '[-0,"NaN",null]' ], [ q{'{}'::real[]}, '[]' ];
 
+round_trip(q{'[0:1]={a,NULL}'::text[]}, 'SET array_nulls = off');
+round_trip($_, 'SET xmloption = document') for q{'a<b/>'::xml}, q{'{a}'::xml[]};
+round_trip($_, 'CREATE TEMP TABLE kvb ()') for q{'kvb'::regclass}, q{'{kvb}'::regtype[]};
+sql(create('int'), 'INSERT INTO t VALUES (1)', "ALTER TABLE t ADD a text[] DEFAULT '{NULL}'");
+is(sql('SET array_nulls = off', 'SELECT a FROM t', 'SHOW array_nulls'), "{NULL}\noff", 'an absent member');
+
 $session->close;
 done_testing;
