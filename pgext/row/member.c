@@ -15,6 +15,7 @@
 #include "pgext/row/member.h"
 #include "pgext/row/table_layout.h"
 #include "pgext/row/segment.h"
+#include "pgext/row/structure.h"
 #include "pgext/row/text.h"
 
 #include "access/htup_details.h"
@@ -43,15 +44,11 @@
 
 /* A column's conversion functions, looked up on first use. */
 struct conversion {
-    FmgrInfo input, output, to_json, populate;
+    FmgrInfo input, output, to_json;
     Oid input_param;
-    bool is_structure; /* array or composite: decoded by jsonb_populate_record */
-    bool avoids_jsonb; /* it is decoded by json_populate_record instead */
-    bool is_literal;   /* written as a string that holds the type's text form */
-    bool has_dates;    /* it is a structure with a date or a timestamp somewhere inside */
-    bool has_names;    /* it is or contains a type such as regclass */
-    TupleDesc wrapper; /* for jsonb_populate_record: a row type with one column of this type */
-    Datum empty;       /* an all-null row of `wrapper` */
+    struct structure *structure; /* NULL unless it is an array or a composite */
+    bool is_literal;             /* written as a string that holds the type's text form */
+    bool has_names;              /* it is or contains a type such as regclass */
 };
 
 /* Returns true if the type's JSON form could not be read back. There are two cases. PostgreSQL
@@ -96,13 +93,6 @@ static bool type_contains(Oid declared, bool (*matches)(Oid))
     return contains;
 }
 
-/* jsonb would reorder the members of a json value, and drop the sign of -0. Other types do pass
- * through it, because it turns another writer's 1e2 into a valid integer. */
-static bool is_changed_by_jsonb(Oid type)
-{
-    return type == JSONOID || type == FLOAT4ARRAYOID || type == FLOAT8ARRAYOID;
-}
-
 /* These types print a name without its schema if search_path finds it. */
 static bool is_object_name(Oid type)
 {
@@ -124,8 +114,7 @@ static struct conversion *conversion_of(const struct table *table, struct column
     MemoryContext context = GetMemoryChunkContext(table->columns), old;
     Oid input, output;
     List *args;
-    bool null = true, is_varlena;
-    Datum nothing = (Datum)0;
+    bool is_varlena;
 
     if (conversion != NULL) {
         return conversion;
@@ -144,26 +133,8 @@ static struct conversion *conversion_of(const struct table *table, struct column
                        &conversion->to_json);
     conversion->is_literal = type_is_literal(column->declared);
     conversion->has_names = type_contains(column->declared, is_object_name);
-    conversion->is_structure =
-        type_is_rowtype(column->type) || OidIsValid(get_element_type(column->type));
-    if (conversion->is_structure) {
-        Oid populate;
-
-        conversion->avoids_jsonb = type_contains(column->type, is_changed_by_jsonb);
-        populate = conversion->avoids_jsonb ? F_JSON_POPULATE_RECORD : F_JSONB_POPULATE_RECORD;
-        conversion->has_dates = type_contains(column->type, date_style_applies);
-        conversion->wrapper = CreateTemplateTupleDesc(1);
-        TupleDescInitEntry(conversion->wrapper, 1, "member", column->declared, column->typmod, 0);
-        BlessTupleDesc(conversion->wrapper);
-        conversion->empty =
-            HeapTupleGetDatum(heap_form_tuple(conversion->wrapper, &nothing, &null));
-        fmgr_info_cxt(populate, &conversion->populate, context);
-        args = list_make2(
-            makeNullConst(RECORDOID, -1, InvalidOid),
-            makeNullConst(conversion->avoids_jsonb ? JSONOID : JSONBOID, -1, InvalidOid));
-        fmgr_info_set_expr((Node *)makeFuncExpr(populate, RECORDOID, args, InvalidOid, InvalidOid,
-                                                COERCE_EXPLICIT_CALL),
-                           &conversion->populate);
+    if (type_is_rowtype(column->type) || OidIsValid(get_element_type(column->type))) {
+        conversion->structure = structure_new();
     }
     MemoryContextSwitchTo(old);
     column->state = conversion;
@@ -263,56 +234,6 @@ static Datum parse_jsonb(const char *json)
     return DirectFunctionCall1(jsonb_in, CStringGetDatum(json));
 }
 
-/* Finds the dates inside an array or a composite that depend on the session's settings. */
-static void check_dates(const struct table *table, const struct column *column, Oid declared,
-                        const JsonbValue *value)
-{
-    Oid type = getBaseType(declared), element = get_element_type(type);
-    JsonbContainer *items = value->type == jbvBinary ? value->val.binary.data : NULL;
-
-    check_stack_depth();
-    if (value->type == jbvString && date_style_applies(type)) {
-        date_style_check(&column->dates, type,
-                         pnstrdup(value->val.string.val, value->val.string.len), table->doubts);
-    } else if (items != NULL && JsonContainerIsArray(items) && OidIsValid(element)) {
-        for (uint32 i = 0; i < JsonContainerSize(items); i++) {
-            const JsonbValue *item = getIthJsonbValueFromContainer(items, i);
-            bool is_dimension =
-                item->type == jbvBinary && JsonContainerIsArray(item->val.binary.data);
-
-            check_dates(table, column, is_dimension ? type : element, item);
-        }
-    } else if (items != NULL && JsonContainerIsObject(items) && type_is_rowtype(type)) {
-        TupleDesc desc = lookup_rowtype_tupdesc(type, -1);
-
-        for (int i = 0; i < desc->natts; i++) {
-            Form_pg_attribute attribute = TupleDescAttr(desc, i);
-            const char *name = NameStr(attribute->attname);
-            JsonbValue item;
-
-            if (!attribute->attisdropped &&
-                getKeyJsonValueFromContainer(items, name, (int)strlen(name), &item) != NULL) {
-                check_dates(table, column, attribute->atttypid, &item);
-            }
-        }
-        ReleaseTupleDesc(desc);
-    }
-}
-
-/* Decodes an array or a composite, by reading {"member": …} as a row with one column. */
-static Datum decode_structure(struct conversion *conversion, const char *json, bool *isnull)
-{
-    const char *object = psprintf("{\"member\":%s}", json);
-    Datum row =
-        FunctionCall2(&conversion->populate, conversion->empty,
-                      conversion->avoids_jsonb ? CStringGetTextDatum(object) : parse_jsonb(object));
-    HeapTupleData tuple = { .t_data = DatumGetHeapTupleHeader(row) };
-
-    tuple.t_len = HeapTupleHeaderGetDatumLength(tuple.t_data);
-    ItemPointerSetInvalid(&tuple.t_self);
-    return heap_getattr(&tuple, 1, conversion->wrapper, isnull);
-}
-
 /* Returns the text to pass to the type's input function for a JSON value that is not a string. */
 static const char *literal_of(const struct column *column, const char *json)
 {
@@ -383,14 +304,8 @@ static Datum decode(const struct table *table, struct column *column, const char
         return integer_datum(column, read_integer(text));
     }
     conversion = conversion_of(table, column);
-    if (conversion->is_structure && (json[0] == '[' || json[0] == '{')) {
-        if (conversion->has_dates && table->doubts != NULL) {
-            JsonbValue root;
-
-            JsonbToJsonbValue(DatumGetJsonbP(parse_jsonb(text)), &root);
-            check_dates(table, column, column->type, &root);
-        }
-        return decode_structure(conversion, text, isnull);
+    if (conversion->structure != NULL && (json[0] == '[' || json[0] == '{')) {
+        return structure_decode(conversion->structure, table, column, text);
     }
     return InputFunctionCall(&conversion->input,
                              (char *)(is_string ? text : literal_of(column, text)),
@@ -536,6 +451,13 @@ static bool is_json_of_kind(Oid type, Datum value, const char *kind)
     return strcmp(TextDatumGetCString(value), kind) == 0;
 }
 
+static bool has_outer_space(Datum value)
+{
+    const char *json = TextDatumGetCString(value);
+
+    return strchr(" \t\r\n", json[0]) != NULL || strchr(" \t\r\n", json[strlen(json) - 1]) != NULL;
+}
+
 /* A JSON array cannot record a lower bound other than 1. If its first element is an array too, that
  * reads back as another dimension. */
 static bool array_is_literal(ArrayType *array)
@@ -579,7 +501,7 @@ static bool row_is_literal(HeapTupleHeader row)
 }
 
 /* Returns true if the JSON form of this structure, or part of one, would read back as another value
- * (I1). Inside a structure, JSON's null means SQL's NULL. */
+ * (I1). Inside a structure, JSON's null means SQL's NULL, and white space belongs to no value. */
 static bool value_is_literal(Oid declared, Datum value)
 {
     Oid type = getBaseType(declared);
@@ -591,10 +513,11 @@ static bool value_is_literal(Oid declared, Datum value)
     if (type_is_rowtype(type)) {
         return row_is_literal(DatumGetHeapTupleHeader(value));
     }
-    return is_json_of_kind(type, value, "null");
+    return is_json_of_kind(type, value, "null") || (type == JSONOID && has_outer_space(value));
 }
 
-/* The type json accepts \u0000 and unpaired surrogates, but decode_structure does not. */
+/* The type json accepts \u0000 and unpaired surrogates, but 0.3.0 cannot read them in the JSON form
+ * of a structure. */
 static bool has_unreadable_escape(const char *json)
 {
     const char *problem;
@@ -612,7 +535,7 @@ static void append_other(StringInfo out, const struct table *table, struct colum
     if (!conversion->is_literal) {
         char *json = text_to_cstring(DatumGetTextPP(FunctionCall1(&conversion->to_json, value)));
 
-        if (!conversion->is_structure ||
+        if (conversion->structure == NULL ||
             !(has_unreadable_escape(json) || value_is_literal(column->type, value))) {
             appendStringInfoString(out, json);
             return;

@@ -38,6 +38,9 @@ is(sql(<<'END'), '', 'the types');
 CREATE DOMAIN doc AS jsonb;
 CREATE TYPE part AS (gone int, b doc, j json, a int[]);
 ALTER TYPE part DROP ATTRIBUTE gone;
+CREATE DOMAIN weight AS real;
+CREATE TYPE sample AS (f float8, w weight[]);
+CREATE TYPE event AS (j json, d date);
 CREATE TYPE whole AS (n int, parts part[])
 END
 
@@ -49,6 +52,9 @@ for my $part (q{'null', NULL, NULL}, q{NULL, 'null', NULL}, q{NULL, NULL, '[0:1]
     q{NULL, '"\ud800"', NULL}, q{'"s"', '"s"', '{}'}, q{'[1]', '{"b":1,  "a":1e2,"b":1e999999}', '{{1},{2}}'}) {
     round_trip($_) for "ROW($part)::part", "ROW(1, ARRAY[NULL, ROW($part)::part])::whole";
 }
+round_trip($_)
+    for q{'(-0,{-0})'::sample}, q{'(1e999999,2026-03-04)'::event}, q{'(" 1",)'::event},
+    q{ARRAY['"\u0061\/"']::json[]}, q{ARRAY['1', '{} ']::json[]};
 is(round_trip($_->[0]), $_->[1], 'it is stored as JSON')
     for [ q{ARRAY['{"b":1,"a":null}', '[]']::json[]}, '[{"b":1,"a":null},[]]' ],
     [ q{ROW('[null]', NULL, '{1}')::part}, '{"b":[null],"j":null,"a":[1]}' ],

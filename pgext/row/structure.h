@@ -1,0 +1,17 @@
+/* structure.h: reads a JSON array or object as an SQL array or composite, for member.c. */
+#ifndef PGEXT_STRUCTURE_H
+#define PGEXT_STRUCTURE_H
+
+#include "pgext/cairn_fdw.h"
+#include "pgext/row/table_layout.h"
+
+struct structure;
+
+/* Returns an empty cache for one column's types. It lives and grows in the current memory context. */
+extern struct structure *structure_new(void);
+/* Converts a valid JSON array or object in the database's encoding to the column's type, or raises
+ * an error. Notes ambiguous dates in table->doubts. The result is in the current memory context. */
+extern Datum structure_decode(struct structure *structure, const struct table *table,
+                              const struct column *column, const char *json);
+
+#endif
