@@ -54,6 +54,9 @@ static bool note_functions(Node *node, void *effects)
     if (IsA(node, Query)) {
         return query_tree_walker((Query *)node, note_functions, effects, 0);
     }
+    if (IsA(node, NextValueExpr)) {
+        return note_function(F_NEXTVAL, effects);
+    }
     return check_functions_in_node(node, note_function, effects) ||
            expression_tree_walker(node, note_functions, effects);
 }
@@ -74,6 +77,27 @@ enum effects effects_of_statement(PlannerInfo *root)
         root = root->parent_root;
     }
     return effects;
+}
+
+enum effects effects_with_table(enum effects statement, Relation table)
+{
+    const TupleConstr *constraints = table->rd_att->constr;
+    const TriggerDesc *triggers = table->trigdesc;
+    List *expressions = NIL;
+
+    if (statement != EFFECTS_LOCAL) {
+        return statement; /* there is nothing to observe, or nothing to add */
+    }
+    for (int i = 0; constraints != NULL && i < constraints->num_check; i++) {
+        expressions = lappend(expressions, stringToNode(constraints->check[i].ccbin));
+    }
+    for (int i = 0; triggers != NULL && i < triggers->numtriggers; i++) {
+        if (triggers->triggers[i].tgqual != NULL) {
+            expressions = lappend(expressions, stringToNode(triggers->triggers[i].tgqual));
+        }
+    }
+    (void)note_functions((Node *)expressions, &statement);
+    return statement;
 }
 
 static bool function_varies(Oid function_id, void *arg)

@@ -18,6 +18,9 @@ enum effects {
 
 /* Returns the effects of the whole statement that is being planned, without its triggers. */
 extern enum effects effects_of_statement(PlannerInfo *root);
+/* Returns the effects of a statement that writes to the table. The table's CHECK constraints and
+ * trigger conditions are evaluated for each row, and may observe the statement's own effects. */
+extern enum effects effects_with_table(enum effects statement, Relation table);
 /* Returns true if the expression gives the same result for the same row whenever the transaction
  * evaluates it, and runs no code that a user has defined. */
 extern bool effects_is_fixed(Node *expression);

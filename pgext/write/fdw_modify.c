@@ -264,7 +264,7 @@ static void begin_modify(ModifyTableState *mtstate, ResultRelInfo *target, List 
         state->checks_at_once = state->checks_at_once && !has_random_key(state, target, subplan);
         return;
     }
-    state->effects = linitial_int(private);
+    state->effects = effects_with_table(linitial_int(private), target->ri_RelationDesc);
     state->updated = ExecGetUpdatedCols(target, estate);
     statement_note_modify(estate, state->effects != EFFECTS_NONE || target->ri_TrigDesc != NULL ||
                                       mtstate->rootResultRelInfo->ri_TrigDesc != NULL);
@@ -302,8 +302,9 @@ static void begin_insert(ModifyTableState *mtstate, ResultRelInfo *target)
         /* DO UPDATE needs a unique index on the partitioned table, which a foreign partition rules
          * out. No callback has seen the query, but its plan lists the user's functions. */
         Assert(plan->onConflictAction == ONCONFLICT_NOTHING);
-        state->effects =
-            estate->es_plannedstmt->invalItems != NIL ? EFFECTS_QUERIES : EFFECTS_LOCAL;
+        state->effects = estate->es_plannedstmt->invalItems != NIL
+                             ? EFFECTS_QUERIES
+                             : effects_with_table(EFFECTS_LOCAL, target->ri_RelationDesc);
         conflict_begin(target, mtstate, NIL);
     }
 }
