@@ -50,7 +50,8 @@ static void compare_attributes(Oid relid, Snapshot before, Snapshot after, bool 
     List *new = catalog_rows(AttributeRelationId, AttributeRelidNumIndexId, relid, after);
 
     CHECK(list_length(old) <= list_length(new)); /* a dropped attribute keeps its row */
-    change->is_changed |= list_length(old) < list_length(new);
+    change->adds_attribute |= list_length(old) < list_length(new);
+    change->is_changed |= change->adds_attribute;
     for (int i = 0; i < list_length(old); i++) {
         Form_pg_attribute was = (Form_pg_attribute)GETSTRUCT((HeapTuple)list_nth(old, i));
         Form_pg_attribute is = (Form_pg_attribute)GETSTRUCT((HeapTuple)list_nth(new, i));
@@ -63,6 +64,7 @@ static void compare_attributes(Oid relid, Snapshot before, Snapshot after, bool 
             migrate_compare_type(is->atttypid, before, after, counts_drops, change);
             continue;
         }
+        change->drops_attribute |= is->attisdropped;
         change->is_changed = true;
         if (!is->attisdropped || counts_drops) {
             change->lost_names = lappend(change->lost_names, NameStr(was->attname));
@@ -105,4 +107,18 @@ void migrate_compare_type(Oid type, Snapshot before, Snapshot after, bool counts
         inner = get_multirange_range(type);
     }
     migrate_compare_type(inner, before, after, counts_drops, change);
+}
+
+bool migrate_breaks_text(const struct type_change *change, const char *literal,
+                         void (*parse)(void *), void *arg)
+{
+    static const int invalid[] = { ERRCODE_DATA_EXCEPTION, 0 };
+
+    if (!(change->adds_attribute || change->drops_attribute) || strchr(literal, '(') == NULL) {
+        return false;
+    }
+    /* Text that the new type reads is from a server that has made the change already, unless the
+     * number of attributes may have stayed the same. */
+    return (change->adds_attribute && change->drops_attribute) ||
+           catalog_attempt(parse, arg, invalid) != NULL;
 }

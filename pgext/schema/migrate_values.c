@@ -128,7 +128,8 @@ static void name_missing(void *arg)
     const struct absent *absent = arg;
 
     errcontext("option \"missing\" of %s", shape_column_text(absent->shape, absent->attnum));
-    if (ERRCODE_TO_CATEGORY(geterrcode()) == ERRCODE_DATA_EXCEPTION) {
+    if (ERRCODE_TO_CATEGORY(geterrcode()) == ERRCODE_DATA_EXCEPTION ||
+        geterrcode() == ERRCODE_FEATURE_NOT_SUPPORTED) {
         const char *name = NameStr(shape_column(absent->shape, absent->attnum)->attname);
 
         errhint("Old rows take this value from the option. Store it with UPDATE ... SET \"%s\" = "
@@ -175,6 +176,15 @@ static void keep_absent_value(struct migration *migration, AttrNumber attnum)
         (void)catalog_attempt(find_absent, &old, invalid);
     }
     error_context_stack = has_option ? &context : context.previous;
+    if (has_option && migrate_breaks_text(&change->type, shape_option(new.shape, attnum, "missing"),
+                                          find_absent, &new)) {
+        ereport(
+            ERROR,
+            (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+             errmsg(
+                 "cannot add or drop an attribute while %s has a default for old rows in text form",
+                 shape_column_text(new.shape, attnum))));
+    }
     if (old.value != NULL) {
         const Const *value = column_default_evaluate(
             plan(migrate_cast((Node *)old.value, shape_column(new.shape, attnum))));

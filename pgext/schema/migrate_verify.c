@@ -47,7 +47,7 @@ struct verifier {
     bool is_old_row, is_old_valid;
     struct reader old, new; /* these read an absent member as NULL */
     struct reader query;    /* this one reads it as a query does */
-    struct reader json;     /* and this one reads the compared members as jsonb */
+    struct reader json;     /* and this one reads the compared members as json */
     EState *estate;
     /* These hold attnums. */
     Bitmapset *compared; /* its type has changed, or something inside that type */
@@ -245,18 +245,47 @@ static bool has_attribute(Jsonb *json, const char *name)
     return false;
 }
 
-static void refuse_lost_names(const struct verifier *verifier, const List *names)
+static bool changes_attributes(const struct type_change *change)
+{
+    return change->adds_attribute || change->drops_attribute || change->lost_names != NIL;
+}
+
+static void read_new(void *arg)
+{
+    struct verifier *verifier = arg;
+
+    (void)stored_rows_decode(verifier->new.table, verifier->row,
+                             bms_make_singleton(verifier->attnum), verifier->new.slot, NULL);
+}
+
+static void check_attributes(struct verifier *verifier, const struct type_change *change)
 {
     TupleTableSlot *slot = verifier->json.slot;
     int at = verifier->attnum - 1;
+    const char *json;
     ListCell *cell;
 
-    (void)stored_rows_decode(verifier->json.table, verifier->row,
-                             bms_make_singleton(verifier->attnum), slot, NULL);
-    foreach (cell, slot->tts_isnull[at] ? NIL : names) {
+    if (!stored_rows_decode(verifier->json.table, verifier->row,
+                            bms_make_singleton(verifier->attnum), slot, NULL) ||
+        slot->tts_isnull[at]) {
+        return;
+    }
+    json = TextDatumGetCString(slot->tts_values[at]);
+    if (json[0] == '"' && migrate_breaks_text(change, json, read_new, verifier)) {
+        ereport(ERROR,
+                (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+                 errmsg("cannot add or drop an attribute while %s has a value in text form",
+                        shape_column_text(verifier->migration->new, verifier->attnum)),
+                 errdetail("The row at key %s stores the attributes by position, not by name.",
+                           key_text(verifier)),
+                 errhint("ALTER changes no stored value. Create a new type, add a column of that "
+                         "type, and copy the values with UPDATE.")));
+    }
+    foreach (cell, change->lost_names) {
+        Datum parsed = DirectFunctionCall1(jsonb_in, CStringGetDatum(json));
         const char *name = lfirst(cell);
 
-        if (has_attribute(DatumGetJsonbP(slot->tts_values[at]), name)) {
+        if (has_attribute(DatumGetJsonbP(parsed), name)) {
             refuse_value(verifier, psprintf("has a value for the attribute \"%s\"", name));
         }
     }
@@ -265,18 +294,18 @@ static void refuse_lost_names(const struct verifier *verifier, const List *names
 static void compare_column(struct verifier *verifier, AttrNumber attnum)
 {
     ErrorContextCallback hint = { error_context_stack, add_hint, verifier };
-    const List *lost_names = verifier->migration->columns[attnum - 1].type.lost_names;
+    const struct type_change *change = &verifier->migration->columns[attnum - 1].type;
     bool is_row, is_valid;
 
     verifier->attnum = attnum;
     error_context_stack = &hint;
+    if (changes_attributes(change)) {
+        check_attributes(verifier, change);
+    }
     is_row = stored_rows_decode(verifier->new.table, verifier->row, bms_make_singleton(attnum),
                                 verifier->new.slot, &is_valid);
     if (verifier->casts[attnum - 1] != NULL) {
         compare_readings(verifier, is_row, is_valid);
-    }
-    if (is_row && lost_names != NIL) {
-        refuse_lost_names(verifier, lost_names);
     }
     error_context_stack = hint.previous;
 }
@@ -546,10 +575,10 @@ static void prepare_readers(struct verifier *verifier)
 
         verifier->recipes[at - 1] = migrate_recipe(
             migration->new, is->attnum, format_type_with_typemod(is->atttypid, is->atttypmod));
-        if (change->type.lost_names != NIL) {
+        if (changes_attributes(&change->type)) {
             struct column *column = table_column(verifier->json.table, was->attnum);
 
-            column->type = column->declared = JSONBOID;
+            column->type = column->declared = JSONOID;
             column->typmod = -1;
         }
         if (verifier->old.table != NULL && !change->is_remapped) {

@@ -13,6 +13,7 @@
 struct type_change {
     bool is_changed;  /* a stored value may no longer be valid */
     List *lost_names; /* char *: attributes whose stored members would be lost or misread */
+    bool adds_attribute, drops_attribute;
 };
 
 struct migration_column {
@@ -36,6 +37,10 @@ struct migration {
  * with `counts_drops`. Adds what it finds to *change. */
 extern void migrate_compare_type(Oid type, Snapshot before, Snapshot after, bool counts_drops,
                                  struct type_change *change);
+/* Returns true if the change would misplace the attributes of a value in text form, which has them
+ * by position. `parse` reads that value as the new type. */
+extern bool migrate_breaks_text(const struct type_change *change, const char *literal,
+                                void (*parse)(void *), void *arg);
 /* Gives renamed and new columns their members, and records those of dropped ones
  * (migrate_members.c). */
 extern void migrate_members(struct migration *migration);
