@@ -10,6 +10,7 @@
  *   undo_outside.c         cancel the writes that would lose a file outside the undone keys
  *   undo_only_copy.c       find the writes that would lose a file that came from outside
  *   undo_directories.c     find the keys that would return into a directory that was renamed
+ *   undo_implicit.c        the same for directories without a marker
  *   undo_databases.c       find the writes that would damage an SQLite database
  *   undo_obstacle.c        find the names that would be both a file and a directory
  *   undo_report.c          stop if the caller has seen other writes in a dry run
@@ -73,14 +74,16 @@ static int close_snapshot(struct undo *undo)
 }
 
 static int (*const steps[])(struct undo *undo) = {
-    open_snapshot,       undo_read_journal,      undo_read_receipts,   undo_read_records,
-    undo_trace_inodes,   undo_trace_directories, undo_compare,         undo_find_new_links,
-    undo_judge,          undo_check_databases,   undo_apply_conflicts, undo_keep_markers,
-    undo_find_obstacles, close_snapshot,         undo_complete_plan,   undo_check_digest,
-    undo_measure,        undo_check_locks,       undo_check_grants,    undo_copy_values,
-    undo_commit,         undo_drop_copies,
+    open_snapshot,      undo_read_journal,    undo_read_receipts,
+    undo_read_records,  undo_trace_inodes,    undo_trace_directories,
+    undo_compare,       undo_find_new_links,  undo_trace_implicit,
+    undo_judge,         undo_check_databases, undo_apply_conflicts,
+    undo_keep_markers,  undo_find_obstacles,  close_snapshot,
+    undo_complete_plan, undo_check_digest,    undo_measure,
+    undo_check_locks,   undo_check_grants,    undo_copy_values,
+    undo_commit,        undo_drop_copies,
 };
-enum { STEP_APPLY_CONFLICTS = 10, STEP_CLEANUP = sizeof steps / sizeof *steps - 1 };
+enum { STEP_APPLY_CONFLICTS = 11, STEP_CLEANUP = sizeof steps / sizeof *steps - 1 };
 
 static void go_to(struct undo *undo, size_t step)
 {

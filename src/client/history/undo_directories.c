@@ -28,7 +28,10 @@ static int note_move(struct undo *undo, const struct cairn_log_entry *entry)
         !is_renamed) {
         marker->moved = (struct undo_change){ 0 };
     }
-    if (entry->kind != CAIRN_LOG_DELETE || !is_renamed || undo_selects(undo, entry)) {
+    /* A mount replaces a marker when it exchanges two directories. */
+    bool has_left = entry->kind == CAIRN_LOG_UPDATE ? undo_is_by_mount(entry)
+                                                    : entry->kind == CAIRN_LOG_DELETE && is_renamed;
+    if (!has_left || undo_selects(undo, entry)) {
         return 0;
     }
     struct arena *arena = &undo->plan.arena;

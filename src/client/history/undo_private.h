@@ -80,6 +80,8 @@ struct undo_record {
     bool may_be_directory;    /* some were */
     struct undo_change other; /* the latest change by others */
     struct undo_change moved; /* of a marker: the last rename of its directory by others */
+    /* Of a needed marker that did not exist: what undo_implicit.c knows of its directory. */
+    struct undo_directory *directory;
     /* Where its present file was before the selected renames; NULL: at this key. A transaction can
      * rename several files, so the value from before the commit at origin_time is kept too. */
     struct undo_record *origin, *earlier_origin;
@@ -178,6 +180,7 @@ struct undo_plan {
     struct undo_receipt *receipts; /* those that are still to be read */
     struct span anchor;            /* a key with history, from which receipts take their names */
     struct span empty_directory;   /* undo_obstacle.c has found no key with this prefix */
+    struct undo_sample *sample;    /* of undo_implicit.c */
     struct span unchecked_locks;   /* the lines of a lock table that undo_databases.c has left */
 };
 
@@ -363,6 +366,7 @@ int undo_read_receipts(struct undo *undo);     /* undo_receipt.c */
 int undo_read_records(struct undo *undo);      /* undo_read.c */
 int undo_trace_inodes(struct undo *undo);      /* undo_only_copy.c */
 int undo_trace_directories(struct undo *undo); /* undo_directories.c */
+int undo_trace_implicit(struct undo *undo);    /* undo_implicit.c */
 int undo_compare(struct undo *undo);           /* undo_compare.c */
 int undo_find_new_links(struct undo *undo);    /* undo_outside.c */
 int undo_judge(struct undo *undo);             /* undo_plan.c */
@@ -432,6 +436,11 @@ const struct undo_record *undo_destination(const struct undo_record *record);
 bool undo_loses_only_copy(const struct undo *undo, const struct undo_record *record);
 
 /* --- undo_directories.c */
+
+static inline bool undo_is_by_mount(const struct cairn_log_entry *entry)
+{
+    return span_has_prefix(span_of_string(entry->claim), span_of_string("uid:"));
+}
 
 /* Gives a returning key a conflict if others have renamed a directory above it. */
 void undo_judge_directories(const struct undo *undo, struct undo_record *record);
