@@ -7,7 +7,8 @@
  * of users). The client sends the ticket with each request for the internal record
  * (client/files/ticket_cache.c), and any node can verify it without reading anything. A lock
  * table has no ticket of its own: the client names the lock place, and the user has the same rights
- * on the table as on that key.
+ * on the table as on that key. Such a transaction may also check the tables of the other attribute
+ * lists for which it has tickets.
  *
  * Like an open file descriptor, a ticket outlives a rename or a removal of the name. The signature
  * covers the user's name and grants, so any change of the grants revokes it.
@@ -194,6 +195,14 @@ static void sort_proofs(struct shown *shown)
     shown->count = kept;
 }
 
+/* A user who may read an attribute list may read its lock table. */
+static struct proof table_proof(struct proof list)
+{
+    char place[INTERNAL_KEY_BYTES], table[INTERNAL_KEY_BYTES];
+    struct span key = internal_key_of_place(internal_key_format(list.id, place), table);
+    return (struct proof){ internal_key_parse(key), list.rights & TICKET_READ, 0 };
+}
+
 int tickets_take(struct request *request, ProtobufCBinaryData tickets,
                  ProtobufCBinaryData lock_place, struct span batch)
 {
@@ -204,7 +213,9 @@ int tickets_take(struct request *request, ProtobufCBinaryData tickets,
         lock_place.len > LIMIT_KEY_BYTES) {
         return ERR_BAD_REQUEST;
     }
-    size_t most = tickets.len / TICKET_BYTES + find_implied(request, batch, NULL);
+    bool checks_tables = lock_place.len > 0 && batch.size > 0;
+    size_t most =
+        tickets.len / TICKET_BYTES * (checks_tables ? 2 : 1) + find_implied(request, batch, NULL);
     if (most == 0 && lock_place.len == 0) {
         return 0;
     }
@@ -222,6 +233,9 @@ int tickets_take(struct request *request, ProtobufCBinaryData tickets,
         struct proof proof = { ticket_id(ticket), ticket[TICKET_RIGHTS_AT], ticket_time(ticket) };
         if (is_valid(request, ticket, proof, 0)) {
             shown->proofs[shown->count++] = proof;
+            if (checks_tables && proof.id.kind == INTERNAL_XATTR_LIST && proof.time == 0) {
+                shown->proofs[shown->count++] = table_proof(proof);
+            }
         }
     }
     sort_proofs(shown);
@@ -285,7 +299,7 @@ static unsigned rights_on(const struct request *request, struct span key)
     struct internal_id id = internal_key_parse(key);
     switch (id.kind) {
     case INTERNAL_LOCK_TABLE:
-        return granted(request, key) | table_rights(request, key);
+        return granted(request, key) | table_rights(request, key) | proved(request, id);
     case INTERNAL_SESSION: /* its number is known only to those who can read one of its locks */
         return granted(request, key) | TICKET_READ | proved(request, id);
     default:
