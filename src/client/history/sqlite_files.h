@@ -2,7 +2,8 @@
  * log it finds to the database beside it, and an open connection keeps pages in its memory. So a
  * database is damaged if its files get states of different times, or change while it is open.
  *
- * Nothing marks a file as a database. One counts if its size is a whole number of pages. */
+ * A file counts as a database if it has SQLite's locks, or if it or its log begins with SQLite's
+ * header. An encrypted database has no header, but its log has one. */
 #ifndef CLIENT_SQLITE_FILES_H
 #define CLIENT_SQLITE_FILES_H
 
@@ -10,6 +11,7 @@
 #include "client/cairn.h"
 
 enum sqlite_file { SQLITE_DATABASE, SQLITE_WAL, SQLITE_JOURNAL, SQLITE_SHM, SQLITE_FILES };
+enum { SQLITE_HEAD_BYTES = 16 };
 
 static inline struct span sqlite_suffix(enum sqlite_file file)
 {
@@ -34,6 +36,18 @@ static inline bool sqlite_is_database(struct span value)
 {
     static const char magic[] = "SQLite format 3";
     return span_has_prefix(value, span_of(magic, sizeof magic));
+}
+
+/* Whether SQLite would apply a -wal or -journal file that begins so. */
+static inline bool sqlite_is_live_log(struct span head)
+{
+    return span_has_prefix(head, span_of_string("\x37\x7f\x06")) ||
+           span_has_prefix(head, span_of_string("\xd9\xd5\x05\xf9\x20\xa1\x63\xd7"));
+}
+
+static inline bool sqlite_has_header(enum sqlite_file file, struct span head)
+{
+    return file == SQLITE_DATABASE ? sqlite_is_database(head) : sqlite_is_live_log(head);
 }
 
 static inline bool sqlite_is_database_size(uint64_t size)

@@ -116,6 +116,8 @@ static void stop_step(struct undo *undo)
     undo->error = 0;
     value_compare_free(undo->compare);
     undo->compare = NULL;
+    core_content_close(undo->content);
+    undo->content = NULL;
     undo_free_results(undo);
     close_snapshot(undo);
 }

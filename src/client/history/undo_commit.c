@@ -47,13 +47,24 @@ static uint64_t value_bytes(const struct undo *undo, const struct undo_record *r
                 (tail <= REFERENCE_TAIL_MAX ? tail : 0));
 }
 
+static uint64_t guard_bytes(const struct undo_guard *guard)
+{
+    uint64_t bytes = 0;
+    for (; guard; guard = guard->next) {
+        for (size_t i = 0; i < guard->count; i++) {
+            bytes += guard->checks[i].key_size + ITEM_BYTES;
+        }
+    }
+    return bytes;
+}
+
 static uint64_t work_of(const struct undo *undo, const struct undo_record *record)
 {
     const struct undo_record *to = undo_destination(record);
     return record->key.size + ITEM_BYTES + value_bytes(undo, record) +
            (undo_is_copied(undo, record) ? LIMIT_KEY_BYTES + ITEM_BYTES : 0) +
            (to ? 2 * (record->key.size + to->key.size) + ITEM_BYTES : 0) +
-           (undo_needs_receipt(undo, record) ? RECEIPT_BYTES : 0);
+           guard_bytes(record->guard) + (undo_needs_receipt(undo, record) ? RECEIPT_BYTES : 0);
 }
 
 /* Orders the written records first, and those of a group next to each other. */
@@ -322,6 +333,22 @@ static int add_record(struct undo *undo, const struct undo_record *record,
     return 0;
 }
 
+static int add_guard(struct undo *undo, struct undo_guard *guard)
+{
+    for (; guard->sent < guard->count; guard->sent++) {
+        const struct cairn_check *check = &guard->checks[guard->sent];
+        const struct undo_record *file = undo_find(undo, span_of(check->key, check->key_size));
+        int status =
+            file && file->write != UNDO_NOTHING
+                ? 0
+                : judge_added(undo, core_load_add(undo->txn, NULL, check, undo->core->now_us));
+        if (status != 0) {
+            return status;
+        }
+    }
+    return 0;
+}
+
 /* undo->batch_at is the index of the next result. */
 static int add_batch(struct undo *undo)
 {
@@ -330,6 +357,9 @@ static int add_batch(struct undo *undo)
         const struct cairn_result *source =
             needs_value(record) && !record->copy ? &undo->results[undo->batch_at] : NULL;
         int status = source ? undo_check_source(undo, record, source) : 0;
+        for (struct undo_guard *guard = record->guard; guard && status == 0; guard = guard->next) {
+            status = add_guard(undo, guard);
+        }
         status = status ? status : add_record(undo, record, source);
         if (status != 0) {
             return status;

@@ -8,17 +8,29 @@
  * For each such file in turn, it reads:
  *
  *   FILES    the present and the old metadata of all the database's files
- *   VALUE    the database itself if it has such a link, to see that it is one
+ *   VALUE    their values, if several exist or it has such a link, until one has SQLite's header
  *   TABLE    the database's lock table
  *   SESSION  the sessions of SQLite's locks in it, until one is alive
  *
- * It does not notice a program that opens the database afterwards. */
+ * The files and the table become conditions of the commit (struct undo_guard). So the undo plans
+ * again if a program opens the database afterwards. */
 #include "base/hlc.h"
 #include "base/internal_key.h"
+#include "base/level.h"
 #include "client/history/sqlite_files.h"
 #include "client/history/undo_private.h"
 
 enum { NEXT, FILES, VALUE, TABLE, SESSION };
+/* The state 2 * FILE is the present one of a file, and the next is its old one. */
+enum { STATES = 2 * SQLITE_FILES };
+
+struct undo_database {
+    struct cairn_result states[STATES];      /* without values */
+    struct cairn_result records[SQLITE_SHM]; /* the present ones, without following hard links */
+    size_t state;                            /* whose value is being read */
+    struct span table, unchecked_locks;
+    uint64_t table_version; /* 0: it is absent */
+};
 
 static bool changes_contents(const struct undo_record *record)
 {
@@ -62,15 +74,19 @@ static struct span key_of(const struct undo_record *record, enum sqlite_file fil
 static int ask_for_files(struct undo *undo, const struct undo_record *record)
 {
     uint8_t keys[SQLITE_FILES][LIMIT_KEY_BYTES];
-    struct cairn_request requests[2 * SQLITE_FILES];
-    struct cairn_snapshot snapshots[2 * SQLITE_FILES];
-    for (size_t i = 0; i < 2 * SQLITE_FILES; i++) {
+    struct cairn_request requests[STATES + SQLITE_SHM];
+    struct cairn_snapshot snapshots[STATES];
+    for (size_t i = 0; i < STATES; i++) {
         requests[i] = undo_get(undo, CAIRN_GET_META, key_of(record, i / 2, keys[i / 2]),
                                i % 2 == 0 ? 0 : undo_start(undo), &snapshots[i]);
         requests[i].attributes.form = 0; /* follows a hard link */
     }
+    for (size_t file = 0; file < SQLITE_SHM; file++) {
+        requests[STATES + file] = requests[2 * file];
+        requests[STATES + file].attributes.form = CAIRN_NAME;
+    }
     undo->phase = FILES;
-    return undo_ask(undo, requests, 2 * SQLITE_FILES);
+    return undo_ask(undo, requests, STATES + SQLITE_SHM);
 }
 
 static uint64_t size_of(const struct cairn_result *result)
@@ -82,7 +98,7 @@ static uint64_t size_of(const struct cairn_result *result)
  * gone since one transaction does: that transaction is then the end of a commit or a checkpoint. */
 static bool is_misfit(const struct undo *undo, enum sqlite_file file)
 {
-    const struct cairn_result *now = &undo->results[2 * file], *then = now + 1;
+    const struct cairn_result *now = &undo->plan.database->states[2 * file], *then = now + 1;
     if (file == SQLITE_SHM ||
         (size_of(now) == 0 && (size_of(then) == 0 || undo->options.commit.time != 0))) {
         return false;
@@ -118,7 +134,9 @@ static int ask_for_table(struct undo *undo, const struct cairn_result *database)
     struct span place =
         internal_key_format((struct internal_id){ INTERNAL_XATTR_LIST, number }, list);
     core_note_lock_place(undo->core, place, undo->core->now_us);
-    return ask_for_key(undo, CAIRN_GET, internal_key_of_place(place, table), TABLE);
+    struct span key = internal_key_of_place(place, table);
+    key = undo->plan.database->table = span_of(undo_dup(&undo->plan.arena, key), key.size);
+    return key.data ? ask_for_key(undo, CAIRN_GET, key, TABLE) : ERR_NO_MEMORY;
 }
 
 /* Whether the undo changes the record's file under a name that is not in the plan. */
@@ -137,47 +155,122 @@ static bool changes_other_name(const struct undo *undo, const struct undo_record
     return inode->counter->links > names;
 }
 
-/* The first bytes of a large file are not at hand, so it counts as a database. */
-static int take_value(struct undo *undo, struct undo_record *record)
+/* Returns the record of a file of the same database if the undo covers it. */
+static struct undo_record *find_member(const struct undo *undo, const struct undo_record *record,
+                                       enum sqlite_file file)
 {
-    const struct cairn_result *file = &undo->results[0];
-    if (file->status == 0 && (file->meta.attributes.form == CAIRN_LARGE ||
-                              sqlite_is_database(span_of(file->value, file->value_size)))) {
-        add_conflict(record, CAIRN_CAUSE_DATABASE_LOG);
-    }
-    return ask_for_table(undo, file);
+    uint8_t room[LIMIT_KEY_BYTES];
+    struct undo_record *member = undo_find(undo, key_of(record, file, room));
+    return member && (member->is_selected || changes_contents(inode_of(member))) ? member : NULL;
 }
 
-static int take_files(struct undo *undo, struct undo_record *record)
+/* The record is known to belong to a database. */
+static void judge_files(const struct undo *undo, struct undo_record *record)
 {
-    const struct cairn_result *database = &undo->results[0];
-    if (!sqlite_is_database_size(size_of(database)) &&
-        !sqlite_is_database_size(size_of(database + 1))) {
-        return 0;
-    }
     for (enum sqlite_file file = 0; file < SQLITE_FILES; file++) {
-        uint8_t room[LIMIT_KEY_BYTES];
-        struct undo_record *member = undo_find(undo, key_of(record, file, room));
-        if (member && (member->is_selected || changes_contents(inode_of(member)))) {
+        struct undo_record *member = find_member(undo, record, file);
+        if (member) {
             undo_join(member, record);
         } else if (is_misfit(undo, file)) {
             add_conflict(record, CAIRN_CAUSE_DATABASE_LOG);
         }
     }
-    if (!changes_other_name(undo, record)) {
-        return ask_for_table(undo, database);
+    if (changes_other_name(undo, record)) {
+        add_conflict(record, CAIRN_CAUSE_DATABASE_LOG);
     }
-    struct cairn_snapshot snapshot;
-    struct cairn_request get = undo_get(undo, CAIRN_GET, record->key, 0, &snapshot);
-    get.attributes.form = CAIRN_LARGE; /* follows a hard link */
-    undo->phase = VALUE;
-    return undo_ask(undo, &get, 1);
+}
+
+/* Reads the next value that may have a header, or else the lock table. */
+static int ask_for_value(struct undo *undo, const struct undo_record *record)
+{
+    struct undo_database *database = undo->plan.database;
+    for (; database->state < 2 * SQLITE_SHM; database->state++) {
+        if (size_of(&database->states[database->state]) >= SQLITE_HEAD_BYTES) {
+            uint8_t room[LIMIT_KEY_BYTES];
+            struct cairn_snapshot snapshot;
+            struct cairn_request get =
+                undo_get(undo, CAIRN_GET, key_of(record, database->state / 2, room),
+                         database->state % 2 == 0 ? 0 : undo_start(undo), &snapshot);
+            get.attributes.form = CAIRN_LARGE; /* follows a hard link */
+            undo->phase = VALUE;
+            return undo_ask(undo, &get, 1);
+        }
+    }
+    return ask_for_table(undo, database->states);
+}
+
+/* A large value whose first chunk cannot be read may have the header. */
+static int find_header(struct undo *undo, enum sqlite_file file, bool *has_header)
+{
+    const struct cairn_result *result = &undo->results[0];
+    struct span value = span_of(result->value, result->status == 0 ? result->value_size : 0);
+    uint8_t head[SQLITE_HEAD_BYTES];
+    if (value.size == 0 || result->meta.attributes.form != CAIRN_LARGE) {
+        *has_header = sqlite_has_header(file, value);
+        return 0;
+    }
+    int status = undo->content
+                     ? 0
+                     : core_content_open(undo->core, span_of(NULL, 0), value, true, &undo->content);
+    if (status != 0) {
+        return status;
+    }
+    int64_t size = core_content_read(undo->content, 0, head, sizeof head);
+    if (size == ERR_BUSY) {
+        core_content_fetch(undo->content, undo_resume, undo);
+        return UNDO_WAITS;
+    }
+    core_content_close(undo->content);
+    undo->content = NULL;
+    *has_header = size != SQLITE_HEAD_BYTES || sqlite_has_header(file, span_of(head, sizeof head));
+    return 0;
+}
+
+static int take_value(struct undo *undo, struct undo_record *record)
+{
+    struct undo_database *database = undo->plan.database;
+    bool has_header = false;
+    int status = find_header(undo, database->state / 2, &has_header);
+    if (status != 0) {
+        return status;
+    }
+    if (has_header) {
+        judge_files(undo, record);
+    }
+    database->state = has_header ? STATES : database->state + 1;
+    return ask_for_value(undo, record);
+}
+
+static bool has_database_size(const struct undo_database *database)
+{
+    return sqlite_is_database_size(size_of(&database->states[0])) ||
+           sqlite_is_database_size(size_of(&database->states[1]));
+}
+
+static int take_files(struct undo *undo, struct undo_record *record)
+{
+    struct undo_plan *plan = &undo->plan;
+    struct undo_database *database = plan->database =
+        plan->database ? plan->database : arena_try_alloc(&plan->arena, sizeof *database);
+    if (!database) {
+        return ERR_NO_MEMORY;
+    }
+    *database = (struct undo_database){ 0 };
+    memcpy(database->states, undo->results, sizeof database->states);
+    memcpy(database->records, undo->results + STATES, sizeof database->records);
+    bool is_alone = !changes_other_name(undo, record);
+    for (enum sqlite_file file = SQLITE_WAL; file < SQLITE_FILES; file++) {
+        is_alone &= !find_member(undo, record, file) && !is_misfit(undo, file);
+    }
+    database->state = is_alone ? STATES : 0;
+    return has_database_size(database) ? ask_for_value(undo, record) : 0;
 }
 
 static int ask_for_session(struct undo *undo)
 {
     char key[INTERNAL_KEY_BYTES];
-    struct internal_id id = { INTERNAL_SESSION, sqlite_take_session(&undo->plan.unchecked_locks) };
+    struct internal_id id = { INTERNAL_SESSION,
+                              sqlite_take_session(&undo->plan.database->unchecked_locks) };
     return id.number == 0
                ? 0
                : ask_for_key(undo, CAIRN_GET_META, internal_key_format(id, key), SESSION);
@@ -187,8 +280,11 @@ static int take_table(struct undo *undo)
 {
     const struct cairn_result *table = &undo->results[0];
     struct span lines = span_of(table->value, table->status == 0 ? table->value_size : 0);
-    undo->plan.unchecked_locks = span_of(undo_dup(&undo->plan.arena, lines), lines.size);
-    return undo->plan.unchecked_locks.data ? ask_for_session(undo) : ERR_NO_MEMORY;
+    struct undo_database *database = undo->plan.database;
+    database->table.size = table->status == ERR_DENIED ? 0 : database->table.size;
+    database->table_version = table->status == 0 ? table->meta.version : 0;
+    database->unchecked_locks = span_of(undo_dup(&undo->plan.arena, lines), lines.size);
+    return database->unchecked_locks.data ? ask_for_session(undo) : ERR_NO_MEMORY;
 }
 
 static int take_session(struct undo *undo, struct undo_record *record)
@@ -199,6 +295,7 @@ static int take_session(struct undo *undo, struct undo_record *record)
         return ask_for_session(undo);
     }
     add_conflict(record, CAIRN_CAUSE_DATABASE_OPEN);
+    judge_files(undo, record);
     return 0;
 }
 
@@ -217,6 +314,49 @@ static int take_answers(struct undo *undo, struct undo_record *record)
                                   : take_session(undo, record);
 }
 
+static void add_check(struct undo *undo, struct undo_guard *guard, struct span key,
+                      uint64_t version)
+{
+    CHECK(guard->count < sizeof guard->checks / sizeof *guard->checks);
+    guard->checks[guard->count++] =
+        (struct cairn_check){ .key = undo_dup(&undo->plan.arena, key),
+                              .key_size = key.size,
+                              .condition = version != 0 ? CAIRN_IF_VERSION : CAIRN_IF_ABSENT,
+                              .version = version };
+}
+
+/* Below LEVEL_0_4, a user's request can reach only one lock table. */
+static int add_guard(struct undo *undo, struct undo_record *record)
+{
+    struct undo_plan *plan = &undo->plan;
+    const struct undo_database *database = plan->database;
+    if (!has_database_size(database) || undo->options.on_conflict == CAIRN_CONFLICT_OVERWRITE) {
+        return 0;
+    }
+    struct undo_guard *guard = arena_try_alloc(&plan->arena, sizeof *guard);
+    if (!guard) {
+        return ERR_NO_MEMORY;
+    }
+    *guard = (struct undo_guard){ 0 };
+    for (enum sqlite_file file = 0; file < SQLITE_SHM; file++) {
+        uint8_t room[LIMIT_KEY_BYTES];
+        const struct cairn_result *now = &database->records[file];
+        if (err_is_answer(now->status)) {
+            add_check(undo, guard, key_of(record, file, room),
+                      now->status == 0 ? now->meta.version : 0);
+        }
+    }
+    if (database->table.size > 0 &&
+        (!plan->guards_lock_table || undo->core->topology->feature_level >= LEVEL_0_4)) {
+        add_check(undo, guard, database->table, database->table_version);
+        plan->guards_lock_table = true;
+    }
+    struct undo_record *written = changes_contents(record) ? record : record->current_target;
+    guard->next = written->guard;
+    written->guard = guard;
+    return plan->arena.has_refused ? ERR_NO_MEMORY : 0;
+}
+
 int undo_check_databases(struct undo *undo)
 {
     for (; undo->at < undo->plan.count; undo->at++, undo->phase = NEXT) {
@@ -224,6 +364,7 @@ int undo_check_databases(struct undo *undo)
         int status = undo->phase != NEXT           ? take_answers(undo, record)
                      : may_change_database(record) ? ask_for_files(undo, record)
                                                    : 0;
+        status = status == 0 && undo->phase != NEXT ? add_guard(undo, record) : status;
         if (status != 0) {
             return status;
         }

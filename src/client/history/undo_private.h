@@ -3,6 +3,7 @@
 #define CLIENT_UNDO_PRIVATE_H
 
 #include "client/core_private.h"
+#include "client/large/content.h"
 #include "client/large/upload.h"
 #include "client/history/undo.h"
 #include "client/history/undo_digest.h"
@@ -33,6 +34,14 @@ struct undo_change {
 struct undo_arrival {
     struct undo_record *from; /* NULL if the user may not read it */
     uint64_t time;            /* 0: there was none */
+};
+
+/* The conditions under which nobody has used an SQLite database since it was judged: one for each of
+ * its files that the undo does not write, and one for its lock table. */
+struct undo_guard {
+    struct cairn_check checks[4];
+    size_t count, sent;
+    struct undo_guard *next; /* for another hard link */
 };
 
 /* One stored record that the undo may write, or needs to know. */
@@ -149,6 +158,7 @@ struct undo_record {
     enum undo_write write;
     enum cairn_log_kind action; /* as reported; 0 if it is not */
     struct undo_copy *copy;
+    struct undo_guard *guard;        /* of the database that it belongs to; or NULL */
     struct undo_record *donor;       /* the deleted key whose large value moves back to this one */
     struct undo_record *replacement; /* of a detached inode: its copy */
 };
@@ -177,11 +187,12 @@ struct undo_plan {
     bool has_searched_links;
     bool has_busy_record;
     bool may_skip_keys; /* excluded keys may keep a directory, or be in the way of a file */
-    struct undo_receipt *receipts; /* those that are still to be read */
-    struct span anchor;            /* a key with history, from which receipts take their names */
-    struct span empty_directory;   /* undo_obstacle.c has found no key with this prefix */
-    struct undo_sample *sample;    /* of undo_implicit.c */
-    struct span unchecked_locks;   /* the lines of a lock table that undo_databases.c has left */
+    struct undo_receipt *receipts;  /* those that are still to be read */
+    struct span anchor;             /* a key with history, from which receipts take their names */
+    struct span empty_directory;    /* undo_obstacle.c has found no key with this prefix */
+    struct undo_sample *sample;     /* of undo_implicit.c */
+    struct undo_database *database; /* the one that undo_databases.c is judging */
+    bool guards_lock_table;
 };
 
 struct undo {
@@ -217,6 +228,7 @@ struct undo {
     struct cairn_history_report *rules; /* NULL until undo_fetch_rules has completed */
     struct core_txn *txn;
     struct value_compare *compare;
+    struct core_content *content;
     struct undo_record *batch[UNDO_BATCH_RECORDS];
     size_t batch_count, batch_at;
     struct cairn_result results[2 * UNDO_BATCH_RECORDS];
