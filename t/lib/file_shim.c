@@ -6,6 +6,7 @@
  *   SHIM_SPOIL_CLOSE=N  the Nth such close changes the file's last byte, and succeeds
  *   SHIM_STOP_AT=BYTES  the process stops itself when write, fwrite or fread first passes BYTES
  *   SHIM_STOP_LASTS=S   after that stop, time(2) is S seconds ahead
+ *   SHIM_STOP_SEND=TEXT the process stops itself before the first sendmsg that contains TEXT
  *   SHIM_LOG=PATH       gets a line for each such close, and for each fsync and rename
  *
  * The library replaces fclose too, because the C library calls its own close directly. */
@@ -19,6 +20,8 @@
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <time.h>
@@ -173,4 +176,17 @@ size_t fread(void *ptr, size_t size, size_t n, FILE *stream)
     size_t result = NEXT(fread)(ptr, size, n, stream);
     stop_if_due(fileno(stream));
     return result;
+}
+
+ssize_t sendmsg(int fd, const struct msghdr *message, int flags)
+{
+    const char *text = getenv("SHIM_STOP_SEND");
+    for (size_t i = 0; text && i < message->msg_iovlen; i++) {
+        const struct iovec *part = &message->msg_iov[i];
+        if (memmem(part->iov_base, part->iov_len, text, strlen(text)) &&
+            !atomic_exchange(&has_stopped, true)) {
+            raise(SIGSTOP);
+        }
+    }
+    return NEXT(sendmsg)(fd, message, flags);
 }

@@ -17,12 +17,6 @@ struct database {
     uint8_t name[];
 };
 
-static bool is_live_log(struct span head)
-{
-    return span_has_prefix(head, span_of_string("\x37\x7f\x06")) ||
-           span_has_prefix(head, span_of_string("\xd9\xd5\x05\xf9\x20\xa1\x63\xd7"));
-}
-
 static int add_database(struct import_databases *databases, struct ctl *ctl, struct span name,
                         struct database **out)
 {
@@ -57,7 +51,7 @@ int import_databases_note(struct import_databases *databases, struct ctl *ctl, s
     int exit_code = database ? 0 : add_database(databases, ctl, name, &database);
     if (database) {
         database->is_imported[file] = true;
-        database->has_live_log |= is_live_log(head);
+        database->has_live_log |= sqlite_is_live_log(head);
     }
     return exit_code;
 }
@@ -84,6 +78,22 @@ static int check_log(struct ctl *ctl, const struct database *database, enum sqli
                     ctl_escape(key, size, shown, sizeof shown));
 }
 
+static int check_closed(struct ctl *ctl, const struct database *database)
+{
+    char shown[SHOWN_BYTES];
+    struct cairn_meta meta;
+    bool is_open = false;
+    int exit_code = database_look_up(ctl, span_of(database->name, database->name_size), &meta);
+    exit_code = exit_code ? exit_code : database_find_open(ctl, xattr_id(&meta), &is_open);
+    if (!is_open) {
+        return exit_code;
+    }
+    return ctl_fail(CAIRN_CONDITION_FAILED,
+                    "a program has opened the SQLite database %s during the import, so it may be "
+                    "damaged; stop that program, and repeat the import",
+                    ctl_escape(database->name, database->name_size, shown, sizeof shown));
+}
+
 static int check_database(const struct import_databases *databases, struct ctl *ctl,
                           const struct database *database)
 {
@@ -108,7 +118,8 @@ int import_databases_check(const struct import_databases *databases, struct ctl 
     uint64_t hash;
     size_t at = 0;
     for (struct database *database; (database = hashtab_next(&databases->by_name, &at, &hash));) {
-        int found = check_database(databases, ctl, database);
+        int found = check_closed(ctl, database);
+        found = found ? found : check_database(databases, ctl, database);
         exit_code = exit_code ? exit_code : found;
     }
     return exit_code;

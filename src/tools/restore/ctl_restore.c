@@ -370,6 +370,7 @@ int ctl_restore(struct ctl *ctl)
     mem_free(restore.files);
     hashtab_fini(&restore.kept_inodes);
     buf_fini(&restore.obstacles);
+    restore_free_databases(&restore);
     backup_walk_fini(&restore.walk);
     backup_links_fini(&restore.links);
     fences_fini(&restore.fences);

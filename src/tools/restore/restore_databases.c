@@ -2,12 +2,30 @@
  * notes the files of each name on both sides. This file then makes them obstacles if the restore
  * would put the database beside a log of another time, or change it while it is open.
  *
- * It does not notice a program that opens the database afterwards. */
+ * A restore is not atomic, and takes no locks. So the second pass looks at a database again just
+ * before its first write, and leaves it alone if a program has used it. It looks once more after its
+ * last write. A program that came in between may have seen half of the files, which is a conflict. */
 #include "tools/restore/restore_private.h"
 
+#include "base/hash.h"
+#include "base/mem.h"
 #include "client/files/names.h"
 #include "fsformat/xattr_list.h"
 #include "tools/transfer/open_database.h"
+
+static const char is_open_text[] = "a program has this SQLite database open";
+static const char old_log_text[] = "this old log would damage the newer SQLite database";
+
+struct guarded_database {
+    struct restore_database files; /* `present` follows the restore's writes */
+    bool is_entered;
+    const char *remark; /* why it is left alone */
+    struct guarded_database *same_hash, *next_unfinished;
+    size_t name_size;
+    uint8_t name[];
+};
+
+/* --- Reading */
 
 void restore_note_file(struct restore_file_state *state, const struct cairn_meta *meta)
 {
@@ -19,28 +37,107 @@ void restore_note_file(struct restore_file_state *state, const struct cairn_meta
     state->inode = state->is_link ? name_number(meta) : 0;
 }
 
+/* The second pass reports damage. */
+int restore_note_saved(struct restore *restore, struct backup_walk *walk,
+                       const struct layer_record *record, enum sqlite_file file,
+                       struct restore_database *database)
+{
+    const struct backup_content *inode =
+        record->kind == LAYER_NAME ? backup_links_find(&restore->links, &record->meta) : NULL;
+    struct layer_record source = *record;
+    struct err err = { 0 };
+    uint8_t head[SQLITE_HEAD_BYTES];
+    walk = inode ? &restore->links.walk : walk;
+    int code = inode ? backup_walk_return(walk, &inode->mark, &source, &err) : 0;
+    restore_note_file(&database->saved[file], code == 0 ? &source.meta : &record->meta);
+    uint64_t size = database->saved[file].size;
+    if (code == 0 &&
+        (file == SQLITE_DATABASE ? sqlite_is_database_size(size) : size >= sizeof head)) {
+        code = backup_walk_read_range(walk, 0, head, sizeof head, &err);
+        database->has_header |= code == 0 && sqlite_has_header(file, span_of(head, sizeof head));
+    }
+    return code != 0 && code != ERR_CORRUPT ? ctl_fail(code, "%s", err.text) : 0;
+}
+
+/* Returns an empty key if it would be too long. */
+static struct span key_of(struct span name, enum sqlite_file file,
+                          uint8_t room[CAIRN_KEY_BYTES_MAX])
+{
+    struct span suffix = sqlite_suffix(file);
+    if (name.size + suffix.size > CAIRN_KEY_BYTES_MAX) {
+        return span_of(room, 0);
+    }
+    memcpy(room, name.data, name.size);
+    memcpy(room + name.size, suffix.data, suffix.size);
+    return span_of(room, name.size + suffix.size);
+}
+
+/* It follows a hard link, and leaves state->inode as it is. */
+static int look_up(struct restore *restore, struct span name, enum sqlite_file file,
+                   struct restore_file_state *state)
+{
+    uint8_t room[CAIRN_KEY_BYTES_MAX];
+    struct span key = key_of(name, file, room);
+    struct cairn_meta meta = { 0 };
+    uint64_t inode = state->inode;
+    int exit_code = key.size > 0 ? database_look_up(restore->ctl, key, &meta) : 0;
+    restore_note_file(state, &meta);
+    state->exists = meta.version != 0;
+    state->inode = inode;
+    return exit_code;
+}
+
+/* Looks for a header in the cluster, if the backup has shown none. */
+static int find_header(struct restore *restore, struct span name, struct restore_database *database)
+{
+    int exit_code = 0;
+    for (enum sqlite_file file = 0; file < SQLITE_SHM && exit_code == 0 && !database->has_header;
+         file++) {
+        uint8_t room[CAIRN_KEY_BYTES_MAX];
+        if (database->present[file].size >= SQLITE_HEAD_BYTES) {
+            exit_code = database_find_header(restore->ctl, key_of(name, file, room), file,
+                                             &database->has_header);
+        }
+    }
+    return exit_code;
+}
+
 static bool has_bytes(const struct restore_file_state *state)
 {
     return state->size > 0 || state->is_link;
 }
 
 /* The record of a hard link says nothing about its contents. */
-static bool differs(const struct restore_database *database, enum sqlite_file file)
+static bool states_differ(const struct restore_file_state *a, const struct restore_file_state *b)
 {
-    const struct restore_file_state *a = &database->saved[file], *b = &database->present[file];
     return (has_bytes(a) || has_bytes(b)) &&
            (a->is_link || b->is_link || a->size != b->size || a->mtime_us != b->mtime_us);
 }
 
-static int find_open(struct restore *restore, struct span name,
-                     const struct restore_file_state *file, bool *is_open)
+static bool differs(const struct restore_database *database, enum sqlite_file file)
 {
-    struct cairn_meta inode;
-    if (!file->is_link) {
-        return database_find_open(restore->ctl, file->number, is_open);
-    }
-    int exit_code = database_look_up(restore->ctl, name, &inode);
-    return exit_code ? exit_code : database_find_open(restore->ctl, xattr_id(&inode), is_open);
+    return states_differ(&database->saved[file], &database->present[file]);
+}
+
+/* --- The first pass */
+
+static void guard(struct restore *restore, struct span name, const struct restore_database *files)
+{
+    struct guarded_database *database = mem_zalloc(sizeof *database + name.size);
+    database->files = *files;
+    database->name_size = name.size;
+    memcpy(database->name, name.data, name.size);
+    database->same_hash =
+        hashtab_put(&restore->databases, hash_bytes(name.data, name.size), database);
+}
+
+/* A database that has no header in the backup may still have been locked, or have a log. */
+static bool may_be_database(const struct restore_database *database)
+{
+    const struct restore_file_state *present = database->present;
+    bool has_logs = present[SQLITE_WAL].exists || present[SQLITE_JOURNAL].exists;
+    return database->has_header || has_logs ||
+           (present->number != 0 && sqlite_is_database_size(present->size));
 }
 
 /* The files' other hard links get new inodes, so that restoring them leaves the database alone. */
@@ -55,17 +152,13 @@ static void obstruct(struct restore *restore, struct span name,
     }
 }
 
-int restore_judge_database(struct restore *restore, struct span name,
-                           const struct restore_database *database)
+/* Returns why the logs keep the database from being restored, or NULL. */
+static const char *judge_logs(struct restore *restore, struct span name,
+                              const struct restore_database *database)
 {
     const struct restore_file_state *saved = database->saved, *present = database->present;
-    if (!sqlite_is_database_size(saved->size) && !saved->is_link) {
-        return 0;
-    }
-    bool is_changed = differs(database, SQLITE_DATABASE), has_logs = false, is_open = false;
     const char *remark = NULL;
     for (enum sqlite_file log = SQLITE_WAL; log <= SQLITE_JOURNAL; log++) {
-        has_logs |= present[log].exists;
         if (!differs(database, log)) {
             continue;
         }
@@ -76,17 +169,38 @@ int restore_judge_database(struct restore *restore, struct span name,
             remark = "the SQLite database needs its -wal or -journal file; use its key as PREFIX";
         } else if (restore->is_missing_only && present->exists &&
                    differs(database, SQLITE_DATABASE)) {
-            restore_add_obstacle(restore, name, sqlite_suffix(log),
-                                 "this old log would damage the newer SQLite database");
+            restore_add_obstacle(restore, name, sqlite_suffix(log), old_log_text);
         }
-        is_changed = true;
     }
-    /* Most hard links are no databases, and each would cost a request. */
-    bool may_be_open = is_changed && (has_logs || !present->is_link);
-    int exit_code = may_be_open ? find_open(restore, name, present, &is_open) : 0;
-    if (is_open || remark) {
-        obstruct(restore, name, present,
-                 is_open ? "a program has this SQLite database open" : remark);
+    return remark;
+}
+
+int restore_judge_database(struct restore *restore, struct span name,
+                           struct restore_database *database)
+{
+    struct restore_file_state *present = database->present;
+    bool is_changed = false, is_open = false;
+    int exit_code = 0;
+    if (!database->saved->exists || !may_be_database(database)) {
+        return 0;
+    }
+    for (enum sqlite_file file = 0; file < SQLITE_SHM && exit_code == 0; file++) {
+        exit_code = present[file].is_link ? look_up(restore, name, file, &present[file]) : 0;
+        is_changed |= differs(database, file);
+    }
+    if (exit_code == 0 && (differs(database, SQLITE_WAL) || differs(database, SQLITE_JOURNAL))) {
+        exit_code = find_header(restore, name, database);
+    }
+    if (exit_code == 0 && is_changed) {
+        exit_code = database_find_open(restore->ctl, present->number, &is_open);
+    }
+    const char *remark = is_open                ? is_open_text
+                         : database->has_header ? judge_logs(restore, name, database)
+                                                : NULL;
+    if (remark) {
+        obstruct(restore, name, present, remark);
+    } else {
+        guard(restore, name, database);
     }
     return exit_code;
 }
@@ -94,22 +208,120 @@ int restore_judge_database(struct restore *restore, struct span name,
 int restore_judge_lone_log(struct restore *restore, struct span name,
                            struct restore_database *database)
 {
-    struct cairn_meta meta;
+    struct restore_file_state *present = database->present;
     bool is_open = false;
+    int exit_code = 0;
     if (!has_bytes(&database->saved[SQLITE_WAL]) && !has_bytes(&database->saved[SQLITE_JOURNAL]) &&
         !has_bytes(&database->saved[SQLITE_SHM])) {
         return 0;
     }
-    int exit_code = database_look_up(restore->ctl, name, &meta);
-    if (exit_code != 0 || !sqlite_is_database_size(meta.size)) {
+    for (enum sqlite_file file = 0; file < SQLITE_SHM && exit_code == 0; file++) {
+        exit_code = look_up(restore, name, file, &present[file]);
+    }
+    if (exit_code != 0 || !sqlite_is_database_size(present->size)) {
         return exit_code;
     }
-    restore_note_file(&database->present[SQLITE_DATABASE], &meta);
-    exit_code = database_find_open(restore->ctl, xattr_id(&meta), &is_open);
-    if (is_open || differs(database, SQLITE_DATABASE)) {
-        obstruct(restore, name, database->present,
-                 is_open ? "a program has this SQLite database open"
-                         : "this old log would damage the newer SQLite database");
+    exit_code = find_header(restore, name, database);
+    exit_code = exit_code ? exit_code : database_find_open(restore->ctl, present->number, &is_open);
+    if (is_open || (database->has_header && differs(database, SQLITE_DATABASE))) {
+        obstruct(restore, name, present, is_open ? is_open_text : old_log_text);
+    } else {
+        guard(restore, name, database);
     }
     return exit_code;
+}
+
+/* --- The second pass */
+
+/* Stores the queued keys, and sets database->remark if a program has used the database. A file may
+ * have its saved state early, through another hard link. The locks are read first, so that a program
+ * which leaves meanwhile has stored its changes. */
+static int find_use(struct restore *restore, struct guarded_database *database)
+{
+    struct restore_database *files = &database->files;
+    struct span name = span_of(database->name, database->name_size);
+    struct restore_file_state locked = { 0 };
+    bool is_open = false, is_changed = false;
+    int exit_code = load_flush(&restore->load);
+    exit_code = exit_code ? exit_code : look_up(restore, name, SQLITE_DATABASE, &locked);
+    exit_code = exit_code ? exit_code : database_find_open(restore->ctl, locked.number, &is_open);
+    for (enum sqlite_file file = 0; file < SQLITE_SHM && exit_code == 0; file++) {
+        struct restore_file_state expected = files->present[file];
+        exit_code = look_up(restore, name, file, &files->present[file]);
+        is_changed |= states_differ(&expected, &files->present[file]) && differs(files, file);
+    }
+    if (exit_code == 0 && is_changed) {
+        exit_code = find_header(restore, name, files);
+    }
+    database->remark = is_open ? is_open_text
+                       : is_changed && files->has_header
+                           ? "a program has changed this SQLite database during the restore"
+                           : NULL;
+    return exit_code;
+}
+
+int restore_enter_database(struct restore *restore, struct span key, const char **remark)
+{
+    enum sqlite_file file = sqlite_file_of(key);
+    struct span name = span_of(key.data, key.size - sqlite_suffix(file).size);
+    struct guarded_database *database =
+        hashtab_find(&restore->databases, hash_bytes(name.data, name.size));
+    while (database && !span_equal(name, span_of(database->name, database->name_size))) {
+        database = database->same_hash;
+    }
+    if (!database || restore->is_dry_run) {
+        return 0;
+    }
+    int exit_code = database->is_entered ? 0 : find_use(restore, database);
+    if (!database->is_entered && !database->remark) {
+        database->next_unfinished = restore->unfinished;
+        restore->unfinished = database;
+    }
+    database->is_entered = true;
+    database->files.present[file] = database->files.saved[file];
+    *remark = database->remark;
+    return exit_code;
+}
+
+/* A database that begins among the files of another one has that one's name as a prefix, so they
+ * form a stack. */
+int restore_leave_databases(struct restore *restore, const struct span *key)
+{
+    int exit_code = 0;
+    while (exit_code == 0 && restore->unfinished) {
+        struct guarded_database *database = restore->unfinished;
+        struct span name = span_of(database->name, database->name_size);
+        char text[4 * CAIRN_KEY_BYTES_MAX + 8];
+        if (key && key->size > name.size && span_has_prefix(*key, name) &&
+            key->data[name.size] <= '-') {
+            break;
+        }
+        restore->unfinished = database->next_unfinished;
+        exit_code = find_use(restore, database);
+        if (exit_code == 0 && database->remark) {
+            restore->conflicts++;
+            progress_end(&restore->progress);
+            (void)fprintf(
+                stderr,
+                "cairn: conflict: %s: a program has used this SQLite database while it was "
+                "written, so it may be damaged; stop that program, and move the database and "
+                "its log away\n",
+                ctl_escape(name.data, name.size, text, sizeof text));
+        }
+    }
+    return exit_code;
+}
+
+void restore_free_databases(struct restore *restore)
+{
+    uint64_t hash;
+    size_t at = 0;
+    for (struct guarded_database *database;
+         (database = hashtab_next(&restore->databases, &at, &hash));) {
+        for (struct guarded_database *next; database; database = next) {
+            next = database->same_hash;
+            mem_free(database);
+        }
+    }
+    hashtab_fini(&restore->databases);
 }

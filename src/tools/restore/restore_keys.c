@@ -77,6 +77,18 @@ static int report_conflict(struct pass *pass, const char *remark)
     return 0;
 }
 
+/* Returns an exit code, or LEFT_OUT if the key belongs to a database that has come into use. */
+static int check_database(struct pass *pass)
+{
+    const char *remark = NULL;
+    int exit_code = restore_enter_database(pass->restore, pass->record->key, &remark);
+    if (exit_code != 0 || !remark) {
+        return exit_code;
+    }
+    report_conflict(pass, remark);
+    return LEFT_OUT;
+}
+
 /* --- Reading a source */
 
 /* Extended attributes are stored under their own keys, which files refer to by id (xattrs.h). A
@@ -285,6 +297,10 @@ static int try_target(struct pass *pass, struct restore_file *file, uint64_t num
     if (file->target != 0) {
         hashtab_put(&restore->kept_inodes, number, restore);
     }
+    if (file->is_rewritten && (exit_code = check_database(pass)) != 0) {
+        file->is_rewritten = false;
+        file->target = 0;
+    }
     return file->is_rewritten && !restore->is_dry_run ? write_uncounted(pass, key, false)
                                                       : exit_code;
 }
@@ -352,6 +368,9 @@ static int restore_alone(struct pass *pass)
         restore->unsent++;
         return 0;
     }
+    if ((exit_code = check_database(pass)) != 0) {
+        return exit_code;
+    }
     renew_fence(pass);
     index_check_note_key(&restore->indexes, pass->record->key);
     return write_key(pass);
@@ -377,6 +396,10 @@ static int restore_link(struct pass *pass)
     }
     bool is_linked = file->target != 0 && file->target == inode_of(&pass->there);
     if (!is_linked || file->is_rewritten) {
+        if ((exit_code = check_database(pass)) != 0) {
+            file->is_placed = !is_first || file->target != 0; /* a new inode comes with a link */
+            return exit_code;
+        }
         index_check_note_key(&restore->indexes, pass->record->key);
     }
     if (is_linked) {
@@ -524,7 +547,8 @@ static int visit(struct restore *restore, struct backup_walk *walk, struct layer
         if (!restore->is_fresh || index_check_is_suspect(&restore->indexes, moved.key)) {
             index_check_note_key(&restore->indexes, moved.key);
         }
-        exit_code = find_there(pass);
+        exit_code = restore_leave_databases(restore, &moved.key);
+        exit_code = exit_code ? exit_code : find_there(pass);
         exit_code = exit_code ? exit_code : restore_key(pass);
     }
     pass->record = NULL;
@@ -539,5 +563,6 @@ int restore_keys(struct restore *restore)
     restore_scan_close(&pass.present);
     buf_fini(&pass.source.value);
     buf_fini(&pass.source.xattrs);
+    exit_code = exit_code ? exit_code : restore_leave_databases(restore, NULL);
     return exit_code ? exit_code : load_flush(&restore->load);
 }

@@ -49,6 +49,7 @@ struct restore_database {
         uint64_t inode;  /* of a hard link */
         uint64_t size, mtime_us;
     } saved[SQLITE_FILES], present[SQLITE_FILES];
+    bool has_header; /* one of these files is known to begin as SQLite's do */
 };
 
 struct restore {
@@ -67,7 +68,9 @@ struct restore {
     struct restore_file *files; /* one for each of links.files */
     struct hashtab kept_inodes; /* the existing inodes that are taken, or must not change */
     struct buf obstacles;       /* see restore_survey.c */
-    uint64_t matches;           /* the saved keys that are wanted */
+    struct hashtab databases;   /* by the hash of the name; see restore_databases.c */
+    struct guarded_database *unfinished; /* those that are being written */
+    uint64_t matches;                    /* the saved keys that are wanted */
     bool is_prefix_a_key;
     bool is_recorded; /* the cluster knows that it is unfinished */
     bool is_fresh; /* the cluster knows of no unfinished restore that may have written its keys */
@@ -144,12 +147,23 @@ const char *restore_find_obstacle(const struct restore *restore, struct span key
 /* --- restore_databases.c */
 
 void restore_note_file(struct restore_file_state *state, const struct cairn_meta *meta);
+/* Notes a saved file, at which `walk` stands. For a hard link, it moves the walk of the links. */
+int restore_note_saved(struct restore *restore, struct backup_walk *walk,
+                       const struct layer_record *record, enum sqlite_file file,
+                       struct restore_database *database);
 /* Adds obstacles for the files of a database that the restore would damage. */
 int restore_judge_database(struct restore *restore, struct span name,
-                           const struct restore_database *database);
+                           struct restore_database *database);
 /* The same if the restore has only the other files of `name`. */
 int restore_judge_lone_log(struct restore *restore, struct span name,
                            struct restore_database *database);
+/* Call it before a key is written. Sets *remark if its database has been used since it was judged.
+ * The key must then stay as it is. */
+int restore_enter_database(struct restore *restore, struct span key, const char **remark);
+/* Stores the databases whose files all sort before `key`, or all if it is NULL. It reports a conflict
+ * for each that a program has used meanwhile. */
+int restore_leave_databases(struct restore *restore, const struct span *key);
+void restore_free_databases(struct restore *restore);
 
 /* --- restore_compare.c */
 

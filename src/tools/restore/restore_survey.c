@@ -9,7 +9,7 @@
  * - the files of SQLite databases that would be damaged, which are obstacles too
  *   (restore_databases.c).
  *
- * It does not notice an obstacle that appears later. */
+ * It does not notice a file or directory that gets in the way later. */
 #include "tools/restore/restore_private.h"
 
 #include <stdlib.h>
@@ -137,13 +137,14 @@ static int move_to(struct restore *restore, struct survey *survey, struct span k
     return exit_code;
 }
 
-static int note_key(struct restore *restore, struct survey *survey, struct span key,
-                    const struct cairn_meta *meta, enum side side)
+static struct restore_database *database_of(struct survey *survey, struct span key)
+{
+    return &survey->databases[key.size - sqlite_suffix(sqlite_file_of(key)).size];
+}
+
+static int note_key(struct restore *restore, struct survey *survey, struct span key, enum side side)
 {
     int exit_code = move_to(restore, survey, key);
-    enum sqlite_file file = sqlite_file_of(key);
-    struct restore_database *database = &survey->databases[key.size - sqlite_suffix(file).size];
-    restore_note_file(side == SAVED ? &database->saved[file] : &database->present[file], meta);
     survey->as_file[key.size] |= side;
     for (size_t size = 1; size < key.size; size++) {
         survey->as_directory[size] |= key.data[size] == '/' ? side : 0;
@@ -161,7 +162,9 @@ static int note_present(struct restore *restore, struct survey *survey, const st
         if (key && span_compare(there, *key) >= 0) {
             break;
         }
-        exit_code = note_key(restore, survey, there, &present->entry.meta, PRESENT);
+        exit_code = note_key(restore, survey, there, PRESENT);
+        restore_note_file(&database_of(survey, there)->present[sqlite_file_of(there)],
+                          &present->entry.meta);
         exit_code = exit_code ? exit_code : restore_scan_next(restore, present);
     }
     return exit_code;
@@ -264,7 +267,10 @@ static int visit(struct restore *restore, struct backup_walk *walk, struct layer
     }
     struct span key = restore_map_key(restore, record->key, room);
     exit_code = note_present(restore, survey, &key);
-    exit_code = exit_code ? exit_code : note_key(restore, survey, key, &record->meta, SAVED);
+    exit_code = exit_code ? exit_code : note_key(restore, survey, key, SAVED);
+    exit_code = exit_code ? exit_code
+                          : restore_note_saved(restore, walk, record, sqlite_file_of(key),
+                                               database_of(survey, key));
     if (is_wanted) {
         note_wanted(restore, &survey->present, record, key);
     }

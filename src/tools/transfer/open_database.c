@@ -5,7 +5,6 @@
 
 #include "base/internal_key.h"
 #include "client/file_access.h"
-#include "client/history/sqlite_files.h"
 #include "fsformat/xattr_list.h"
 
 enum { PATIENCE_MS = 60 * 1000 }; /* as long as the loader retries */
@@ -16,6 +15,7 @@ static int get(struct ctl *ctl, enum cairn_verb verb, struct span key, struct ca
         .verb = verb,
         .key = key.data,
         .key_size = key.size,
+        .attributes.form = verb == CAIRN_GET ? CAIRN_LARGE : 0,
         .timeout_ms = ctl->timeout_ms > PATIENCE_MS ? ctl->timeout_ms : PATIENCE_MS,
     };
     *out = (struct cairn_result){ 0 };
@@ -54,5 +54,21 @@ int database_find_open(struct ctl *ctl, uint32_t number, bool *is_open)
                    sqlite_is_session_alive(&session, (uint64_t)time(NULL) * 1000 * 1000);
     }
     cairn_result_free(&table);
+    return exit_code;
+}
+
+int database_find_header(struct ctl *ctl, struct span key, enum sqlite_file file, bool *has_header)
+{
+    struct cairn_result value;
+    struct cairn_content *content;
+    uint8_t head[SQLITE_HEAD_BYTES];
+    int exit_code = get(ctl, CAIRN_GET, key, &value);
+    *has_header = value.status == 0;
+    if (value.status == 0 && cairn_content_open(ctl_open(ctl), NULL, 0, &value, &content) == 0) {
+        int64_t size = cairn_content_read(content, 0, head, sizeof head);
+        *has_header = size < 0 || sqlite_has_header(file, span_of(head, (size_t)size));
+        cairn_content_close(content);
+    }
+    cairn_result_free(&value);
     return exit_code;
 }

@@ -14,7 +14,7 @@ use File::Temp qw(tempdir);
 use Cairn::Cluster qw(wait_until);
 use Cairn::Standby;
 
-our @EXPORT_OK = qw(with_shim start_held);
+our @EXPORT_OK = qw(with_shim start_held start_held_sending);
 
 my $library = tempdir(CLEANUP => 1) . '/file_shim.so';
 system(qw(cc -D_GNU_SOURCE -shared -fPIC -o), $library, 't/lib/file_shim.c', '-ldl') == 0
@@ -31,7 +31,18 @@ sub with_shim {
 # of a matching file. The signal CONT lets it go on.
 sub start_held {
     my ($cluster, $files, $bytes, @words) = @_;
-    my $command = with_shim({ FILES => $files, STOP_AT => $bytes },
+    return start_until_stop($cluster, { FILES => $files, STOP_AT => $bytes }, @words);
+}
+
+# The same, but it stops before it sends the text to a node.
+sub start_held_sending {
+    my ($cluster, $text, @words) = @_;
+    return start_until_stop($cluster, { STOP_SEND => $text }, @words);
+}
+
+sub start_until_stop {
+    my ($cluster, $settings, @words) = @_;
+    my $command = with_shim($settings,
         sub { Cairn::Standby->start($cluster, (grep { $_ eq '--timeout' } @words) ? () : qw(--timeout 60s), @words) });
     wait_until('the command to stop itself', sub {
         croak "the command has ended:\n", $command->output if defined $command->result;
