@@ -8,6 +8,7 @@ use warnings;
 use Test::More;
 use File::Temp;
 use Cairn::Cluster qw(run_command);
+use Cairn::FileShim qw(start_held_sending);
 use Cairn::Mount;
 use Cairn::Past;
 
@@ -30,7 +31,7 @@ sub shell {
 sub begin_story {
     $top = 'p/' . ++$count . '/';
     my $rows = File::Temp->new(SUFFIX => '.jsonl');
-    print $rows qq({"key":"$top$_","value":"1"}\n) for 'x/y', @_;
+    print $rows qq({"key":"$top$_","value":"old value"}\n) for 'x/y', @_;
     close $rows or die "close: $!";
     cairn('import', "$rows");
     my $point = last_transaction($top);
@@ -81,6 +82,15 @@ begin_story(qw(d/s/f d/g));
 shell('mv d e');
 cairn('undo', last_transaction("${top}d/g"));
 expect(0, 'the rename was undone');
+
+for my $before ('true', 'chmod 750 d') {
+    begin_story(qw(d/s/f d/g));
+    shell($before);
+    my $command = start_held_sending($cluster, 'old value', 'undo', @{ $undo{author} });
+    shell('mv d e; mkdir d');
+    like($command->stop('CONT') . ' ' . $command->output, qr/^4 .*its directory was renamed by/s,
+        "a rename during the undo, after $before");
+}
 
 is($mount->unmount, 0, 'unmounted');
 done_testing;

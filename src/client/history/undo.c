@@ -79,9 +79,9 @@ static int (*const steps[])(struct undo *undo) = {
     undo_compare,       undo_find_new_links,  undo_trace_implicit,
     undo_judge,         undo_check_databases, undo_apply_conflicts,
     undo_keep_markers,  undo_find_obstacles,  close_snapshot,
-    undo_complete_plan, undo_check_digest,    undo_measure,
-    undo_check_locks,   undo_check_grants,    undo_copy_values,
-    undo_commit,        undo_drop_copies,
+    undo_complete_plan, undo_check_digest,    undo_guard_directories,
+    undo_measure,       undo_check_locks,     undo_check_grants,
+    undo_copy_values,   undo_commit,          undo_drop_copies,
 };
 enum { STEP_APPLY_CONFLICTS = 11, STEP_CLEANUP = sizeof steps / sizeof *steps - 1 };
 

@@ -72,3 +72,51 @@ void undo_judge_directories(const struct undo *undo, struct undo_record *record)
         }
     }
 }
+
+/* Makes the record's write depend on a key that a rename of the directory would move. */
+static int add_guard(struct undo *undo, struct undo_record *record,
+                     const struct undo_record *marker)
+{
+    struct span key = marker->has_current ? marker->key : marker->witness;
+    uint64_t id = marker->has_current ? marker->current.id : 0;
+    if (key.size == 0 || undo_is_link(&marker->current)) {
+        return 0;
+    }
+    struct undo_guard *guard = arena_try_alloc(&undo->plan.arena, sizeof *guard);
+    if (!guard) {
+        return ERR_NO_MEMORY;
+    }
+    *guard = (struct undo_guard){ .count = 1, .next = record->guard };
+    guard->checks[0] = (struct cairn_check){ .key = key.data,
+                                             .key_size = key.size,
+                                             .condition = id ? CAIRN_IF_ID : CAIRN_IF_PRESENT,
+                                             .id = id };
+    record->guard = guard;
+    return 0;
+}
+
+/* A rename after the read snapshot then causes a new plan. The keys of a busy queue would never stay
+ * long enough, so an impatient undo relies only on markers. */
+int undo_guard_directories(struct undo *undo)
+{
+    int status = 0;
+    if (!undo_is_selective(undo) || undo->options.on_conflict == CAIRN_CONFLICT_OVERWRITE) {
+        return 0;
+    }
+    for (size_t i = 0; i < undo->plan.count; i++) {
+        struct undo_record *record = undo->plan.records[i];
+        bool returns =
+            record->role == UNDO_KEY && record->write == UNDO_PUT && !record->has_current;
+        for (struct span key = undo_parent(record->key); returns && key.size > 0 && status == 0;
+             key = undo_parent(key)) {
+            struct undo_record *marker = undo_find(undo, key);
+            if (!marker || marker->is_guarded) {
+                break;
+            }
+            marker->is_guarded = true;
+            status =
+                marker->has_current || !undo->is_impatient ? add_guard(undo, record, marker) : 0;
+        }
+    }
+    return status;
+}

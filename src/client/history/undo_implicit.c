@@ -10,6 +10,7 @@
  *   SHARED  If many directories remain, one log covers them all.
  *   OWN     Otherwise each outermost one reads its own.
  *   VERIFY  A scan of the past shows whether a suspected transaction has left no key. */
+#include "base/name.h"
 #include "client/history/journal_merge.h"
 #include "client/history/undo_private.h"
 
@@ -115,7 +116,7 @@ static int scan_sample(struct undo *undo, struct span prefix, struct undo_sample
     return status < 0 && !is_unreadable(status) ? status : 0;
 }
 
-static int take_sample(struct undo *undo, const struct undo_record *marker)
+static int take_sample(struct undo *undo, struct undo_record *marker)
 {
     struct undo_sample *sample = undo->plan.sample;
     if (sample->directories == FEW_DIRECTORIES) {
@@ -136,6 +137,11 @@ static int take_sample(struct undo *undo, const struct undo_record *marker)
     }
     for (size_t i = 0; i < sample->count; i++) {
         const struct cairn_result *old = &undo->results[i];
+        const struct undo_record *record = undo_find(undo, sample->keys[i]);
+        if (!(sample->versions[i] & NAME_VERSION) && !undo_key_is_copy(sample->keys[i]) &&
+            (!record || marker->witness.size == 0)) {
+            marker->witness = sample->keys[i];
+        }
         marker->directory->needs_log &=
             old->status != 0 || old->meta.version != sample->versions[i];
     }

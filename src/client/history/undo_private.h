@@ -36,12 +36,12 @@ struct undo_arrival {
     uint64_t time;            /* 0: there was none */
 };
 
-/* The conditions under which nobody has used an SQLite database since it was judged: one for each of
- * its files that the undo does not write, and one for its lock table. */
+/* Further conditions of a record's write: that its SQLite database is still unused, or its directory
+ * still in place. A condition on a key that the undo writes is not sent. */
 struct undo_guard {
     struct cairn_check checks[4];
     size_t count, sent;
-    struct undo_guard *next; /* for another hard link */
+    struct undo_guard *next;
 };
 
 /* One stored record that the undo may write, or needs to know. */
@@ -91,6 +91,8 @@ struct undo_record {
     struct undo_change moved; /* of a marker: the last rename of its directory by others */
     /* Of a needed marker that did not exist: what undo_implicit.c knows of its directory. */
     struct undo_directory *directory;
+    struct span witness; /* likewise: a present key below it, or empty */
+    bool is_guarded;     /* of a marker: undo_guard_directories has seen it */
     /* Where its present file was before the selected renames; NULL: at this key. A transaction can
      * rename several files, so the value from before the commit at origin_time is kept too. */
     struct undo_record *origin, *earlier_origin;
@@ -158,7 +160,7 @@ struct undo_record {
     enum undo_write write;
     enum cairn_log_kind action; /* as reported; 0 if it is not */
     struct undo_copy *copy;
-    struct undo_guard *guard;        /* of the database that it belongs to; or NULL */
+    struct undo_guard *guard;        /* a list */
     struct undo_record *donor;       /* the deleted key whose large value moves back to this one */
     struct undo_record *replacement; /* of a detached inode: its copy */
 };
@@ -388,6 +390,7 @@ int undo_keep_markers(struct undo *undo);      /* undo_plan.c */
 int undo_find_obstacles(struct undo *undo);    /* undo_obstacle.c */
 int undo_complete_plan(struct undo *undo);     /* undo_plan.c */
 int undo_check_digest(struct undo *undo);      /* undo_report.c */
+int undo_guard_directories(struct undo *undo); /* undo_directories.c */
 int undo_measure(struct undo *undo);           /* undo_commit.c */
 int undo_check_locks(struct undo *undo);       /* undo_locks.c */
 int undo_check_grants(struct undo *undo);      /* undo_grants.c */
