@@ -87,6 +87,12 @@ for my $name (qw(db db2)) {
 }
 is(join(' ', (attempt(undo()))[0], rows(), rows('db2')), '0 1 ok 1 ok', 'a user can undo two databases at once');
 
+shell('yes | head -c 5M | tee big >big2');
+$point = last_transaction($top);
+shell('rm big big2');
+add_row('db', 'finish');
+is((attempt(undo()))[0] . ' ' . rows(), '0 1 ok', 'and one in a transaction of several frames');
+
 begin_story('db');
 like(interrupt('SQLite format', sub { add_row('db', 'crash') }, undo('db')), qr/^4 .*together with its -wal/s,
     'an undo notices a new log');

@@ -325,7 +325,7 @@ static void add_check(struct undo *undo, struct undo_guard *guard, struct span k
                               .version = version };
 }
 
-/* Below LEVEL_0_4, a user's request can reach only one lock table. */
+/* Below LEVEL_0_4, a user's transaction cannot check every lock table. */
 static int add_guard(struct undo *undo, struct undo_record *record)
 {
     struct undo_plan *plan = &undo->plan;
@@ -346,10 +346,8 @@ static int add_guard(struct undo *undo, struct undo_record *record)
                       now->status == 0 ? now->meta.version : 0);
         }
     }
-    if (database->table.size > 0 &&
-        (!plan->guards_lock_table || undo->core->topology->feature_level >= LEVEL_0_4)) {
+    if (database->table.size > 0 && undo->core->topology->feature_level >= LEVEL_0_4) {
         add_check(undo, guard, database->table, database->table_version);
-        plan->guards_lock_table = true;
     }
     struct undo_record *written = changes_contents(record) ? record : record->current_target;
     guard->next = written->guard;

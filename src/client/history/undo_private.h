@@ -194,7 +194,6 @@ struct undo_plan {
     struct span empty_directory;    /* undo_obstacle.c has found no key with this prefix */
     struct undo_sample *sample;     /* of undo_implicit.c */
     struct undo_database *database; /* the one that undo_databases.c is judging */
-    bool guards_lock_table;
 };
 
 struct undo {

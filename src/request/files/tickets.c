@@ -7,8 +7,8 @@
  * of users). The client sends the ticket with each request for the internal record
  * (client/files/ticket_cache.c), and any node can verify it without reading anything. A lock
  * table has no ticket of its own: the client names the lock place, and the user has the same rights
- * on the table as on that key. Such a transaction may also check the tables of the other attribute
- * lists for which it has tickets.
+ * on the table as on that key. From LEVEL_0_4, a transaction may also check the table of each
+ * attribute list for which it has a ticket.
  *
  * Like an open file descriptor, a ticket outlives a rename or a removal of the name. The signature
  * covers the user's name and grants, so any change of the grants revokes it.
@@ -213,7 +213,7 @@ int tickets_take(struct request *request, ProtobufCBinaryData tickets,
         lock_place.len > LIMIT_KEY_BYTES) {
         return ERR_BAD_REQUEST;
     }
-    bool checks_tables = lock_place.len > 0 && batch.size > 0;
+    bool checks_tables = request->verb == VERB_STAGE || (lock_place.len > 0 && batch.size > 0);
     size_t most =
         tickets.len / TICKET_BYTES * (checks_tables ? 2 : 1) + find_implied(request, batch, NULL);
     if (most == 0 && lock_place.len == 0) {
