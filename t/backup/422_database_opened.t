@@ -126,6 +126,21 @@ like(join(' ', attempt(undo($_))), qr/^0 /, "an undo does not take $_ for a data
 shell($edit);
 like(join(' ', attempt(merge())), qr/^0 /, 'nor does a restore');
 
+begin_story('db');
+shell('cp db copy');
+$point = last_transaction($top);
+add_row('db', $_) for qw(finish crash);
+shell('cp db copy; cp db-wal copy-wal');
+like(join(' ', attempt(undo('copy'))), qr/^4 .*together with its -wal/s, 'a database that was never opened is recognized');
+
+begin_story('db');
+shell('ln db link');
+add_row('db', 'finish');
+my $checkpoint = last_transaction("${top}link");
+add_row('db', 'crash');
+like(join(' ', attempt('undo', $checkpoint)), qr/^4 .*its hard links/s, 'so is a linked one in a transaction');
+is(rows(), '4 ok', 'which stays sound');
+
 $top = 'p/large/';
 shell(':');
 add_row('db', 'finish');

@@ -40,21 +40,26 @@ static bool changes_contents(const struct undo_record *record)
 
 static const struct undo_record *inode_of(const struct undo_record *record)
 {
-    return record->has_current && undo_is_link(&record->current) ? record->current_target : NULL;
+    return record->role == UNDO_INODE                              ? record
+           : record->has_current && undo_is_link(&record->current) ? record->current_target
+                                                                   : NULL;
 }
 
-/* SQLite locks every database that it opens, which gives the file a number. */
-static bool was_opened(const struct cairn_meta *meta)
+/* A key that is no file and was never locked is left out, because each one costs a request. */
+static bool may_be_database(const struct cairn_meta *meta)
 {
-    return sqlite_is_database_size(meta->size) && undo_number(meta) != 0;
+    return sqlite_is_database_size(meta->size) &&
+           (undo_number(meta) != 0 || (meta->attributes.mask & CAIRN_ATTR_MODE));
 }
 
-static bool may_change_database(const struct undo_record *record)
+/* The plan of a transaction can have an inode without any of its names. */
+static bool may_change_database(const struct undo *undo, const struct undo_record *record)
 {
     const struct undo_record *inode = inode_of(record), *file = inode ? inode : record;
-    return record->role == UNDO_KEY && (changes_contents(record) || changes_contents(inode)) &&
-           (sqlite_file_of(record->key) != SQLITE_DATABASE || was_opened(&file->current) ||
-            was_opened(&file->old));
+    return (record->role == UNDO_KEY || (record == inode && undo->options.commit.time != 0)) &&
+           (changes_contents(record) || changes_contents(inode)) &&
+           (sqlite_file_of(record->key) != SQLITE_DATABASE || may_be_database(&file->current) ||
+            may_be_database(&file->old));
 }
 
 /* Returns the key of a file of the record's database, or the record's own if that is too long. */
@@ -144,9 +149,12 @@ static bool changes_other_name(const struct undo *undo, const struct undo_record
 {
     const struct undo_record *inode = inode_of(record);
     uint64_t names = 0;
-    if (undo->options.to == 0 || !changes_contents(inode) || inode->chosen != UNDO_PUT ||
-        inode->is_detached || !was_opened(&inode->current)) {
+    if (!changes_contents(inode) || inode->chosen != UNDO_PUT || inode->is_detached ||
+        !may_be_database(&inode->current)) {
         return false;
+    }
+    if (!inode->counter) {
+        return true; /* the plan has none of its names */
     }
     for (size_t i = 0; i < undo->plan.count; i++) {
         const struct undo_record *name = undo->plan.records[i];
@@ -359,9 +367,9 @@ int undo_check_databases(struct undo *undo)
 {
     for (; undo->at < undo->plan.count; undo->at++, undo->phase = NEXT) {
         struct undo_record *record = undo->plan.records[undo->at];
-        int status = undo->phase != NEXT           ? take_answers(undo, record)
-                     : may_change_database(record) ? ask_for_files(undo, record)
-                                                   : 0;
+        int status = undo->phase != NEXT                 ? take_answers(undo, record)
+                     : may_change_database(undo, record) ? ask_for_files(undo, record)
+                                                         : 0;
         status = status == 0 && undo->phase != NEXT ? add_guard(undo, record) : status;
         if (status != 0) {
             return status;
