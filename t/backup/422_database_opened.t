@@ -136,7 +136,7 @@ like(join(' ', attempt(undo('copy'))), qr/^4 .*together with its -wal/s, 'a data
 begin_story('db');
 shell('ln db link');
 add_row('db', 'finish');
-my $checkpoint = last_transaction("${top}link");
+my ($checkpoint) = map { $_->{transaction} } grep { $_->{kind} eq 'update' } @{ json('log', "${top}link") };
 add_row('db', 'crash');
 like(join(' ', attempt('undo', $checkpoint)), qr/^4 .*its hard links/s, 'so is a linked one in a transaction');
 is(rows(), '4 ok', 'which stays sound');
