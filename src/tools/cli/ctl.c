@@ -307,6 +307,15 @@ static int find_option(const struct ctl_option *options, size_t count, const cha
     return -1;
 }
 
+/* Whether the option chooses the keys or changes that a command works on. Its second value must not
+ * replace the first, because the command would then succeed without having covered both. */
+static bool is_selection(const struct ctl_command *command, const struct ctl_option *option)
+{
+    return strcmp(option->name, "where") == 0 || strcmp(option->name, "by") == 0 ||
+           (strcmp(option->name, "key") == 0 && strcmp(option->argument, "KEY") == 0) ||
+           (strcmp(option->name, "prefix") == 0 && command->run == ctl_del);
+}
+
 /* Reads the option at the front. 0 or an exit code. */
 static int parse_option(struct parse *parse, struct ctl *ctl)
 {
@@ -362,6 +371,11 @@ static int parse_option(struct parse *parse, struct ctl *ctl)
         }
         value = *parse->in++;
         parse->left--;
+    }
+    if (*slot && strcmp(*slot, value) != 0 && is_selection(ctl->command, option)) {
+        return ctl_usage("--%s can be given only once; %s", option->name,
+                         strcmp(option->name, "where") == 0 ? "combine the filters with AND or OR"
+                                                            : "run one command for each value");
     }
     *slot = value;
     if (slot == &ctl->values[index]) {
