@@ -13,6 +13,7 @@
 #include "tools/cli/ctl_complete.h"
 #include "tools/cli/ctl_warnings.h"
 
+#include <fcntl.h>
 #include <limits.h>
 #include <pwd.h>
 #include <signal.h>
@@ -651,8 +652,20 @@ static int run(struct ctl *ctl, const struct parse *parse)
     return exit_code;
 }
 
+/* A file that took the number of a closed standard stream would receive that stream's text. The
+ * placeholder is open in the wrong direction, so using the stream still fails. */
+static void occupy_closed_streams(void)
+{
+    for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++) {
+        if (fcntl(fd, F_GETFD) < 0) {
+            (void)open("/dev/null", fd == STDIN_FILENO ? O_WRONLY : O_RDONLY);
+        }
+    }
+}
+
 int main(int argc, char **argv)
 {
+    occupy_closed_streams();
     struct ctl ctl = { .literal_from = INT_MAX };
     struct parse parse = { .in = argv + 1, .left = argc - 1 };
     char **arguments = calloc((size_t)argc + 1, sizeof *arguments);
