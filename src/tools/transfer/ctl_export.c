@@ -182,7 +182,8 @@ static bool is_taken(const char *path, int fd)
 static int open_part(struct export *export, bool is_resumed)
 {
     int flags = O_CLOEXEC | (is_resumed ? O_RDWR : O_WRONLY | O_CREAT);
-    int fd = open(export->part, flags, 0666);
+    /* The file that it replaces may be private; see copy_permissions. */
+    int fd = open(export->part, flags, access(export->place, F_OK) == 0 ? 0600 : 0666);
     export->file = fd < 0 ? NULL : fdopen(fd, is_resumed ? "r+" : "w");
     if (!export->file) {
         return is_resumed && errno == ENOENT
@@ -412,9 +413,28 @@ static void print_resume_advice(struct export *export)
             export->part, (unsigned long long)export->rows);
 }
 
+/* Gives the part the owner and mode of the file that it replaces, as far as the user and the file
+ * system allow. If the group cannot be kept, the new group gets only the rights of others. */
+static void copy_permissions(const struct export *export)
+{
+    struct stat old;
+    int fd = fileno(export->file);
+    if (stat(export->place, &old) != 0) {
+        return;
+    }
+    mode_t mode = old.st_mode & 0777;
+    if (fchown(fd, old.st_uid, old.st_gid) != 0 && fchown(fd, (uid_t)-1, old.st_gid) != 0) {
+        mode = (mode & 0707) | (mode & 0007) << 3;
+    }
+    (void)fchmod(fd, mode);
+}
+
 /* Stores the part, and renames it if `exit_code` is 0. Returns the command's exit code. */
 static int finish_part(struct export *export, int exit_code)
 {
+    if (exit_code == 0) {
+        copy_permissions(export);
+    }
     int store_code = store_part(export);
     if (exit_code != 0 && store_code == 0) {
         print_resume_advice(export);
