@@ -223,19 +223,20 @@ static int take_move(struct admin *admin)
     /* One byte more than a name can have, so that a longer word matches no node. */
     char from[LIMIT_NAME_BYTES + 2], to[LIMIT_NAME_BYTES + 2];
     _Static_assert(LIMIT_NAME_BYTES + 1 == 64, "the format below names this width");
-    unsigned group;
-    if (sscanf(admin->request->node, "%u %64s %64s", &group, from, to) != 3) {
+    unsigned long long number;
+    if (sscanf(admin->request->node, "%llu %64s %64s", &number, from, to) != 3) {
         return err_set(admin->err, ERR_USAGE, "'%.80s' is not PARTITION FROM TO",
                        admin->request->node);
     }
+    unsigned group = (unsigned)number;
     const struct topology_partition *of = topology_find_group(changed, group);
     const struct topology_node *one = find_named(admin, from);
     const struct topology_node *other = one ? find_named(admin, to) : NULL;
     if (!other) {
         return ERR_USAGE;
     }
-    if (!of) {
-        return err_set(admin->err, ERR_USAGE, "there is no partition %u", group);
+    if (!of || group != number) {
+        return err_set(admin->err, ERR_USAGE, "there is no partition %llu", number);
     }
     if (other->weight == 0 || !node_is_connected(admin->node, other->id)) {
         return err_set(admin->err, ERR_USAGE, "%s %s", to,
