@@ -53,6 +53,14 @@ static size_t count_answers(const json_t *cluster, size_t *rejections)
     return answers;
 }
 
+bool outage_is_refusal(struct ctl *ctl, const json_t *cluster)
+{
+    size_t rejections;
+    return count_answers(cluster, &rejections) == 0 &&
+           (rejections > 0 ||
+            strstr(client_trouble(ctl_open(ctl)), "refuses this side's certificate") != NULL);
+}
+
 static void describe_lost_majority(const json_t *cluster, size_t lost, char text[OUTAGE_TEXT_BYTES])
 {
     struct buf names = { 0 };

@@ -17,6 +17,9 @@ enum { OUTAGE_TEXT_BYTES = 256 };
  * answers this client. `text` then names the missing nodes, or says that the nodes are all
  * unreachable or refuse the client. Returns false otherwise, or if the topology is unknown. */
 bool outage_find(struct ctl *ctl, int status, char text[OUTAGE_TEXT_BYTES]);
+/* Whether no node has answered in this status, and some refuse the client's token or certificate.
+ * Unlike an outage, that does not end by itself. */
+bool outage_is_refusal(struct ctl *ctl, const json_t *cluster);
 /* Like ctl_fail_last, but reports the outage if outage_find finds one. */
 int outage_fail(struct ctl *ctl, int status);
 

@@ -16,6 +16,8 @@
  * (health/cluster_view.h). The caller owns it. Returns 0, or prints an error and returns an exit
  * code. */
 int cluster_load(struct ctl *ctl, json_t **out);
+/* The same for a command that waits for moves. It also fails if the nodes refuse the client. */
+int cluster_poll(struct ctl *ctl, json_t **out);
 /* Adds "broken_names" (health/recovery.h) to the status, if the user may read them. */
 void cluster_name_broken(struct ctl *ctl, json_t *cluster);
 /* Whether `cairn topology pause` is in effect, and the message that tells the user so. */

@@ -51,6 +51,20 @@ static bool has_answer(const json_t *status)
     return false;
 }
 
+int cluster_poll(struct ctl *ctl, json_t **out)
+{
+    int exit_code = cluster_load(ctl, out);
+    if (exit_code || !outage_is_refusal(ctl, *out)) {
+        return exit_code;
+    }
+    json_decref(*out);
+    *out = NULL;
+    return ctl_fail(CAIRN_UNAUTHENTICATED,
+                    "cannot wait for the moves, because the nodes now refuse this command's token "
+                    "or certificate. The request stays in effect; follow it with `cairn status` as "
+                    "another user");
+}
+
 void cluster_report_blockers(const json_t *status, const char *except, struct buf *printed)
 {
     struct buf text = { 0 };
@@ -89,6 +103,21 @@ void cluster_report_blockers(const json_t *status, const char *except, struct bu
     *printed = text;
 }
 
+/* Whether every group's primary reports that the node is no member, and none is planned there. */
+static bool is_unused(const json_t *status, const char *name)
+{
+    size_t i;
+    json_t *group;
+    json_array_foreach(json_object_get(status, "partitions"), i, group)
+    {
+        if (!json_object_get(group, "members") || cluster_names(group, "members", name) ||
+            cluster_is_wanted_on(group, name)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* Whether another command has cancelled the drain or removal of the node. */
 static bool is_cancelled(const json_t *status, const char *name, bool leaves)
 {
@@ -111,11 +140,12 @@ static int wait_for_moves(struct ctl *ctl, const char *name, bool leaves)
     struct buf blockers = { 0 };
     int exit_code;
     json_t *status;
-    for (long long before = -1; (exit_code = cluster_load(ctl, &status)) == 0; usleep(POLL_US)) {
+    for (long long before = -1; (exit_code = cluster_poll(ctl, &status)) == 0; usleep(POLL_US)) {
         bool is_up;
         size_t lost, moving = cluster_count_moving(status);
         long long held = count_replicas(status, name, &is_up);
-        bool is_done = name[0] ? held < 0 || (held == 0 && is_up && !leaves)
+        bool is_empty = is_up ? held == 0 : is_unused(status, name);
+        bool is_done = name[0] ? held < 0 || (is_empty && !leaves)
                                : moving == 0 && cluster_count_orphans(status, &lost) == 0 &&
                                      cluster_count_unseen(status) == 0;
         long long left = is_up ? held : (long long)moving;
@@ -153,16 +183,24 @@ static bool may_try_again(int status, unsigned what)
            (status == CAIRN_UNKNOWN_OUTCOME && !is_move);
 }
 
-int ctl_change_cluster(struct ctl *ctl, const char *subject, unsigned what, char **text)
+/* Retries until --timeout, and prints nothing. Returns 0 or the last attempt's error. */
+static int send_request(struct ctl *ctl, const char *subject, unsigned what, char **text,
+                        bool *may_have_happened)
 {
-    bool may_have_happened = false;
     long long end_ms = process_now_ms() + ctl->timeout_ms;
     int status = cairn_change_node(ctl_open(ctl), subject, what, text);
     while (may_try_again(status, what) && process_now_ms() < end_ms) {
-        may_have_happened |= status == CAIRN_UNKNOWN_OUTCOME;
+        *may_have_happened |= status == CAIRN_UNKNOWN_OUTCOME;
         usleep(POLL_US);
         status = cairn_change_node(ctl_open(ctl), subject, what, text);
     }
+    return status;
+}
+
+int ctl_change_cluster(struct ctl *ctl, const char *subject, unsigned what, char **text)
+{
+    bool may_have_happened = false;
+    int status = send_request(ctl, subject, what, text, &may_have_happened);
     if (may_have_happened && may_try_again(status, what)) {
         return ctl_fail(CAIRN_UNKNOWN_OUTCOME,
                         "the change may or may not have been applied, because a majority of the "
@@ -210,35 +248,57 @@ int ctl_node_drain(struct ctl *ctl)
                        ctl_flag(ctl, "no-wait") ? NULL : "holds nothing");
 }
 
-/* Whether the command has that node's certificate from the client file that `cairn init` or
- * `cairn join` wrote on the node's machine. */
-static bool connects_as_node(const struct ctl *ctl, const char *name)
+/* Writes the fingerprint of the command's key. Returns false unless a node could use its
+ * certificate. */
+static bool find_node_key(const struct ctl *ctl, char out[FINGERPRINT_TEXT_BYTES])
 {
-    const char *base =
-        ctl->from_client_file & 1u << CTL_TLS_CERT ? strrchr(ctl->tls.cert, '/') : NULL;
-    FILE *file = base && strcmp(base, "/node.crt") == 0 ? fopen(ctl->tls.cert, "re") : NULL;
+    FILE *file = ctl->tls.cert ? fopen(ctl->tls.cert, "re") : NULL;
     if (!file) {
         return false;
     }
     char text[CERTIFICATE_FILE_BYTES];
-    char own[TLS_HOST_BYTES] = "";
+    struct fingerprints own;
     size_t size = fread(text, 1, sizeof text, file);
     fclose(file);
     struct x509_st *certificate = tls_certificate_read(span_of(text, size));
-    if (certificate) {
-        tls_certificate_name(certificate, own, sizeof own);
+    bool is_found = certificate && tls_certificate_permits_server(certificate) &&
+                    tls_certificate_fingerprints(certificate, &own);
+    if (is_found) {
+        fingerprint_format(&own.key, out);
     }
     tls_certificate_free(certificate);
-    return strcmp(own, name) == 0;
+    return is_found;
+}
+
+/* Whether that node is the only member with the command's key, so that its removal revokes the key.
+ * If the cluster cannot say, cluster_poll notices the revocation later. */
+static bool connects_as_node(struct ctl *ctl, const char *name)
+{
+    char key[FINGERPRINT_TEXT_BYTES], *list = NULL;
+    bool is_used = false, is_shared = false, ignored = false;
+    ctl_open(ctl); /* it must read the certificate first, which may come from a pipe */
+    if (!find_node_key(ctl, key) || send_request(ctl, "", CAIRN_CERT_LIST, &list, &ignored)) {
+        return false;
+    }
+    for (char *rest = list, *line; (line = strsep(&rest, "\n"));) {
+        const char *state = strsep(&line, "\t");
+        const char *fingerprint = strsep(&line, "\t");
+        if (line && strcmp(state, "member") == 0 && strcmp(fingerprint, key) == 0) {
+            is_used |= strcmp(line, name) == 0;
+            is_shared |= strcmp(line, name) != 0;
+        }
+    }
+    free(list);
+    return is_used && !is_shared;
 }
 
 int ctl_node_remove(struct ctl *ctl)
 {
     if (!ctl_flag(ctl, "no-wait") && connects_as_node(ctl, ctl->argv[0])) {
         return ctl_usage("cannot wait for the removal of %s with its own certificate, which the "
-                         "removal revokes; stop the mounts that use %s, and run this command on "
-                         "another node or as the user admin",
-                         ctl->argv[0], ctl->client_file);
+                         "removal revokes; stop the mounts that use %s, and then use another "
+                         "node's or an administrator's certificate, or --no-wait",
+                         ctl->argv[0], ctl->tls.cert);
     }
     return change_node(ctl, ctl->argv[0], CAIRN_NODE_REMOVE | forced(ctl),
                        ctl_flag(ctl, "no-wait") ? NULL : "has left the cluster");

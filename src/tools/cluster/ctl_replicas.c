@@ -109,7 +109,7 @@ static int wait_for_replicas(struct ctl *ctl, size_t wanted)
     struct buf blockers = { 0 };
     json_t *status = NULL;
     int exit_code;
-    for (size_t before = 0; (exit_code = cluster_load(ctl, &status)) == 0; usleep(POLL_US)) {
+    for (size_t before = 0; (exit_code = cluster_poll(ctl, &status)) == 0; usleep(POLL_US)) {
         const json_t *first = json_array_get(json_object_get(status, "partitions"), 1);
         size_t planned = json_array_size(json_object_get(first, "replicas"));
         size_t left = count_unfinished(status);
