@@ -45,7 +45,8 @@ struct token {
     uint8_t hash[SECRET_HASH_BYTES];
     const char *path; /* --save, or NULL to print the token */
     int fd;
-    bool is_new; /* this command created the file */
+    bool is_new;     /* this command created the file */
+    bool is_regular; /* it is not a pipe or a device */
 };
 
 /* --- The list */
@@ -259,12 +260,13 @@ static bool was_replaced(struct ctl *ctl, struct list *list, const struct buf *w
 }
 
 /* Writes the list back. Returns 0 on success, 1 if the caller must read it again and retry, or a
- * negative error. */
-static int replace(struct ctl *ctl, struct list *list)
+ * negative error. Sets *may_have_happened if the response was lost. */
+static int replace(struct ctl *ctl, struct list *list, bool *may_have_happened)
 {
     struct buf packed = pack(list);
     int status = users_replace(ctl_open(ctl), buf_span(&packed), &list->version);
     if (status == CAIRN_UNKNOWN_OUTCOME) {
+        *may_have_happened = true;
         status = was_replaced(ctl, list, &packed) ? 0 : 1;
     } else if (status == CAIRN_EXISTS || status == CAIRN_CONDITION_FAILED) {
         status = 1;
@@ -282,10 +284,11 @@ static int change_list(struct ctl *ctl,
     struct list list = { 0 };
     uint64_t until_us = sockets_now_us() + (uint64_t)ctl->timeout_ms * 1000;
     int exit_code = 0, status;
+    bool may_have_happened = false;
     do {
         status = list_read(ctl, &list, false);
         exit_code = status ? 0 : change(ctl, &list, ctx);
-        status = status || exit_code ? status : replace(ctl, &list);
+        status = status || exit_code ? status : replace(ctl, &list, &may_have_happened);
         bool is_over = !status || sockets_now_us() >= until_us ||
                        (status != 1 && !cairn_error(status)->is_retryable);
         if (is_over || exit_code) {
@@ -293,7 +296,12 @@ static int change_list(struct ctl *ctl,
         }
         usleep(PAUSE_US);
     } while (true);
-    if (!exit_code && status) {
+    if (may_have_happened && (exit_code || status)) {
+        exit_code = ctl_fail(CAIRN_UNKNOWN_OUTCOME,
+                             "the change may or may not have been applied, because the cluster did "
+                             "not confirm it in time; check with `cairn user list`. If the command "
+                             "was to create a token, create another with `cairn user token`");
+    } else if (!exit_code && status) {
         exit_code = status == 1
                         ? ctl_fail(CAIRN_BUSY, "timed out because other clients kept changing "
                                                "the user list; try again")
@@ -306,6 +314,31 @@ static int change_list(struct ctl *ctl,
 }
 
 /* --- Tokens */
+
+static void token_drop(const struct token *token)
+{
+    if (token->fd >= 0) {
+        close(token->fd);
+        if (token->is_new) {
+            unlink(token->path);
+        }
+    }
+}
+
+/* Makes a regular file private and, where the file system can, reserves the token's space. The file
+ * may hold the present token, so its contents stay. Returns false and sets errno on failure. */
+static bool token_prepare_file(struct token *token)
+{
+    struct stat file;
+    if (fstat(token->fd, &file) != 0) {
+        return false;
+    }
+    token->is_regular = S_ISREG(file.st_mode);
+    return !token->is_regular ||
+           (fchmod(token->fd, 0600) == 0 &&
+            (fallocate(token->fd, FALLOC_FL_KEEP_SIZE, 0, sizeof token->text) == 0 ||
+             (errno != ENOSPC && errno != EDQUOT)));
+}
 
 /* Generates a token and opens the --save file. This must happen before the list is changed, because
  * the token would be lost if the file turned out to be unwritable. Returns 0 or an exit code. */
@@ -326,13 +359,9 @@ static int token_begin(const struct ctl *ctl, struct token *token, bool is_new)
          * the only administrator. */
         token->fd =
             open(token->path, O_WRONLY | O_CREAT | O_CLOEXEC | (is_new ? O_EXCL : 0), 0600);
-        if (token->fd < 0 || fchmod(token->fd, 0600)) {
-            int error = errno;
-            if (token->fd >= 0) {
-                close(token->fd);
-            }
+        if (token->fd < 0 || !token_prepare_file(token)) {
             return ctl_fail(CAIRN_FAILED, "cannot save the token to %s: %s", token->path,
-                            strerror(error));
+                            strerror(errno));
         }
     }
     return 0;
@@ -348,28 +377,17 @@ static int token_output(struct ctl *ctl, struct token *token, const char *name)
     }
     if (token->path) {
         token->text[size] = '\n';
-        bool is_written = ftruncate(token->fd, 0) == 0 &&
-                          write(token->fd, token->text, size + 1) == (ssize_t)size + 1;
-        int error = errno;
-        close(token->fd);
-        if (!is_written) {
+        bool is_written = write(token->fd, token->text, size + 1) == (ssize_t)size + 1 &&
+                          (!token->is_regular ||
+                           (ftruncate(token->fd, (off_t)size + 1) == 0 && fsync(token->fd) == 0));
+        if (close(token->fd) != 0 || !is_written) {
             return ctl_fail(CAIRN_FAILED,
                             "cannot save the token to %s: %s; create a new one "
                             "with `cairn user token %s`",
-                            token->path, strerror(error), name);
+                            token->path, strerror(errno), name);
         }
     }
     return 0;
-}
-
-static void token_drop(const struct token *token)
-{
-    if (token->fd >= 0) {
-        close(token->fd);
-        if (token->is_new) {
-            unlink(token->path);
-        }
-    }
 }
 
 static void set_hash(struct list *list, User *user, const struct token *token)
