@@ -131,6 +131,46 @@ static bool knows_all(const struct route *route, struct span query)
     return true;
 }
 
+/* Returns a parameter of the list that has two different values in the query, or an empty span. A
+ * handler would use only one of them. */
+static struct span find_repeated(const char *list, struct span query)
+{
+    while (list && *list && query.size > 0) {
+        struct span known = span_of(list, strcspn(list, ","));
+        struct span rest = query, name, value, previous = { 0 };
+        bool is_seen = false;
+        while (http_text_next_parameter(&rest, &name, &value)) {
+            if (!span_equal(name, known)) {
+                continue;
+            }
+            if (is_seen && !span_equal(value, previous)) {
+                return known;
+            }
+            is_seen = true;
+            previous = value;
+        }
+        list += known.size;
+        list += strspn(list, ", ");
+    }
+    return (struct span){ 0 };
+}
+
+/* Returns false after sending an error. */
+static bool check_query(const struct route *route, struct exchange *exchange)
+{
+    if (!knows_all(route, exchange->query)) {
+        exchange_refuse(exchange, 400, "unknown query parameter; the allowed ones are: %s",
+                        route->known[0] ? route->known : "none");
+        return false;
+    }
+    struct span repeated = find_repeated(route->known, exchange->query);
+    if (repeated.size > 0) {
+        exchange_refuse(exchange, 400, "the query parameter %.*s is given twice; send one value",
+                        (int)repeated.size, (const char *)repeated.data);
+    }
+    return repeated.size == 0;
+}
+
 /* Returns the handler for the request, or NULL after sending an error. */
 static const struct exchange_handler *find_handler(struct exchange *exchange)
 {
@@ -138,13 +178,8 @@ static const struct exchange_handler *find_handler(struct exchange *exchange)
 
     for (size_t i = 0; i < sizeof routes / sizeof routes[0]; i++) {
         if (route_fits(&routes[i], exchange)) {
-            if (routes[i].methods & exchange->method && !knows_all(&routes[i], exchange->query)) {
-                exchange_refuse(exchange, 400, "unknown query parameter; the allowed ones are: %s",
-                                routes[i].known[0] ? routes[i].known : "none");
-                return NULL;
-            }
             if (routes[i].methods & exchange->method) {
-                return routes[i].handler;
+                return check_query(&routes[i], exchange) ? routes[i].handler : NULL;
             }
             allowed |= routes[i].methods;
         }

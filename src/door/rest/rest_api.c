@@ -37,9 +37,7 @@ struct api_call *rest_api_call_new(struct exchange *exchange)
     return exchange->state;
 }
 
-/* Returns a header that restricts a write to /v1/kv, or NULL if the request has none. Ignoring it
- * here would make the write unconditional. */
-static const char *find_misplaced_header(const struct exchange *exchange)
+const char *rest_find_misplaced_header(const struct exchange *exchange)
 {
     static const char *const names[] = { "if-match", "if-none-match", "if-unmodified-since",
                                          "cairn-fence", "cairn-ttl" };
@@ -56,7 +54,7 @@ static void run(struct exchange *exchange)
 {
     const struct api_operation *operation = exchange->handler->operation;
     struct api_call *call = rest_api_call_new(exchange);
-    const char *header = find_misplaced_header(exchange);
+    const char *header = rest_find_misplaced_header(exchange);
     struct err err;
 
     if (header) {

@@ -48,8 +48,12 @@ static void put_run(struct exchange *exchange)
     struct buf key = { 0 }, value = { 0 };
     struct err err;
     json_t *object = rest_json_parse(buf_span(&exchange->body), &err);
+    const char *header = rest_find_misplaced_header(exchange);
 
-    if (!json_is_object(object)) {
+    if (header) {
+        exchange_refuse(exchange, 400, "the header %s applies only to /v1/kv; use PUT /v1/kv/KEY",
+                        header);
+    } else if (!json_is_object(object)) {
         exchange_refuse(exchange, 400, "the body must be {\"key\": base64, \"value\": base64}: %s",
                         object ? "it is not a JSON object" : err.text);
     } else if (take_bytes(exchange, object, "key", &key) &&

@@ -1,0 +1,25 @@
+#!/usr/bin/perl
+# Shows that a request is refused if the node would ignore its condition or one of its parameters.
+#
+# Tier: gate
+use strict;
+use warnings;
+use Test::More;
+use HTTP::Tiny;
+use Cairn::Cluster      qw(free_ports);
+use Cairn::HistoryAdmin qw(must);
+
+my $address = '127.0.0.1:' . (free_ports(1))[0];
+my $cluster = Cairn::Cluster->new(standalone => 1, args => [ qw(--partitions 4 --http), $address ]);
+my $http    = HTTP::Tiny->new(no_proxy => '127.0.0.1');
+must($cluster, put => $_, 'old') for qw(j k);
+
+for my $header ([ 'If-None-Match', '*' ], [ 'If-Match', '"99"' ], [ 'Cairn-Fence', 1 ], [ 'Cairn-Ttl', '1h' ]) {
+    my $response = $http->post("http://$address/v0/kv", { headers => {@$header}, content => '{"key":"aw==","value":""}' });
+    is($response->{status}, 400, "/v0 refuses $header->[0]");
+}
+is($http->delete("http://$address/v1/kv?key=j&key=k")->{status}, 400, 'two keys');
+is($http->get("http://$address/v1/kv?where=a=1&limit=5&where=b=2")->{status}, 400, 'two filters');
+is($http->get("http://$address/v1/kv?key=j&&key=j")->{content}, 'old', 'the same value may be repeated');
+is(must($cluster, 'scan'), "j\told\nk\told\n", 'nothing has changed');
+done_testing;
