@@ -158,6 +158,7 @@ for my $case ([600, qr/clock is \d+ s ahead of/], [-600, qr/clock is \d+ s behin
 }
 is_refused('a node that the cluster cannot reach', qr/cannot reach this node/,
     sub { join_as('n2', $token, '--set', "listen=$address{n4}") });
+is_refused("--set $_", qr/joining node cannot change/, sub { join_as('n2', $token, '--set', $_) }) for qw(replicas=5 partitions=8);
 is(members(), 'n1', 'none of these has become a member');
 
 # --- join
@@ -191,6 +192,10 @@ stop('n3');
     like((join_as('n3', $token))[2], qr/did not start.*n3 is a member/s, 'a failure after the admission says so');
 }
 is((join_as('n3', $token))[0], 0, 'and can be repeated');
+
+rename "$dir/n3/cairnd.pid", "$dir/n3/hidden.pid" or die "rename: $!";
+is((join_as('n3', $token))[0], 0, 'a node that runs without a pid file is not started twice');
+rename "$dir/n3/hidden.pid", "$dir/n3/cairnd.pid" or die "rename: $!";
 
 stop('n1');
 is(admin(qw(get a)), '1', "the cluster and the administrator's client file outlive the first node");

@@ -6,6 +6,7 @@
  * The greeting has then shown that the certificate is accepted, and has told the cluster's time. */
 #include <errno.h>
 #include <fcntl.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -286,6 +287,31 @@ static int check_membership(const struct join *join, const struct setup *setup)
     return 0;
 }
 
+/* Refuses a --set of a number that the cluster has already fixed. The node would ignore it. */
+static int check_fixed(struct setup *setup, const char *option, long long actual, const char *cure)
+{
+    const char *lead = setup_text(&setup->files, "%s=", option);
+    size_t at = 0;
+    for (const char *setting; (setting = ctl_next_value(setup->ctl, "set", &at));) {
+        if (strncmp(setting, lead, strlen(lead)) == 0 &&
+            strtoll(setting + strlen(lead), NULL, 10) != actual) {
+            return ctl_usage("--set %s: the cluster has %lld, and a joining node cannot change "
+                             "that; %s",
+                             setting, actual, cure);
+        }
+    }
+    return 0;
+}
+
+static int check_settings(const struct join *join, struct setup *setup)
+{
+    size_t groups = json_array_size(json_object_get(join->cluster, "partitions"));
+    int exit_code = check_fixed(setup, "replicas", cluster_number(join->cluster, "replicas"),
+                                "omit it, and use `cairn topology replicas`");
+    return exit_code ? exit_code
+                     : check_fixed(setup, "partitions", (long long)groups - 1, "omit it");
+}
+
 /* A node that exits before it has a topology was refused. In every other case the cluster may have
  * admitted it, so its id must be kept (S2). */
 static int enter_cluster(struct setup *setup)
@@ -426,6 +452,7 @@ static int join_node(struct join *join)
     exit_code = exit_code ? exit_code : setup_check_ca(&setup.files, setup.directory, token->ca);
     exit_code = exit_code ? exit_code : probe(join);
     exit_code = exit_code ? exit_code : check_membership(join, &setup);
+    exit_code = exit_code || setup.has_data ? exit_code : check_settings(join, &setup);
     if (exit_code == 0 && !(setup.installed && setup.has_data)) {
         exit_code = setup_check_start(&setup);
         exit_code = exit_code ? exit_code : setup_prepare(&setup, setup.config);

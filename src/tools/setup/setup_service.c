@@ -5,6 +5,7 @@
 #include <signal.h>
 #include <spawn.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -271,9 +272,22 @@ static int start_in_background(struct setup *setup)
     return exit_code;
 }
 
+/* A node that the user has started has no pid file, but it locks its data directory. */
+static bool is_data_in_use(struct setup *setup)
+{
+    int fd = open(setup_path(&setup->files, setup->data, "lock"), O_RDONLY | O_CLOEXEC);
+    if (fd < 0) {
+        return false;
+    }
+    bool is_locked = flock(fd, LOCK_SH | LOCK_NB) != 0 && errno == EWOULDBLOCK;
+    close(fd);
+    return is_locked;
+}
+
 int setup_service_start(struct setup *setup)
 {
-    bool is_running = setup_service_is_running(setup);
+    bool is_running =
+        setup_service_is_running(setup) || (!setup->is_service && is_data_in_use(setup));
     setup->has_started = !is_running;
     if (setup->is_service) {
         int exit_code = change_service(setup, "start");
