@@ -215,6 +215,17 @@ static Datum decode_array(const struct source *source, struct structure *type, c
                                               layout->typlen, layout->typbyval, layout->typalign));
 }
 
+/* Returns an object's unescaped names and JSON values in turn. */
+static List *members_of(const char *json)
+{
+    List *members = split(json);
+
+    for (int i = 0; i < list_length(members); i += 2) {
+        lfirst(list_nth_cell(members, i)) = (char *)text_of(list_nth(members, i));
+    }
+    return members;
+}
+
 /* Of members with the same name, the last counts. An absent member reads as null. */
 static const char *value_of(const List *members, const char *name)
 {
@@ -237,10 +248,7 @@ static Datum decode_row(const struct source *source, struct structure *type, con
         ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
                         errmsg("expected JSON object for type %s", format_type_be(type->base))));
     }
-    members = split(json);
-    for (int i = 0; i < list_length(members); i += 2) {
-        lfirst(list_nth_cell(members, i)) = (char *)text_of(list_nth(members, i));
-    }
+    members = members_of(json);
     for (int i = 0; i < desc->natts; i++) {
         Form_pg_attribute attribute = TupleDescAttr(desc, i);
 
@@ -299,4 +307,42 @@ Datum structure_decode(struct structure *structure, const struct table *table,
 
     CHECK(json[0] == '[' || json[0] == '{');
     return decode(&source, describe(structure, column->declared, typmod), json, &isnull);
+}
+
+List *structure_literals(Oid declared, const char *json, const List *wanted)
+{
+    List *literals = NIL;
+    ListCell *cell;
+    Oid type;
+
+    if (!list_member_oid(wanted, declared)) {
+        return NIL;
+    }
+    check_stack_depth();
+    CHECK_FOR_INTERRUPTS();
+    type = getBaseType(declared);
+    if (json[0] == '"') {
+        literals = list_make1((char *)text_of(json));
+    } else if (json[0] == '[' && type_is_array(type)) {
+        struct elements elements = { 0 };
+        Oid element = get_element_type(type);
+
+        collect_elements(&elements, json, 0);
+        foreach (cell, elements.values) {
+            literals = list_concat(literals, structure_literals(element, lfirst(cell), wanted));
+        }
+    } else if (json[0] == '{' && type_is_rowtype(type)) {
+        TupleDesc desc = lookup_rowtype_tupdesc(type, -1);
+        const List *members = members_of(json);
+
+        for (int i = 0; i < desc->natts; i++) {
+            Form_pg_attribute attribute = TupleDescAttr(desc, i); /* a dropped one has no type */
+            const char *value = value_of(members, NameStr(attribute->attname));
+
+            literals =
+                list_concat(literals, structure_literals(attribute->atttypid, value, wanted));
+        }
+        ReleaseTupleDesc(desc);
+    }
+    return literals;
 }

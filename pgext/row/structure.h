@@ -1,4 +1,4 @@
-/* structure.h: reads a JSON array or object as an SQL array or composite, for member.c. */
+/* structure.h: reads a JSON array or object as an SQL array or composite. */
 #ifndef PGEXT_STRUCTURE_H
 #define PGEXT_STRUCTURE_H
 
@@ -13,5 +13,8 @@ extern struct structure *structure_new(void);
  * an error. Notes ambiguous dates in table->doubts. The result is in the current memory context. */
 extern Datum structure_decode(struct structure *structure, const struct table *table,
                               const struct column *column, const char *json);
+/* Follows the type through a valid JSON value. Returns the contents (char *) of the strings that
+ * stand for one of the `wanted` types (Oid). It enters only parts that have such a type. */
+extern List *structure_literals(Oid declared, const char *json, const List *wanted);
 
 #endif

@@ -43,33 +43,36 @@ static bool has_new_constraint(Oid domain, Snapshot before, Snapshot after)
     return false;
 }
 
-static void compare_attributes(Oid relid, Snapshot before, Snapshot after, bool counts_drops,
+/* Returns true if one of the composite's own attributes is new, changed or dropped. */
+static bool compare_attributes(Oid relid, Snapshot before, Snapshot after, bool counts_drops,
                                struct type_change *change)
 {
     List *old = catalog_rows(AttributeRelationId, AttributeRelidNumIndexId, relid, before);
     List *new = catalog_rows(AttributeRelationId, AttributeRelidNumIndexId, relid, after);
+    bool is_reshaped = list_length(old) < list_length(new);
 
     CHECK(list_length(old) <= list_length(new)); /* a dropped attribute keeps its row */
-    change->adds_attribute |= list_length(old) < list_length(new);
-    change->is_changed |= change->adds_attribute;
+    change->adds_attribute |= is_reshaped;
     for (int i = 0; i < list_length(old); i++) {
         Form_pg_attribute was = (Form_pg_attribute)GETSTRUCT((HeapTuple)list_nth(old, i));
         Form_pg_attribute is = (Form_pg_attribute)GETSTRUCT((HeapTuple)list_nth(new, i));
+        bool keeps_type = was->atttypid == is->atttypid && was->atttypmod == is->atttypmod;
 
         if (was->attisdropped) {
             continue;
         }
-        if (strcmp(NameStr(was->attname), NameStr(is->attname)) == 0 &&
-            was->atttypid == is->atttypid && was->atttypmod == is->atttypmod) {
+        if (strcmp(NameStr(was->attname), NameStr(is->attname)) == 0 && keeps_type) {
             migrate_compare_type(is->atttypid, before, after, counts_drops, change);
             continue;
         }
         change->drops_attribute |= is->attisdropped;
-        change->is_changed = true;
+        change->retypes_attribute |= !is->attisdropped && !keeps_type;
+        is_reshaped = true;
         if (!is->attisdropped || counts_drops) {
             change->lost_names = lappend(change->lost_names, NameStr(was->attname));
         }
     }
+    return is_reshaped;
 }
 
 static Form_pg_type read_type(Oid type, Snapshot snapshot)
@@ -83,6 +86,8 @@ static Form_pg_type read_type(Oid type, Snapshot snapshot)
 void migrate_compare_type(Oid type, Snapshot before, Snapshot after, bool counts_drops,
                           struct type_change *change)
 {
+    int known = list_length(change->reshaped);
+    bool is_reshaped = false;
     Form_pg_type new;
     Oid inner;
 
@@ -100,13 +105,17 @@ void migrate_compare_type(Oid type, Snapshot before, Snapshot after, bool counts
                               has_new_constraint(type, before, after);
         inner = new->typbasetype;
     } else if (new->typtype == TYPTYPE_COMPOSITE) {
-        compare_attributes(new->typrelid, before, after, counts_drops, change);
+        is_reshaped = compare_attributes(new->typrelid, before, after, counts_drops, change);
     } else if (new->typtype == TYPTYPE_RANGE) {
         inner = get_range_subtype(type);
     } else if (new->typtype == TYPTYPE_MULTIRANGE) {
         inner = get_multirange_range(type);
     }
     migrate_compare_type(inner, before, after, counts_drops, change);
+    if (is_reshaped || list_length(change->reshaped) > known) {
+        change->reshaped = lappend_oid(change->reshaped, type);
+        change->is_changed = true;
+    }
 }
 
 bool migrate_breaks_text(const struct type_change *change, const char *literal,

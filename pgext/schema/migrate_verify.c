@@ -13,6 +13,7 @@
 #include "pgext/schema/migration.h"
 #include "pgext/row/document.h"
 #include "pgext/row/segment.h"
+#include "pgext/row/structure.h"
 #include "pgext/table/catalog.h"
 #include "pgext/schema/stored_rows.h"
 
@@ -225,8 +226,7 @@ static void compare_readings(struct verifier *verifier, bool is_row, bool is_val
     }
 }
 
-/* It does not follow the type, so it also finds the name in another attribute's object. A value
- * that is stored as a string has no names, and counts as having them all. */
+/* It does not follow the type, so it also finds the name in another attribute's object. */
 static bool has_attribute(Jsonb *json, const char *name)
 {
     JsonbIterator *iterator = JsonbIteratorInit(&json->root);
@@ -235,8 +235,7 @@ static bool has_attribute(Jsonb *json, const char *name)
     JsonbValue item;
 
     while ((token = JsonbIteratorNext(&iterator, &item, false)) != WJB_DONE) {
-        if (JB_ROOT_IS_SCALAR(json) ? token == WJB_ELEM && item.type == jbvString
-                                    : is_named && (token != WJB_VALUE || item.type != jbvNull)) {
+        if (is_named && (token != WJB_VALUE || item.type != jbvNull)) {
             return true;
         }
         is_named = token == WJB_KEY && item.val.string.len == (int)strlen(name) &&
@@ -245,9 +244,17 @@ static bool has_attribute(Jsonb *json, const char *name)
     return false;
 }
 
-static bool changes_attributes(const struct type_change *change)
+/* Returns a string of the value that has a changed composite in text form, or NULL. */
+static const char *find_record(Oid type, const char *json, const struct type_change *change)
 {
-    return change->adds_attribute || change->drops_attribute || change->lost_names != NIL;
+    ListCell *cell;
+
+    foreach (cell, structure_literals(type, json + strspn(json, " \t\r\n"), change->reshaped)) {
+        if (strchr(lfirst(cell), '(') != NULL) {
+            return lfirst(cell);
+        }
+    }
+    return NULL;
 }
 
 static void read_new(void *arg)
@@ -262,7 +269,8 @@ static void check_attributes(struct verifier *verifier, const struct type_change
 {
     TupleTableSlot *slot = verifier->json.slot;
     int at = verifier->attnum - 1;
-    const char *json;
+    Oid type = shape_column(verifier->migration->new, verifier->attnum)->atttypid;
+    const char *json, *record;
     ListCell *cell;
 
     if (!stored_rows_decode(verifier->json.table, verifier->row,
@@ -271,7 +279,8 @@ static void check_attributes(struct verifier *verifier, const struct type_change
         return;
     }
     json = TextDatumGetCString(slot->tts_values[at]);
-    if (json[0] == '"' && migrate_breaks_text(change, json, read_new, verifier)) {
+    record = find_record(type, json, change);
+    if (record != NULL && migrate_breaks_text(change, record, read_new, verifier)) {
         ereport(ERROR,
                 (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
                  errmsg("cannot add or drop an attribute while %s has a value in text form",
@@ -285,7 +294,9 @@ static void check_attributes(struct verifier *verifier, const struct type_change
         Datum parsed = DirectFunctionCall1(jsonb_in, CStringGetDatum(json));
         const char *name = lfirst(cell);
 
-        if (has_attribute(DatumGetJsonbP(parsed), name)) {
+        /* The text form has no names, so a new name does it no harm. */
+        if ((record != NULL && change->retypes_attribute) ||
+            has_attribute(DatumGetJsonbP(parsed), name)) {
             refuse_value(verifier, psprintf("has a value for the attribute \"%s\"", name));
         }
     }
@@ -299,7 +310,7 @@ static void compare_column(struct verifier *verifier, AttrNumber attnum)
 
     verifier->attnum = attnum;
     error_context_stack = &hint;
-    if (changes_attributes(change)) {
+    if (change->reshaped != NIL) {
         check_attributes(verifier, change);
     }
     is_row = stored_rows_decode(verifier->new.table, verifier->row, bms_make_singleton(attnum),
@@ -575,7 +586,7 @@ static void prepare_readers(struct verifier *verifier)
 
         verifier->recipes[at - 1] = migrate_recipe(
             migration->new, is->attnum, format_type_with_typemod(is->atttypid, is->atttypmod));
-        if (changes_attributes(&change->type)) {
+        if (change->type.reshaped != NIL) {
             struct column *column = table_column(verifier->json.table, was->attnum);
 
             column->type = column->declared = JSONOID;

@@ -13,7 +13,8 @@
 struct type_change {
     bool is_changed;  /* a stored value may no longer be valid */
     List *lost_names; /* char *: attributes whose stored members would be lost or misread */
-    bool adds_attribute, drops_attribute;
+    List *reshaped;   /* Oid: composites with changed attributes, and types that contain one */
+    bool adds_attribute, drops_attribute, retypes_attribute;
 };
 
 struct migration_column {
