@@ -126,8 +126,10 @@ static bool gives_way(struct open *self)
     struct op *op = &self->op;
     struct knode *knode = self->knode;
     uint64_t now_us = clock_now_us();
+    /* An appender uses no pages, but its position begins at the knode's size. */
+    bool uses_knode = access_of(self) != O_WRONLY || needs_bytes(self);
     const struct description *rival =
-        pages_rival(knode, needs_draft(self) ? NULL : self->data, access_of(self) != O_WRONLY);
+        pages_rival(knode, needs_draft(self) ? NULL : self->data, uses_knode);
     if (rival != NULL && op_refuse_once(op, knode)) {
         return true;
     }
