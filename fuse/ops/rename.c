@@ -64,6 +64,7 @@ struct rename {
     size_t lock_checks; /* the first conditions of the transaction, on lock tables */
     int refusal;        /* the status that they may have caused */
     uint64_t asks_again_us;
+    struct buf marked;     /* the keys whose records ask other mounts to yield */
     uint64_t same_version; /* of the source link when the target was last found to be its file */
     bool replaces_any;
     bool had_unstored; /* in the target, before it was read: such a file may be stored by now */
@@ -110,6 +111,15 @@ static void release_all(struct op *op)
     side_release(&self->to, op->mount);
 }
 
+/* Nobody should go on waiting for a rename that has failed. */
+static void rename_finish(struct op *op)
+{
+    struct rename *self = OP_STATE(struct rename, op);
+    tree_withdraw_marks(op, &self->marked);
+    buf_fini(&self->marked);
+    release_all(op);
+}
+
 static void again(struct rename *self)
 {
     struct op *op = &self->op;
@@ -133,7 +143,7 @@ static void conflicted(struct rename *self)
     uint64_t now_us = clock_now_us();
     if (self->from.tree.range != NULL && self->attempts > 0 && now_us >= self->asks_again_us) {
         self->asks_again_us = now_us + ASK_GAP_US;
-        op_ask_to_yield(&self->op, &self->from.tree, others_asked);
+        op_ask_to_yield(&self->op, &self->from.tree, &self->marked, others_asked);
     } else {
         again(self);
     }
@@ -263,6 +273,7 @@ static void sent(struct op *op, const struct cairn_outcome *outcome)
     if (op_failed(op, data_errno(status))) {
         return;
     }
+    buf_clear(&self->marked); /* the records have moved without their marks */
     if (is_exchange(self)) {
         move_inode(op->mount, &self->to, &self->from);
     } else {
@@ -773,7 +784,7 @@ static void written_back(struct op *op, int error)
 void ops_rename(fuse_req_t request, fuse_ino_t parent, const char *name, fuse_ino_t new_parent,
                 const char *new_name, unsigned flags)
 {
-    struct rename *self = OP_START(struct rename, request, release_all);
+    struct rename *self = OP_START(struct rename, request, rename_finish);
     const struct mapping_target *target = &self->to.name.found.target;
     self->flags = flags;
     int error = name_init_locked(&self->to.name, &self->op, new_parent, new_name);

@@ -254,16 +254,19 @@ int tree_check_damage(const struct tree *tree, struct mount *mount, const struct
     return error;
 }
 
-void op_ask_to_yield(struct op *op, const struct tree *tree, op_outcome outcome)
+void op_ask_to_yield(struct op *op, const struct tree *tree, struct buf *marked, op_outcome outcome)
 {
     struct cairn_request *writes = calloc(tree->count + 1, sizeof *writes);
     uint64_t started_us = clock_wall_us(op->mount) - (clock_now_us() - op->started_us);
     size_t count = 0;
+    buf_clear(marked);
     for (size_t i = 0; writes != NULL && i < tree->count; i++) {
         const struct tree_item *item = tree->items[i];
         bool is_busy = item->meta.id != 0 && !meta_is_name(&item->meta) &&
                        item->meta.time_us + BUSY_US > started_us;
         if ((key_is_marker(&item->meta) || is_busy) && item->meta.version != 0) {
+            put_u16(buf_extend(marked, 2), (uint16_t)item->key_size);
+            buf_append(marked, item->bytes, item->key_size);
             writes[count++] = (struct cairn_request){
                 .verb = CAIRN_SETATTR,
                 .key = item->bytes,
@@ -283,6 +286,59 @@ void op_ask_to_yield(struct op *op, const struct tree *tree, op_outcome outcome)
         outcome(op, &(struct cairn_outcome){ 0 });
     }
     free(writes);
+}
+
+struct withdrawal {
+    struct cairn *cairn;
+    struct claim claim;
+    uint64_t wall_us;
+    size_t key_size;
+    uint8_t key[];
+};
+
+static void mark_removed(void *withdrawal, struct cairn_result *result)
+{
+    free(withdrawal);
+}
+
+/* The version is the condition, because a write since the mark must keep its own time. */
+static void mark_read(void *arg, struct cairn_result *result)
+{
+    struct withdrawal *self = arg;
+    const struct cairn_meta *meta = &result->meta;
+    struct cairn_request removal = {
+        .verb = CAIRN_SETATTR,
+        .key = self->key,
+        .key_size = self->key_size,
+        .condition = CAIRN_IF_VERSION,
+        .version = meta->version,
+        .id = cairn_file_id(self->key, self->key_size, meta),
+        .attributes = { .mask = CAIRN_ATTR_MTIME, .mtime_us = meta_mtime_us(meta) },
+        .ctime_us = meta_ctime_us(meta),
+        .claim = self->claim.text,
+    };
+    if (result->status != 0 || !meta_asks_to_yield(meta, self->wall_us) ||
+        cairn_submit(self->cairn, &removal, mark_removed, self, NULL) != 0) {
+        free(self);
+    }
+}
+
+void tree_withdraw_marks(struct op *op, const struct buf *marked)
+{
+    for (size_t at = 0; at < marked->size;) {
+        size_t size = get_u16(marked->data + at);
+        struct withdrawal *self = mem_alloc(sizeof *self + size);
+        self->cairn = op->mount->cairn;
+        claim_make(&self->claim, op->mount, op->uid, op_label(op));
+        self->wall_us = clock_wall_us(op->mount);
+        self->key_size = size;
+        memcpy(self->key, marked->data + at + 2, size);
+        at += 2 + size;
+        struct cairn_request read = { .verb = CAIRN_GET_META, .key = self->key, .key_size = size };
+        if (cairn_submit(self->cairn, &read, mark_read, self, NULL) != 0) {
+            free(self);
+        }
+    }
 }
 
 /* --- Planning */

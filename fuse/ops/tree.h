@@ -4,6 +4,7 @@
 
 #include <errno.h>
 
+#include "base/bytes.h"
 #include "fsformat/mapping.h"
 #include "fuse/lock/owners.h"
 
@@ -47,8 +48,12 @@ struct inode *tree_next_open_link(const struct tree *tree, struct mount *mount, 
 int tree_check_damage(const struct tree *tree, struct mount *mount,
                       const struct mapping_path *path);
 
-/* Asks other mounts to stay out of the tree's directories and busy files (meta_yield_mark). */
-void op_ask_to_yield(struct op *op, const struct tree *tree, op_outcome outcome);
+/* Asks other mounts to stay out of the tree's directories and busy files (meta_yield_mark).
+ * `marked` gets their keys in place of its contents. */
+void op_ask_to_yield(struct op *op, const struct tree *tree, struct buf *marked,
+                     op_outcome outcome);
+/* Removes those marks in the background. If that fails, they expire. */
+void tree_withdraw_marks(struct op *op, const struct buf *marked);
 
 struct plan {
     struct cairn_request *writes; /* with room for PLAN_SPARE_WRITES more */
