@@ -312,6 +312,9 @@ static void publish(struct place at, const struct text *next, bool is_append)
             refuse_edits(there);
         }
         there.copy->is_behind = true;
+        if (text_size(&at.file->stored) > at.file->former_size_max) {
+            at.file->former_size_max = (int16_t)text_size(&at.file->stored);
+        }
     }
     at.file->stored = *next;
 }
@@ -597,6 +600,7 @@ static bool has_room(struct place at, const struct files_step *step)
     int room = FILES_LETTERS_MAX - step->count - text_size(&at.copy->appends) -
                text_size(&other_host(at).copy->appends);
     bool fits = step->offset < room && text_size(&at.file->stored) < room;
+    fits &= !at.copy->is_behind || at.file->former_size_max < room;
     for (int i = 0; i < FILES_HOSTS; i++, at = other_host(at)) {
         fits &= text_size(&at.copy->edited) < room;
         FOR_OPEN(at)

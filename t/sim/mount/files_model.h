@@ -28,6 +28,7 @@ struct model_copy {
 struct model_file {
     struct text stored;
     struct model_copy copies[FILES_HOSTS];
+    int16_t former_size_max; /* of the versions that a host which is behind may still append to */
     int16_t mode;
     int8_t name;    /* the last one, if it has none */
     int8_t creator; /* the descriptor that has yet to store the new file, or -1 */
