@@ -221,6 +221,9 @@ void script_link_over_source(struct fiber *fiber)
 {
     struct round *round = begin_script(fiber, true);
     struct actor *director = round->director;
+    if (director->run->world->partitions == 1) {
+        return; /* level_versions needs two */
+    }
     for (uint64_t head_start_us = STEP_US;; head_start_us += STEP_US) {
         do {
             begin_round(round);
