@@ -23,6 +23,7 @@
 #include "fuse/op/errors.h"
 #include "fuse/op/own_change.h"
 #include "fuse/shm/database.h"
+#include "fuse/sys/process.h"
 #include "handlers.h"
 #include "open_files.h"
 #include "reply.h"
@@ -83,23 +84,61 @@ static void pages_reloaded(struct op *op, int error)
     }
 }
 
+/* A thread that has ended, or that /proc does not show, may have been one of the caller's. */
+static bool may_be_callers(const struct description *description, pid_t thread)
+{
+    struct process opener, caller;
+    return description->holders.opener == thread ||
+           !process_inspect(description->holders.opener, &opener) ||
+           (process_inspect(thread, &caller) && caller.pid == opener.pid);
+}
+
+/* The caller's readers follow the working copy from now on (file/description.c, O4). */
+static void take_readers(struct data *working, pid_t thread)
+{
+    LIST_FOR(knode, &working->inode->knodes)
+    {
+        LIST_FOR(link, &KNODE(knode)->descriptions)
+        {
+            struct description *at = KNODE_DESCRIPTION(link);
+            if (at->can_write || at->is_superseded || at->data->role == DATA_DRAFT ||
+                at->data->inode != working->inode || !may_be_callers(at, thread)) {
+                continue;
+            }
+            description_note_lock(at);
+            if (at->data != working) {
+                description_move(at, working);
+            }
+            pages_note_lock(at);
+        }
+    }
+}
+
 static void locked_refreshed(struct op *op, int error)
 {
+    struct data *working = OP_STATE(struct make, op)->locked;
     if (error == ESTALE || !op_failed(op, error)) {
-        op_await_pages(op, OP_STATE(struct make, op)->locked->inode, pages_reloaded);
+        if (working->is_loaded) {
+            take_readers(working, op->thread);
+        }
+        op_await_pages(op, working->inode, pages_reloaded);
     }
 }
 
 /* A file with unstored changes stays as it is. Storing them finds any conflict. */
 static void refresh_locked(struct make *self)
 {
-    struct data *data =
+    struct inode *inode =
         database_find_dot_locked(self->op.mount, self->name.parent, self->name.text);
-    if (!S_ISDIR(self->mode) || data == NULL || data_rests_on_base(data)) {
+    if (!S_ISDIR(self->mode) || inode == NULL) {
         make_stored(self);
+        return;
+    }
+    self->locked = data_open(self->op.mount, inode);
+    if (data_rests_on_base(self->locked)) {
+        locked_refreshed(&self->op, 0);
     } else {
-        self->locked = data_ref(data);
-        op_data(&self->op, data, DATA_REFRESH, locked_refreshed);
+        op_data(&self->op, self->locked, DATA_REFRESH, locked_refreshed);
     }
 }
 

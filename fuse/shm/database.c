@@ -131,9 +131,16 @@ struct data *database_find_journal(const struct description *description, const 
     return is_reserved ? find_sibling(description, "", "-journal") : NULL;
 }
 
-struct data *database_find_dot_locked(struct mount *mount, uint64_t parent, const char *name)
+struct inode *database_find_dot_locked(struct mount *mount, uint64_t parent, const char *name)
 {
-    return find_renamed(mount, parent, name, ".lock", "");
+    const char *dot = strrchr(name, '.');
+    if (dot == NULL || dot == name || strcmp(dot, ".lock") != 0) {
+        return NULL;
+    }
+    char *locked = mem_printf("%.*s", (int)(dot - name), name);
+    struct inode *inode = knode_find_child(mount, parent, locked);
+    mem_free(locked);
+    return inode != NULL && data_next(inode, NULL) != NULL ? inode : NULL;
 }
 
 void database_log_rival(const struct data *database, const struct lock *lock)

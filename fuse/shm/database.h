@@ -15,7 +15,7 @@ void database_store_log(const struct description *description);
 struct data *database_find_journal(const struct description *description, const struct lock *lock);
 /* The open file that a directory with this name locks, or NULL. SQLite's VFS `unix-dotfile` makes
  * NAME.lock instead of locking NAME, and then reads through its old descriptor. */
-struct data *database_find_dot_locked(struct mount *mount, uint64_t parent, const char *name);
+struct inode *database_find_dot_locked(struct mount *mount, uint64_t parent, const char *name);
 /* Logs which host has this lock on the database. */
 void database_log_rival(const struct data *database, const struct lock *lock);
 
