@@ -302,6 +302,12 @@ static void getattr_refreshed(struct op *op, int error)
     }
 }
 
+/* Without an answer, a new file is described as it is here, like any other with unstored changes. */
+static void new_file_refreshed(struct op *op, int error)
+{
+    getattr_reply(op, error == EINTR ? error : 0);
+}
+
 void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file)
 {
     struct knode *knode = mount_knode(request, number);
@@ -316,7 +322,9 @@ void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
     /* A request with a description is for the size alone. */
     bool is_known = data_is_changed(data) ? data->is_created || self->description != NULL
                                           : data != NULL && !needs_count && data_is_current(data);
-    if (is_known || file_is_unstored(knode->inode)) {
+    if (file_may_hide_other(data, self->op.thread)) {
+        op_data(&self->op, data, DATA_REFRESH, new_file_refreshed);
+    } else if (is_known || file_is_unstored(knode->inode)) {
         getattr_reply(&self->op, 0);
     } else if (data_is_held(data) && !needs_count) {
         op_data(&self->op, data, DATA_REFRESH, getattr_reply);

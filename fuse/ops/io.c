@@ -190,7 +190,8 @@ static void read_admitted(fuse_req_t request, struct shm_call *call)
     }
     uint64_t end = (uint64_t)offset + size;
     bool is_page = call->file.lock_owner == 0;
-    bool must_ask = may_have_grown(description, (uint64_t)offset, end) || !data_is_ready(data);
+    bool must_ask = may_have_grown(description, (uint64_t)offset, end) || !data_is_ready(data) ||
+                    file_may_hide_other(data, fuse_req_ctx(request)->pid);
     if (!must_ask && data->buffer.content == NULL && !meets_resize(description, end) &&
         !meets_appends(description, end)) {
         note_read(description, (uint64_t)offset, size, is_page);

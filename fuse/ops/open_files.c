@@ -10,6 +10,7 @@
 #include "fuse/file/background.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
+#include "fuse/names/name_cache.h"
 #include "fuse/names/refresh.h"
 #include "fuse/sys/caller.h"
 #include "fuse/sys/host.h"
@@ -17,6 +18,31 @@
 bool file_is_unstored(const struct inode *inode)
 {
     return inode != NULL && inode->data != NULL && inode->data->is_created && !inode->is_detached;
+}
+
+/* Its first write replaces the other host's bytes, so it must not build on them. */
+static bool is_rewriting(const struct data *data, pid_t caller)
+{
+    LIST_FOR(link, &data->descriptions)
+    {
+        const struct description *at = DESCRIPTION(link);
+        if (at->has_truncated && holders_are_family(at->holders.process, caller)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool file_may_hide_other(const struct data *data, pid_t caller)
+{
+    struct mapping_target target;
+    if (data == NULL || data->role != DATA_WORKING_COPY || !file_is_unstored(data->inode) ||
+        data->is_local || data_size(data) > 0 || data->is_exclusive || data->must_be_first ||
+        data->has_background_failed || inode_key(&data->mount->inodes, data->inode, &target) != 0) {
+        return false;
+    }
+    const struct cache_name *name = cache_find(data->mount->cache, &target);
+    return (name == NULL || name->has_value) && !is_rewriting(data, caller);
 }
 
 bool file_has_unstored_below(const struct mount *mount, const struct inode *directory)

@@ -14,6 +14,9 @@ bool tmpfile_link(fuse_req_t request, struct knode *knode, fuse_ino_t parent, co
 
 /* Whether the file was created on this host and is not in the cluster yet. Accepts NULL. */
 bool file_is_unstored(const struct inode *inode);
+/* Whether the data is a new, empty file that needs a refresh before this caller sees it, because
+ * another host may have stored its name. Accepts NULL. */
+bool file_may_hide_other(const struct data *data, pid_t caller);
 bool file_has_unstored_below(const struct mount *mount, const struct inode *directory);
 /* Whether the caller sees the open file instead of the record; *meta describes it then. */
 bool file_view(const struct inode *inode, pid_t caller, struct cairn_meta *meta);
