@@ -102,6 +102,7 @@ static struct data *find_seen(const struct attr *self)
     {
         const struct description *at = KNODE_DESCRIPTION(link);
         bool is_unlikely = at->data->role == DATA_OLD_VERSION && (is_looked_up || own != NULL);
+        is_unlikely |= at->data->role == DATA_DRAFT && !data_is_changed(at->data); /* dropped */
         own = caller > 0 && at->holders.opener == caller && !is_unlikely ? at : own;
     }
     const struct description *meant = own != NULL ? own : owner;
