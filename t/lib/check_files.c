@@ -234,6 +234,11 @@ static void driver_call(struct files_driver *driver, const struct files_step *st
     *result = board->result;
 }
 
+static void driver_wait(struct files_driver *driver, unsigned for_us)
+{
+    usleep(for_us);
+}
+
 int main(int argc, char **argv)
 {
     bool is_inplace = argc > 1 && strcmp(argv[1], "--inplace") == 0;
@@ -254,7 +259,8 @@ int main(int argc, char **argv)
                                            .can_map = true,
                                            .has_o_direct = volume.f_type == FUSE_SUPER_MAGIC,
                                            .begin = driver_begin,
-                                           .call = driver_call };
+                                           .call = driver_call,
+                                           .wait = driver_wait };
     umask(022);
     for (int i = 0; i < FILES_PROCESSES; i++) {
         start_process(board, i);

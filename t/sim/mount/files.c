@@ -293,6 +293,19 @@ static struct model_outcome observe(struct checker *checker, const struct files_
     return seen;
 }
 
+/* The manual counts a truncating open and a close within 10 ms as one truncation. The model has no
+ * clock, so that time must pass before it expects a draft to give way. */
+static void age_drafts(struct checker *checker, const struct files_step *step)
+{
+    enum { AGE_US = 11 * 1000 };
+    for (int i = 0; i < checker->states.count; i++) {
+        if (model_drops_draft(&checker->states.models[i], step)) {
+            checker->driver->wait(checker->driver, AGE_US);
+            return;
+        }
+    }
+}
+
 /* Runs the steps that are not `dropped`, up to a mismatch. *made: the calls that were made. */
 static bool passes(struct checker *checker, const struct sequence *plan, const bool *dropped,
                    struct sequence *made)
@@ -305,6 +318,7 @@ static bool passes(struct checker *checker, const struct sequence *plan, const b
         const struct files_step *step = &plan->steps[i];
         struct model_outcome seen;
         if (!dropped[i] && is_promised(&checker->states, step, &seen)) {
+            age_drafts(checker, step);
             seen = observe(checker, step);
             advance(checker, made, step, &seen);
             checker->driver->checked[step->call]++;

@@ -72,6 +72,7 @@ struct files_driver {
     void (*begin)(struct files_driver *driver);
     void (*call)(struct files_driver *driver, const struct files_step *step,
                  struct files_result *result);
+    void (*wait)(struct files_driver *driver, unsigned for_us);
     uint64_t checked[FILES_CALLS]; /* counts the calls that were compared with the model */
 };
 

@@ -372,10 +372,15 @@ static void end_empty_drafts(struct place at)
     }
 }
 
+static bool is_overtaken_draft(const struct model_descriptor *fd)
+{
+    return fd->view == VIEW_DRAFT && fd->is_overtaken && !fd->has_written && !fd->takes_appends;
+}
+
 /* F2 */
 static void finish_draft(struct place at, struct model_descriptor *fd)
 {
-    if (fd->is_overtaken && !fd->has_written && !fd->takes_appends && at.file->has_name) {
+    if (is_overtaken_draft(fd) && at.file->has_name) {
         fd->view = VIEW_UNKNOWN;
         fd->is_dropped = true;
         fd->has_changes = false;
@@ -957,4 +962,17 @@ bool model_call(struct model *model, const struct files_step *step, int choice,
     }
     return step->call < FILES_SLEEP ? call_by_name(model, step, out)
                                     : call_on_descriptor(model, step, choice, out);
+}
+
+bool model_drops_draft(const struct model *model, const struct files_step *step)
+{
+    struct model next = *model;
+    struct model_outcome outcome;
+    model_call(&next, step, 0, &outcome);
+    for (int i = 0; i < FILES_DESCRIPTORS; i++) {
+        if (is_overtaken_draft(&model->descriptors[i]) && next.descriptors[i].view != VIEW_DRAFT) {
+            return true;
+        }
+    }
+    return false;
 }

@@ -93,6 +93,9 @@ bool model_call(struct model *model, const struct files_step *step, int choice,
  * changes nothing, if there is nothing to store. */
 bool model_store_in_background(struct model *model, int event);
 
+/* Whether the step would finish a draft that must give way to another host's write. */
+bool model_drops_draft(const struct model *model, const struct files_step *step);
+
 /* Whether the state is still possible after FILES_SLEEP. */
 bool model_has_stored_appends(const struct model *model);
 

@@ -166,6 +166,11 @@ static void driver_call(struct files_driver *driver, const struct files_step *st
     run_in_process(step->descriptor / 2, process_call);
 }
 
+static void driver_wait(struct files_driver *driver, unsigned for_us)
+{
+    fiber_sleep(&the_director.actor->process.fiber, for_us);
+}
+
 void files_direct(struct fiber *fiber)
 {
     struct actor *actor = container_of(fiber, struct actor, process.fiber);
@@ -175,7 +180,8 @@ void files_direct(struct fiber *fiber)
                                                  .is_inplace = actor->run->is_inplace,
                                                  .can_sleep = true,
                                                  .begin = driver_begin,
-                                                 .call = driver_call };
+                                                 .call = driver_call,
+                                                 .wait = driver_wait };
     /* A trace should end at the mismatch, without the replays. */
     int replays_max = options->trace ? 0 : REPLAYS_MAX;
     for (uint64_t i = 0; i < SEQUENCES; i++) {
