@@ -49,7 +49,7 @@ static void parent_located(struct data *data);
  * if a recall shows that another client has got in between. */
 static bool is_mere_truncation(const struct data *data)
 {
-    if (!draft_is_empty(data) || data->changed_us + LATELY_US < clock_wall_us(data->mount)) {
+    if (!draft_is_empty(data) || data->draft.opened_us + LATELY_US < clock_now_us()) {
         return false;
     }
     const struct cairn_meta *record = cache_record(data->mount->cache, data->key, data->key_size);

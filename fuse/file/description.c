@@ -142,6 +142,7 @@ void description_truncate(struct description *description, bool is_opening)
     data_replace(data);
     if (is_opening && !data->is_created) {
         data->draft.truncated = data->inode->meta;
+        data->draft.opened_us = description->opened_us;
         data->draft.had_lease = cache_record(data->mount->cache, data->key, data->key_size) != NULL;
     }
     data_note_label(data, &description->opener.label);

@@ -16,7 +16,8 @@ struct draft {
     /* The record that a truncating open found, or what this mount has made of that since. It is
      * also used with -o inplace. The version is 0 after any other truncation. */
     struct cairn_meta truncated;
-    bool had_lease; /* on that record, at the open */
+    uint64_t opened_us; /* monotonic */
+    bool had_lease;     /* on that record, at the open */
     /* An appender's draft remembers the stored file at its truncation, its *origin*. It is then
      * stored only over data->base_version, the last version whose appends it has taken. */
     bool has_origin;
