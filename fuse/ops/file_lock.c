@@ -114,7 +114,7 @@ static void path_visited(struct op *op, int error)
         return;
     }
     if (error == 0 && is_position_too_large(description)) {
-        revisit_description(op, description);
+        revisit_description(op->mount, description, op->thread);
     }
     await_visit(op, error);
 }

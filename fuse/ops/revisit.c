@@ -75,18 +75,18 @@ static void visit_descriptor(void *arg, int fd)
 }
 
 /* /proc does not tell a file's knodes apart, so the visitor tries each descriptor that fits. */
-void revisit_description(const struct op *op, const struct description *description)
+void revisit_description(struct mount *mount, const struct description *description, pid_t thread)
 {
     struct knode *knode = description->knode;
     if (knode->is_revisiting) {
         return;
     }
-    struct held_file file = { .device = op->mount->device,
+    struct held_file file = { .device = mount->device,
                               .shown = knode->shown,
                               .is_append = description->is_append,
                               .can_read = description->can_read };
-    struct visit *visit = visit_new(op->mount, knode, op->thread);
-    holders_list(op->thread, &file, visit_descriptor, visit);
+    struct visit *visit = visit_new(mount, knode, thread);
+    holders_list(thread, &file, visit_descriptor, visit);
     visited(visit, 0);
 }
 

@@ -9,8 +9,8 @@ struct description;
 /* Whether a directory that is in use needs a visit, so that `..` and getcwd show its place. */
 bool revisit_is_due(const struct mount *mount, const struct knode *directory);
 void revisit_start(struct mount *mount, struct knode *knode);
-/* Visits a writer's knode through the caller's descriptor, if /proc shows that. It needs no path. */
-void revisit_description(const struct op *op, const struct description *description);
+/* Visits a writer's knode through the thread's descriptor, if /proc shows that. It needs no path. */
+void revisit_description(struct mount *mount, const struct description *description, pid_t thread);
 /* Whether the operation should poll for the knode's visit. The visitor may need a lock that the
  * caller holds, so this ends after a while. */
 bool revisit_is_pending(const struct op *op, const struct knode *knode);
