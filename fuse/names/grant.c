@@ -35,7 +35,7 @@ enum {
     TOP_S = 1,
     /* For note_kernel_hits. */
     TIMEOUT_MIN_US = 500 * 1000, /* under a lease that is being renewed */
-    JIFFY_MAX_US = 10 * 1000,    /* the kernel rounds timeouts up */
+    LATE_MAX_US = 20 * 1000,     /* the kernel rounds a timeout up, and ends it a jiffy later */
     USE_MIN_US = 100,
 };
 
@@ -168,7 +168,7 @@ static void note_kernel_hits(struct cache *cache, const struct cache_entry *entr
         return;
     }
     uint64_t gap_us = now_us - (entry->grant.until_us - MARGIN_US);
-    uint64_t use_us = USE_MIN_US + (gap_us > JIFFY_MAX_US ? gap_us - JIFFY_MAX_US : 0);
+    uint64_t use_us = USE_MIN_US + (gap_us > LATE_MAX_US ? gap_us - LATE_MAX_US : 0);
     cache_note_hits(cache, span_of(entry->name, entry->size), (uint32_t)(TIMEOUT_MIN_US / use_us));
 }
 
