@@ -411,9 +411,11 @@ static struct cairn_request *plan_put(struct plan *plan, const struct tree *from
     memcpy(key + to->base.key_size, item->bytes + from->base.key_size, rest_size);
     plan->next_key += put->key_size;
 
-    bool needs_note = rest_size <= 1 || (from->is_implicit && from->count <= IMPLICIT_NOTES_MAX);
-    /* Nobody follows the note of a made-up marker, but nodes need it to delay other writers. */
-    if (needs_note && (is_stored(item) || from->is_contended) &&
+    bool has_file_notes = from->is_implicit && from->count <= IMPLICIT_NOTES_MAX;
+    bool needs_note = rest_size <= 1 || has_file_notes;
+    /* Nobody follows the note of a made-up marker. But nodes need it to delay other writers, and
+     * without any note, history would not know that the keys were renamed. */
+    if (needs_note && (is_stored(item) || from->is_contended || !has_file_notes) &&
         record_move_has_note(&record, key, put->key_size, key_is_marker(&item->meta))) {
         plan->moves[plan->move_count++] = record_move_note(&record, key, put->key_size);
     }
