@@ -306,6 +306,43 @@ static void age_drafts(struct checker *checker, const struct files_step *step)
     }
 }
 
+/* The flags of the descriptor, if it was open before the last step; else -1. */
+static int flags_of(const struct sequence *made, int descriptor, bool *was_copy_closed)
+{
+    int flags = -1;
+    *was_copy_closed = false;
+    for (int i = 0; i < made->count - 1; i++) {
+        const struct files_step *step = &made->steps[i];
+        if (step->descriptor != descriptor) {
+            continue;
+        }
+        if (step->call == FILES_OPEN || step->call == FILES_CLOSE) {
+            flags = step->call == FILES_OPEN && made->seen[i].error == 0 ? step->flags : -1;
+        }
+        *was_copy_closed &= step->call != FILES_OPEN && step->call != FILES_WRITE;
+        *was_copy_closed |= step->call == FILES_CLOSE_DUP;
+    }
+    return flags;
+}
+
+/* The manual admits that a draft is finished just after its close if another writer looks like a
+ * copy of it. That takes one in the same process, of which a copy was closed after its last write. */
+static void await_late_finish(struct checker *checker, const struct sequence *made)
+{
+    enum { FINISH_US = 1000 * 1000 };
+    const struct files_step *last = &made->steps[made->count - 1];
+    bool was_copy_closed;
+    if (last->call != FILES_CLOSE || !checker->driver->can_sleep) {
+        return;
+    }
+    int own = flags_of(made, last->descriptor, &was_copy_closed);
+    int other = flags_of(made, last->descriptor ^ 1, &was_copy_closed);
+    if ((own & O_TRUNC) && other >= 0 && was_copy_closed &&
+        ((own ^ other) & (O_ACCMODE | O_APPEND)) == 0) {
+        checker->driver->wait(checker->driver, FINISH_US);
+    }
+}
+
 /* Runs the steps that are not `dropped`, up to a mismatch. *made: the calls that were made. */
 static bool passes(struct checker *checker, const struct sequence *plan, const bool *dropped,
                    struct sequence *made)
@@ -321,6 +358,7 @@ static bool passes(struct checker *checker, const struct sequence *plan, const b
             age_drafts(checker, step);
             seen = observe(checker, step);
             advance(checker, made, step, &seen);
+            await_late_finish(checker, made);
             checker->driver->checked[step->call]++;
             is_open[step->descriptor] |= step->call == FILES_OPEN && seen.error == 0;
             is_open[step->descriptor] &= step->call != FILES_CLOSE;
