@@ -5,6 +5,7 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "base/limits.h"
 #include "base/mem.h"
@@ -113,11 +114,28 @@ static void print(const struct buf *text)
     fwrite(text->data, 1, text->size, stdout);
 }
 
+/* Opening a directory twice would meet this process's own lock, and blame another process. */
+static int check_distinct(char **paths, size_t count, struct err *err)
+{
+    for (size_t i = 0; i < count; i++) {
+        for (size_t j = 0; j < i; j++) {
+            struct stat a, b;
+            if (stat(paths[j], &a) == 0 && stat(paths[i], &b) == 0 && a.st_dev == b.st_dev &&
+                a.st_ino == b.st_ino) {
+                return err_set(err, ERR_BUSY,
+                               "%s and %s are the same directory; pass each directory once",
+                               paths[j], paths[i]);
+            }
+        }
+    }
+    return 0;
+}
+
 static int recover(struct salvage *salvage, struct directory *directories, char **paths,
                    size_t count, bool is_accepted, struct err *err)
 {
     struct buf text = { 0 };
-    int status = 0;
+    int status = check_distinct(paths, count, err);
     for (size_t i = 0; i < count && status == 0; i++) {
         status = directory_open(&directories[i], paths[i], err);
         if (status == 0 && count == 1) {

@@ -143,6 +143,8 @@ SKIP: {
     ($exit, $out, $err) = recover($one->folder(1) . '/none');
     is($exit, 1, 'so is a folder that isn\'t there');
     ok(!-e $one->folder(1) . '/none', 'which is not made');
+    like(join(' ', recover($one->folder(1), $one->folder(1) . '/.', '--accept-loss')),
+        qr/^1 .*are the same directory/s, 'so is a directory that is given twice');
     is((recover())[0], 2, 'no folder is a wrong use');
     is((recover('--force', 'x'))[0], 2, 'so is an unknown option');
     $one->start(1);
