@@ -129,6 +129,7 @@ static int store(struct import *import, const struct table_row *row)
         exit_code = row->xattrs ? xattrs_store(import->ctl, row->xattrs, &put, true) : 0;
         exit_code = exit_code ? exit_code : load_put(&import->load, &put);
     }
+    import_databases_expect(&import->databases, &put);
     import->open_line = exit_code == 0 && import->load.batch.count == 0 ? 0 : import->open_line;
     return exit_code;
 }

@@ -22,6 +22,8 @@ struct import_databases {
 /* Call before the key is stored. `head` is its value, or at least its first IMPORT_HEAD_BYTES. */
 int import_databases_note(struct import_databases *databases, struct ctl *ctl, struct span key,
                           struct span head);
+/* Call after the put is queued. The check fails if a file of a database differs from its put. */
+void import_databases_expect(struct import_databases *databases, const struct cairn_request *put);
 /* Call after all keys are stored. */
 int import_databases_check(const struct import_databases *databases, struct ctl *ctl);
 void import_databases_fini(struct import_databases *databases);

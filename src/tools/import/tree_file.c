@@ -299,6 +299,9 @@ static int import_opened(struct import_file *self)
     target->hole_bytes += size > CAIRN_VALUE_BYTES_MAX && allocated < size ? size - allocated : 0;
     uint64_t link_number = has_links ? ++files->link_number : 0;
     result = target->is_check ? 0 : store(self, link_number);
+    if (result == 0) {
+        import_databases_expect(&target->databases, &self->put);
+    }
     if (result == 0 && has_links) {
         remember_links(self, link_number);
     }

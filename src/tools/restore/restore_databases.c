@@ -59,31 +59,21 @@ int restore_note_saved(struct restore *restore, struct backup_walk *walk,
     return code != 0 && code != ERR_CORRUPT ? ctl_fail(code, "%s", err.text) : 0;
 }
 
-/* Returns an empty key if it would be too long. */
-static struct span key_of(struct span name, enum sqlite_file file,
-                          uint8_t room[CAIRN_KEY_BYTES_MAX])
+/* It leaves state->inode as it is, because a lookup follows a hard link. */
+static void note_found(struct restore_file_state *state, const struct cairn_meta *meta)
 {
-    struct span suffix = sqlite_suffix(file);
-    if (name.size + suffix.size > CAIRN_KEY_BYTES_MAX) {
-        return span_of(room, 0);
-    }
-    memcpy(room, name.data, name.size);
-    memcpy(room + name.size, suffix.data, suffix.size);
-    return span_of(room, name.size + suffix.size);
+    uint64_t inode = state->inode;
+    restore_note_file(state, meta);
+    state->exists = meta->version != 0;
+    state->inode = inode;
 }
 
-/* It follows a hard link, and leaves state->inode as it is. */
 static int look_up(struct restore *restore, struct span name, enum sqlite_file file,
                    struct restore_file_state *state)
 {
-    uint8_t room[CAIRN_KEY_BYTES_MAX];
-    struct span key = key_of(name, file, room);
-    struct cairn_meta meta = { 0 };
-    uint64_t inode = state->inode;
-    int exit_code = key.size > 0 ? database_look_up(restore->ctl, key, &meta) : 0;
-    restore_note_file(state, &meta);
-    state->exists = meta.version != 0;
-    state->inode = inode;
+    struct cairn_meta meta;
+    int exit_code = database_look_up_file(restore->ctl, name, file, &meta);
+    note_found(state, &meta);
     return exit_code;
 }
 
@@ -95,8 +85,8 @@ static int find_header(struct restore *restore, struct span name, struct restore
          file++) {
         uint8_t room[CAIRN_KEY_BYTES_MAX];
         if (database->present[file].size >= SQLITE_HEAD_BYTES) {
-            exit_code = database_find_header(restore->ctl, key_of(name, file, room), file,
-                                             &database->has_header);
+            exit_code = database_find_header(restore->ctl, database_file_key(name, file, room),
+                                             file, &database->has_header);
         }
     }
     return exit_code;
@@ -234,26 +224,24 @@ int restore_judge_lone_log(struct restore *restore, struct span name,
 /* --- The second pass */
 
 /* Stores the queued keys, and sets database->remark if a program has used the database. A file may
- * have its saved state early, through another hard link. The locks are read first, so that a program
- * which leaves meanwhile has stored its changes. */
+ * have its saved state early, through another hard link. */
 static int find_use(struct restore *restore, struct guarded_database *database)
 {
     struct restore_database *files = &database->files;
     struct span name = span_of(database->name, database->name_size);
-    struct restore_file_state locked = { 0 };
-    bool is_open = false, is_changed = false;
+    struct database_state now = { 0 };
+    bool is_changed = false;
     int exit_code = load_flush(&restore->load);
-    exit_code = exit_code ? exit_code : look_up(restore, name, SQLITE_DATABASE, &locked);
-    exit_code = exit_code ? exit_code : database_find_open(restore->ctl, locked.number, &is_open);
+    exit_code = exit_code ? exit_code : database_read_state(restore->ctl, name, &now);
     for (enum sqlite_file file = 0; file < SQLITE_SHM && exit_code == 0; file++) {
         struct restore_file_state expected = files->present[file];
-        exit_code = look_up(restore, name, file, &files->present[file]);
+        note_found(&files->present[file], &now.files[file]);
         is_changed |= states_differ(&expected, &files->present[file]) && differs(files, file);
     }
     if (exit_code == 0 && is_changed) {
         exit_code = find_header(restore, name, files);
     }
-    database->remark = is_open ? is_open_text
+    database->remark = now.is_open ? is_open_text
                        : is_changed && files->has_header
                            ? "a program has changed this SQLite database during the restore"
                            : NULL;

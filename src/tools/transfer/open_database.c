@@ -34,6 +34,27 @@ int database_look_up(struct ctl *ctl, struct span key, struct cairn_meta *out)
     return exit_code;
 }
 
+struct span database_file_key(struct span name, enum sqlite_file file,
+                              uint8_t room[CAIRN_KEY_BYTES_MAX])
+{
+    struct span suffix = sqlite_suffix(file);
+    if (name.size + suffix.size > CAIRN_KEY_BYTES_MAX) {
+        return span_of(room, 0);
+    }
+    memcpy(room, name.data, name.size);
+    memcpy(room + name.size, suffix.data, suffix.size);
+    return span_of(room, name.size + suffix.size);
+}
+
+int database_look_up_file(struct ctl *ctl, struct span name, enum sqlite_file file,
+                          struct cairn_meta *out)
+{
+    uint8_t room[CAIRN_KEY_BYTES_MAX];
+    struct span key = database_file_key(name, file, room);
+    *out = (struct cairn_meta){ 0 };
+    return key.size > 0 ? database_look_up(ctl, key, out) : 0;
+}
+
 int database_find_open(struct ctl *ctl, uint32_t number, bool *is_open)
 {
     char list[XATTR_KEY_BYTES], key[INTERNAL_KEY_BYTES];
@@ -54,6 +75,19 @@ int database_find_open(struct ctl *ctl, uint32_t number, bool *is_open)
                    sqlite_is_session_alive(&session, (uint64_t)time(NULL) * 1000 * 1000);
     }
     cairn_result_free(&table);
+    return exit_code;
+}
+
+/* The locks are read first, so that a program which leaves meanwhile has stored its changes. */
+int database_read_state(struct ctl *ctl, struct span name, struct database_state *out)
+{
+    struct cairn_meta locked;
+    *out = (struct database_state){ 0 };
+    int exit_code = database_look_up(ctl, name, &locked);
+    exit_code = exit_code ? exit_code : database_find_open(ctl, xattr_id(&locked), &out->is_open);
+    for (enum sqlite_file file = 0; file < SQLITE_SHM && exit_code == 0; file++) {
+        exit_code = database_look_up_file(ctl, name, file, &out->files[file]);
+    }
     return exit_code;
 }
 
