@@ -152,6 +152,10 @@ static void follow_file(struct undo_record *record, struct undo_record *other, b
         record->arrival = (struct undo_arrival){ other, time };
     } else if (has_arrived) {
         record->arrival = arrival_before(other, time);
+        struct undo_record *from = record->arrival.from;
+        if (from && from->moved_time == record->arrival.time) {
+            from->moved_on_to = record;
+        }
     }
     if (other->is_outside && (!has_arrived || other->origin_time != time)) {
         set_origin(other, origin_before(record, time), time);

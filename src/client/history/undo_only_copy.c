@@ -1,13 +1,15 @@
 /* Keeps an undo from removing the only copy of a file that is older than the undone changes.
  *
  * An undo deletes or overwrites what the selected changes have put at a key. If they brought the
- * file in from an outside key, it normally returns there. It cannot in four cases, and the inside
+ * file in from an outside key, it normally returns there. It cannot in five cases, and the inside
  * key then has a conflict:
  *
  * - Another file is at the outside key now.
  * - The user may not read the outside key.
  * - Several files came through that key. Only the first one returns. The log does not say where the
  *   others were before, so their modification time must tell whether they are new.
+ * - The file was renamed again, and both inside keys exist. A named snapshot alone does not say which
+ *   of them has it now.
  * - The file came as a hard link, and its other names have been removed since. */
 #include "base/hlc.h"
 #include "client/history/journal_merge.h"
@@ -107,7 +109,9 @@ static bool loses_arrival(const struct undo *undo, const struct undo_record *rec
         return false;
     }
     if (record->arrival.time == from->moved_time) {
-        return from->has_old && !gets_old_value(from);
+        bool returns_other = from->time == 0 && from->moved_on_to == record &&
+                             !span_equal(from->source, record->key);
+        return from->has_old && (returns_other || !gets_old_value(from));
     }
     uint64_t mtime_us = current_mtime_us(record);
     return mtime_us < hlc_to_us(undo_start(undo)) &&

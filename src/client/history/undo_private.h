@@ -69,6 +69,7 @@ struct undo_record {
     bool may_be_temporary; /* for an outside key: it stays deleted if it was absent at `to` */
     uint64_t moved_time;   /* for an outside key: the commit time of its first rename */
     struct span moved_to;  /* for an outside key: where its first rename took the file */
+    struct undo_record *moved_on_to; /* likewise, the last inside key of later renames; or NULL */
     /* For an outside key: the receipt of the undo that is being undone (undo_receipt.c). It has
      * created or deleted the key, whose record is also that of `twin` at twin_time. */
     bool has_receipt;

@@ -150,6 +150,19 @@ static bool read_elsewhere(struct undo_record *record)
     return true;
 }
 
+/* A named snapshot does not record that the file has left that new key, because that is the key's
+ * second change. It does record the arrival at the next one. */
+static bool read_after_later_renames(struct undo_record *record)
+{
+    const struct undo_record *last = record->moved_on_to;
+    if (!record->lacks_history || record->time != 0 || !last || last->arrival.from != record ||
+        span_equal(record->source, last->key)) {
+        return false;
+    }
+    record->source = last->key;
+    return true;
+}
+
 static bool has_expired(const struct undo *undo, const struct cairn_meta *meta)
 {
     uint64_t expiry_us = meta->attributes.expires_at_us;
@@ -184,6 +197,10 @@ static int take_old(struct undo *undo, struct undo_record *record,
     if (record->may_be_temporary && result->status != ERR_NOT_FOUND) {
         record->may_be_temporary = record->is_read = false;
         record->time = record->moved_time - 1;
+        return 0;
+    }
+    if (result->status == ERR_NOT_FOUND && read_after_later_renames(record)) {
+        record->is_read = false;
         return 0;
     }
     bool is_optional =

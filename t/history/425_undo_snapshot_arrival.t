@@ -1,0 +1,68 @@
+#!/usr/bin/perl
+# Shows what an undo to a named snapshot, without a rule, does with a file that was moved in from
+# outside the prefix and then renamed again.
+#
+# Tier: gate
+use strict;
+use warnings;
+use Test::More;
+use Cairn::Cluster qw(run_command);
+use Cairn::Mount;
+use Cairn::Past;
+
+plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
+
+my $cluster = start_cluster(nodes => 1);
+my $mount   = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=30s');
+my $top     = 0;
+
+sub shell {
+    my ($exit, $out, $err) = run_command([ qw(sh -ec), "mkdir -p \"\$0\"; cd \"\$0\"; $_[0]", $mount->path($top) ]);
+    die "$_[0]: $err" if $exit ne '0';
+    return $out;
+}
+
+sub begin_story {
+    my ($commands) = @_;
+    $top++;
+    shell('mkdir in w; echo old >in/f; echo was >w/e');
+    cairn(qw(snapshot create), "s$top", "$top/w/");
+    shell($commands);
+}
+
+# Returns the exit status, and the first line of each file.
+sub undo_to {
+    my ($exit) = attempt('undo', "$top/w/", '--to', @_);
+    return join ' ', $exit, sort split /\n/, shell('grep -ram1 . *');
+}
+
+for my $commands (
+    'mv in/f w/f; mv w/f w/g',
+    'mv in/f w/f; mv w/f w/e',
+    'mv in/f w/f; mv w/f w/g; mv w/g w/h',
+    'mv in/f w/f; mv w/f w/g; mv w/g w/f',
+    'mv in w/d; mv w/d w/d2',
+    'truncate -s 9M in/f; mv in/f w/f; mv w/f w/g',
+    'mv in/f w/f; mv w/f w/g; ln w/g w/h',
+    'echo >w/f; rm w/f; cp -p in/f w/t; mv w/t w/f',
+) {
+    begin_story($commands);
+    is(undo_to("s$top"), '0 in/f:old w/e:was', $commands);
+}
+
+begin_story('mv in/f w/f; mv w/f w/g; rm w/g');
+is(undo_to("s$top"), '0 w/e:was', 'a file that was deleted is no conflict');
+
+begin_story('mv in/f w/f; mv w/f w/g; echo new >w/f');
+is(undo_to("s$top"), '4 w/e:was w/f:new w/g:old', 'it is a conflict if the file can be at either key');
+
+begin_story('mv in/f w/f; mv w/f w/g; echo new >in/f');
+is(undo_to("s$top"), '4 in/f:new w/e:was w/g:old', 'or if its old name is in use');
+
+begin_story('echo >w/f; rm w/f; mv in/f w/f');
+cairn(qw(snapshot create safe), "$top/w/");
+undo_to("s$top");
+is(undo_to('safe'), '0 w/e:was w/f:old', 'a second snapshot keeps a file whose move was not recorded');
+
+is($mount->unmount, 0, 'unmounted');
+done_testing;
