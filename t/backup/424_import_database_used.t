@@ -56,5 +56,8 @@ for my $source (qw(tree rows timeless)) {
     like(join(' ', attempt(@import)), qr/^0 /, 'and can be repeated');
 }
 
+my @redirected = ('sh', '-c', '"$@" <.', 'sh', Cairn::Cluster::bin('cairn'), '--endpoints', $cluster->endpoints);
+like((run_command([ @redirected, qw(import -) ]))[2], qr/is a directory/, 'a tree is refused as standard input');
+
 is($mount->unmount, 0, 'unmounted');
 done_testing;

@@ -305,6 +305,9 @@ int ctl_import(struct ctl *ctl)
         int exit_code = check_options(ctl, TREE);
         return exit_code ? exit_code : import_tree(ctl, path);
     }
+    if (is_stdin && fstat(fileno(stdin), &found) == 0 && S_ISDIR(found.st_mode)) {
+        return ctl_fail(-4, "standard input is a directory; pass its path instead of -");
+    }
     enum table_format table;
     enum kv_format export;
     int exit_code = parse_format(ctl, &table, &export);
