@@ -26,6 +26,9 @@ is((stat $fifo)[2] & 0777, 0644, 'which keeps its mode');
     is(must($cluster, qw(user show)), "ann\n", 'the token works');
 }
 
+like(($cluster->cairn(qw(user add bob --no-token --save), "$dir/bob"))[2], qr/writes no file/,
+    "a --save without a token is reported");
+
 $cluster->disk_delay(1, 3);
 my ($exit) = $cluster->cairn(qw(--timeout 1s user grant ann --read late/));
 $cluster->disk_delay(1, 0);

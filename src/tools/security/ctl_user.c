@@ -448,6 +448,9 @@ int ctl_user_add(struct ctl *ctl)
     struct token token = { .fd = -1 };
     struct addition addition = { .token = has_token ? &token : NULL };
     int exit_code = check_name(name);
+    if (!has_token && ctl_option(ctl, "save")) {
+        ctl_warn("--save writes no file, because user %s gets no token", name);
+    }
     if (!exit_code && has_token) {
         exit_code = token_begin(ctl, &token, true);
     }
