@@ -99,7 +99,8 @@ int ctl_health(struct ctl *ctl)
         health = troubles_of_cluster(cluster, time(NULL), troubles);
     } else { /* the cause is already on standard error */
         troubles_add(troubles, NULL, "no node answers, or the cluster is not formed yet",
-                     "start the nodes, or pass other addresses with --endpoints");
+                     "start the nodes, or pass other addresses with --endpoints; if standard error "
+                     "says that they refuse this client, correct its token or certificate");
     }
     json_t *advice = troubles_advice(cluster, time(NULL));
     if (ctl_is_json(ctl)) {
