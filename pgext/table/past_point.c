@@ -71,7 +71,7 @@ static const char *interval_to_age(const char *point)
     char room[256], *fields[MAXDATEFIELDS];
     int types[MAXDATEFIELDS], count, type;
     struct pg_itm_in parts = { 0 };
-    double days, ms;
+    double day_count, ms;
     /* "14:30:00" is also a time of day, but PostgreSQL writes intervals so. */
     bool is_other_point = cairn_point_is_valid(point) && !begins_with_clock(point);
 
@@ -81,9 +81,9 @@ static const char *interval_to_age(const char *point)
         type != DTK_DELTA) {
         return point;
     }
-    days =
+    day_count =
         ((double)parts.tm_year * MONTHS_PER_YEAR + parts.tm_mon) * DAYS_PER_MONTH + parts.tm_mday;
-    ms = (days * USECS_PER_DAY + (double)parts.tm_usec) / 1000;
+    ms = (day_count * USECS_PER_DAY + (double)parts.tm_usec) / 1000;
     if (point[0] != '@' && pg_strcasecmp(fields[count - 1], "ago") == 0) {
         ms = 0 - ms;
     }

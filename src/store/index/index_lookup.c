@@ -102,12 +102,12 @@ static struct skip skip_behind(const struct index_lookup *lookup, struct span en
     bool is_by_key = column == lookup->program->order_count && column == match->order_count;
     struct span part = { 0 };
     if (column >= match->order_count && !is_by_key) {
-        return (struct skip){ SKIP_NOTHING };
+        return (struct skip){ .kind = SKIP_NOTHING };
     }
     for (uint32_t i = 0; i <= column && i < match->order_count; i++) {
         part = index_part_find(entry, match->order_fields[i]);
         if (!index_part_is_exact(part)) {
-            return (struct skip){ SKIP_NOTHING };
+            return (struct skip){ .kind = SKIP_NOTHING };
         }
     }
     if (is_by_key || match->order_fields[column] < match->bound_count) {
@@ -303,7 +303,7 @@ static int walk_range(struct search *search, struct index_cursor *cursor,
     int status = enter_range(search, cursor, range, is_reverse);
     while (status == 1 && (is_reverse ? span_compare(cursor->entry, range->low) >= 0
                                       : span_compare(cursor->entry, range->high) < 0)) {
-        struct skip skip = { SKIP_NOTHING };
+        struct skip skip = { .kind = SKIP_NOTHING };
         status = walk_keys(search, cursor, range->is_ordered, &skip);
         status = status != 0 ? status : moved(search, leave_run(cursor, range, skip, is_reverse));
     }

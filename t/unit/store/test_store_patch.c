@@ -124,7 +124,7 @@ static const uint8_t *locate(struct fixture *fixture)
 static struct change change_of(struct fixture *fixture, uint64_t version)
 {
     struct changes *changes = store_replica_changes(fixture->replica);
-    struct change change;
+    struct change change = { 0 };
     uint64_t at;
     assert_true(changes_seek(changes, 1, version, 0, &at) && changes_next(changes, &at, &change));
     return change;

@@ -26,7 +26,7 @@ static const struct scan_page_entry entries[] = {
     { .flags = SCAN_PAGE_META | SCAN_PAGE_ATTRIBUTES | SCAN_PAGE_VALUE,
       .key = { (const uint8_t *)"e", 1 },
       .time = 7,
-      .attributes = { 63, 0640, 1, 2, 3, 0, FORM_REFERENCE, 4, 5 } },
+      .attributes = { 63, 0640, 1, 2, 3, 0, FORM_REFERENCE, 4, 5, 0, 0 } },
     { .flags = SCAN_PAGE_META | SCAN_PAGE_ATTRIBUTES,
       .key = { (const uint8_t *)"f", 1 },
       .attributes = { .mask = 1 } },
