@@ -39,7 +39,9 @@ matrix-clang: matrix-clang-build $(SIM_BINARY) ## system: build with clang, run 
 ARM64_BUILD    = $(BUILD)/arm64
 ARM64_SYSROOT ?= $(abspath $(ARM64_BUILD))/sysroot
 ARM64_CC      ?= aarch64-linux-gnu-gcc
-ARM64_RUN     ?= qemu-aarch64 -L $(ARM64_SYSROOT)
+# The loader is named here, because with qemu's -L a program that opens "/" would get the sysroot.
+ARM64_RUN     ?= qemu-aarch64 $(ARM64_SYSROOT)/lib/ld-linux-aarch64.so.1 --library-path \
+                 $(ARM64_SYSROOT)/lib/aarch64-linux-gnu:$(ARM64_SYSROOT)/usr/lib/aarch64-linux-gnu
 # Scripts that run the arm64 programs of the same names, so that binfmt_misc is not needed.
 ARM64_SCRIPTS  = $(addprefix $(ARM64_BUILD)/emulated/,bin/cairnd bin/cairn t/sim)
 
