@@ -51,6 +51,14 @@ int poll(struct pollfd *fds, nfds_t count, int timeout_ms)
     return (int)syscall(SYS_ppoll, fds, count, ms < 0 ? NULL : &timeout, NULL, 0);
 }
 
+/* qemu-user reports a fatal signal on standard error, and would itself block on a full pipe. */
+static void die_silently(int signal_number)
+{
+    close(STDERR_FILENO);
+    signal(signal_number, SIG_DFL);
+    raise(signal_number);
+}
+
 static struct child start(void (*run)(void))
 {
     int log[2], facts[2];
@@ -64,6 +72,7 @@ static struct child start(void (*run)(void))
         prctl(PR_SET_PDEATHSIG, SIGKILL);
         setrlimit(RLIMIT_CORE, &(struct rlimit){ 0, 0 });
         signal(SIGBUS, SIG_DFL); /* instead of cmocka's handler */
+        signal(SIGABRT, die_silently);
         dup2(log[1], STDERR_FILENO);
         dup2(facts[1], STDOUT_FILENO);
         log_writer_start();
