@@ -8,6 +8,7 @@ use strict;
 use warnings;
 use Carp;
 use POSIX ();
+use Test::More ();
 use Time::HiRes qw(time);
 use Cairn::Cluster qw(scaled);
 
@@ -37,13 +38,15 @@ sub inotifywait {
     return $class->new(qw(inotifywait -m --format), '%e %f', '-e', 'create,delete,modify,attrib,close_write,move', @arguments);
 }
 
+# A missing event is a failed check, and ends the test.
 sub line {
     my ($self) = @_;
     my $deadline = time + scaled(60);
     until ($self->{text} =~ /\n/) {
         vec(my $bits = '', fileno $self->{from}, 1) = 1;
-        croak "$self->{name} printed nothing more after: @{ $self->{seen} // [] }"
-            unless select($bits, undef, undef, $deadline - time) > 0 && sysread $self->{from}, $self->{text}, 65536, length $self->{text};
+        next if select($bits, undef, undef, $deadline - time) > 0 && sysread $self->{from}, $self->{text}, 65536, length $self->{text};
+        Test::More::fail("$self->{name} prints the awaited line");
+        croak "$self->{name} printed nothing more after: @{ $self->{seen} // [] }";
     }
     $self->{text} =~ s/^(.*)\n//;
     return $1 =~ s/,CLOSE\b//r =~ s/ $//r;
