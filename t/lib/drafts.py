@@ -101,6 +101,13 @@ def rewrite_there_and_rename(m, n):
     return "/g"
 
 
+def replace_with_lookalike(m, n):
+    old = os.stat(n + "/f")
+    put(n + "/t", b"new")
+    os.utime(n + "/t", ns=(old.st_atime_ns, old.st_mtime_ns))
+    os.rename(n + "/t", n + "/f")
+
+
 def change_no_bytes(m, n):
     os.chmod(n + "/f", 0o600)
     os.setxattr(n + "/f", "user.a", b"1")
@@ -114,6 +121,7 @@ def change_here(m, n):
     write_at(m + "/f", APPEND, b"line")
 
 
+idle_and_lookalike = idle_draft_then(replace_with_lookalike)
 idle_and_rewritten = idle_draft_then(rewrite_there)
 idle_and_edited = idle_draft_then(edit_there_and_look)
 idle_and_moved = idle_draft_then(rewrite_there_and_rename)

@@ -20,6 +20,7 @@ my $followed = "(True, 0, [None, None], b'new;one;two;')";
 my @cases    = (
     [ idle_draft => 'an empty draft gives way to a file that took the name', $precious, $precious ],
     [ idle_draft_with_appends => "also if it has others' appends", "('None', b'precious')" ],
+    [ idle_and_lookalike => 'or if that file has the same size and time', ("('None', b'new', b'new')") x 2 ],
     [ dropped_draft_begins_again => 'and begins again at a write', ("(b'precious', b'late')") x 2 ],
     [ idle_and_rewritten => "an empty draft gives way to another host's rewrite", $precious, $precious ],
     [ idle_and_moved     => 'also if the file is then renamed', $precious, $precious ],
