@@ -6,6 +6,7 @@
 #include "sim/mount/files.h"
 
 #include <fcntl.h>
+#include <stddef.h>
 #include <string.h>
 #include <sys/file.h>
 
@@ -51,7 +52,10 @@ static void states_add(struct states *states, const struct model *model)
 {
     for (int i = 0; i < states->count; i++) {
         /* Padding could at worst keep a state twice. */
-        if (memcmp((const void *)&states->models[i], (const void *)model, sizeof *model) == 0) {
+        if (memcmp((const void *)&states->models[i], (const void *)model,
+                   offsetof(struct model, new_files)) == 0) {
+            states->models[i].new_files |= model->new_files;
+            states->models[i].damaged_files |= model->damaged_files;
             return;
         }
     }

@@ -14,6 +14,8 @@
  *       descriptor up to date, but never loads another file that took the name. Readers that
  *       share a kernel inode with a writer or a lock holder may be brought up to date with it.
  *   F5  Attributes and names do not wait for unstored data. Appends are stored soon.
+ *   F6  A host that has lost a conflict over its own new file may refuse a read-only fsync, until it
+ *       rewrites the file (mount-outages.md, "Files that have lost bytes").
  *
  * An inode with a lock stays its file, also if a draft of it continues under the name.
  *
@@ -91,6 +93,18 @@ static struct place other_host(struct place at)
     return place_of(at.model, at.file, !at.host);
 }
 
+static uint32_t bit_of(struct place at)
+{
+    return 1u << ((at.file - at.model->files) * FILES_HOSTS + at.host);
+}
+
+/* F6 */
+static void forget_damage(struct place at)
+{
+    at.model->new_files &= ~bit_of(at);
+    at.model->damaged_files &= ~bit_of(at);
+}
+
 static struct model_descriptor *next_open(struct place at, struct model_descriptor *fd)
 {
     for (; fd < at.model->descriptors + FILES_DESCRIPTORS; fd++) {
@@ -159,6 +173,8 @@ static struct model_file *create_file(struct model *model, int name)
             *file = (struct model_file){
                 .mode = 0644, .name = (int8_t)name, .creator = -1, .has_name = true
             };
+            forget_damage(place_of(model, file, 0));
+            forget_damage(place_of(model, file, 1));
             return file;
         }
     }
@@ -406,6 +422,7 @@ static void finish_draft(struct place at, struct model_descriptor *fd)
         }
     }
     publish(at, &fd->text, false);
+    forget_damage(at);
     fd->view = VIEW_SHARED;
     fd->text = (struct text){ 0 };
     fd->has_carried = at.copy->is_behind = false;
@@ -756,6 +773,7 @@ static bool call_close(struct place at, struct model_descriptor *fd, int choice,
 {
     if (fd->view == VIEW_REFUSED) {
         out->error = fd->has_changes || choice > 0 ? ESTALE : 0;
+        at.model->damaged_files |= out->error != 0 ? at.model->new_files & bit_of(at) : 0;
     } else if (!fd->is_orphan) {
         store_own(at, fd);
     } else if (fd->view == VIEW_DRAFT && !store_orphan(at, fd)) {
@@ -795,6 +813,7 @@ static bool call_on_descriptor(struct model *model, const struct files_step *ste
         return true;
     case FILES_FSYNC:
         store_own(at, fd);
+        out->error = choice > 0 && !can_write(fd) && (model->damaged_files & bit_of(at)) ? EIO : 0;
         return !fd->is_orphan;
     case FILES_LOCK:
         return call_lock(at, fd, step, out);
@@ -833,6 +852,9 @@ static bool call_open(struct place at, const struct files_step *step, struct mod
             each->shares_inode |= count_open(at, MODEL_ANY) > 1;
         }
         return at.file->creator < 0;
+    }
+    if (at.copy->is_behind && !is_diverged(at)) {
+        at.model->new_files &= ~bit_of(at);
     }
     at.copy->is_behind = is_diverged(at);
     fd->has_changes = truncates;
@@ -921,6 +943,7 @@ static bool call_by_name(struct model *model, const struct files_step *step,
             return false;
         }
         file->creator = (int8_t)step->descriptor;
+        model->new_files |= bit_of(place_of(model, file, host_of(model, fd)));
     }
     if (!file) {
         out->error = ENOENT;

@@ -73,6 +73,10 @@ struct model {
     int16_t is_inplace;
     struct model_file files[MODEL_FILES];
     struct model_descriptor descriptors[FILES_DESCRIPTORS];
+    /* F6: a bit for each file on each host. They only allow one more outcome, so states that differ
+     * in nothing else are merged. They must come last. */
+    uint32_t new_files; /* created there; not rewritten, nor opened in another host's version */
+    uint32_t damaged_files;
 };
 
 /* What a call must return. */

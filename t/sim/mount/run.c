@@ -9,6 +9,7 @@
  *   M3  a daemon whose kernel has closed and forgotten everything holds nothing any more */
 #include "sim/mount/run.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -182,8 +183,10 @@ static void on_returned(struct vfs_process *process, int result)
     struct run *run = container_of(process, struct actor, process)->run;
     uint64_t took_us = run_now_us(run) - process->began_us;
     run_count_call(run, result);
+    /* The model of open files knows when this is allowed (F6). */
+    bool is_modeled = run->checks_files && result == -EIO && strcmp(process->call, "fsync") == 0;
     /* A host that gives a database up to another gets EIO. */
-    if (run->is_calm && run_is_outage(result) && run->sole_workload != RUN_WAL) {
+    if (run->is_calm && run_is_outage(result) && run->sole_workload != RUN_WAL && !is_modeled) {
         run_fail(run, "failure without a fault: %s of pid %d returned %s after %lu ms",
                  process->call, process->pid, strerrorname_np(-result), took_us / 1000);
     } else if (run->is_calm && took_us > CALM_CALL_US && strcmp(process->call, "lock") != 0) {
