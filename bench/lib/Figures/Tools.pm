@@ -14,8 +14,9 @@ sub run_tool {
     my ($run, @command) = @_;
     my $build = "$run->{scratch}/build";
     if (!-d $build) {
-        make_path($build);
-        symlink abs_path("$run->{programs}/$_"), "$build/$_" or die "$build/$_: $!\n" for qw(bin lib pgext);
+        make_path("$build/bin");    # not a link, because helpers are found as bin/../t
+        symlink abs_path("$run->{programs}/$_"), "$build/$_" or die "$build/$_: $!\n"
+            for qw(bin/cairn bin/cairnd bin/cairn-fuse lib pgext);
         symlink abs_path("$run->{build}/$_"),    "$build/$_" or die "$build/$_: $!\n" for qw(bench t);
     }
     local $ENV{BUILD} = $build;
