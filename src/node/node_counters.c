@@ -233,5 +233,6 @@ void node_count(void *ctx, struct counters *out)
     out->store_size_bytes = store->quota_bytes;
     out->store_pinned_bytes = store->pinned_bytes;
     out->store_keys = store->keys;
+    out->store_verified_bytes = store_verified_bytes(node->store);
     out->store_checksum_failures = store->checksum_failures;
 }

@@ -135,6 +135,11 @@ void store_limit_reads(struct store *store, size_t bytes)
     store->read_bytes_max = bytes < LIMIT_VALUE_BYTES ? bytes + HEAD_BYTES : 0;
 }
 
+uint64_t store_verified_bytes(const struct store *store)
+{
+    return store->verified_bytes;
+}
+
 int store_read_failed(struct store_replica *replica, int rc, bool is_stopped, struct err *err)
 {
     replica->store->stats.checksum_failures += rc == ERR_CORRUPT;
@@ -171,6 +176,7 @@ int store_get_undated(struct store_replica *replica, struct span key, struct rec
         return rc == ERR_NOT_FOUND ? err_set(err, rc, "no such key") : rc;
     }
     store->has_lent = true;
+    store->verified_bytes += bytes.size;
     rc = record_unpack_checked(key, bytes, out, NULL, err);
     return rc == 0 ? 0 : store_read_failed(replica, rc, false, err);
 }

@@ -314,6 +314,11 @@ int store_cursor_open(struct store_replica *replica, struct span from, struct sp
 /* 1: *key and *record (borrowed until the end of the turn); 0: end; < 0: error. record may be NULL after store_cursor_keys_only: then
  * it isn't even looked at. */
 int store_cursor_next(struct store_cursor *cursor, struct span *key, struct record *record, struct err *err);
+/* Sets *key to the key that the first store_cursor_next will return, and returns as that does. Call it only on a new cursor; one of the
+ * past must show absent keys. With `verifies`, the key's record is checked, unless it is large and has been found intact recently. */
+int store_cursor_peek(struct store_cursor *cursor, bool verifies, struct span *key, struct err *err);
+/* Counts the bytes of stored records that gets and cursors have checked. */
+uint64_t store_verified_bytes(const struct store *store);
 /* From now on records come unchecked: for walks that use keys, versions and attributes only. The value's size is right. */
 void store_cursor_keys_only(struct store_cursor *cursor);
 /* Leaves out keys whose end has come by then, as store_is_due says: for readers that wait for nobody. */

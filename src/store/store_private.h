@@ -180,6 +180,8 @@ struct store_mark {
     uint64_t replaced;
 };
 
+enum { STORE_INTACT_KEYS = 16 };
+
 struct store_replica {
     struct store *store;
     struct list link;
@@ -220,6 +222,7 @@ struct store_replica {
     struct list moments;           /* store_snapshot.c */
     const struct txn_id *settling; /* the transaction whose prepared writes are being installed */
     struct buf frozen_sessions; /* packed changes, for the job */
+    uint64_t intact_keys[STORE_INTACT_KEYS]; /* digests of large records that cursors have verified */
 };
 
 struct flush;
@@ -306,6 +309,7 @@ struct store {
     bool has_lent;   /* somebody may hold borrowed spans */
     uint64_t turn;   /* calls of store_turn_end */
     size_t read_bytes_max; /* of a stored item, see store_limit_reads; 0: no limit */
+    uint64_t verified_bytes;
     unsigned cursors;
     struct blob **retired; /* overwritten, dropped at the turn's end (I4) */
     size_t retired_count, retired_capacity;
@@ -692,6 +696,9 @@ int store_history_load(MDB_txn *txn, MDB_dbi state, const struct store_name *nam
                        const struct store_states *states, struct history_table **out,
                        struct err *err);
 uint64_t store_history_digest(const struct store_replica *replica);
+/* Replaces *key, the first present key if `has_present`, by a deleted key that precedes it. Returns
+ * as store_cursor_peek does. */
+int store_past_peek(struct past_cursor *past, bool has_present, struct span *key, struct err *err);
 int store_past_next(struct past_cursor *past, struct store_cursor *cursor, bool keys_only,
                     struct span *key, struct record *record, struct err *err);
 void store_past_close(struct past_cursor *past);

@@ -19,6 +19,11 @@
  * Who wants to know how many keys there are names their shape; if all parts are here, they are counted
  * (count_page.h). Else the page is a usual one: the asker counts for himself.
  *
+ * A record has one checksum for its key and its value, so even a page of metadata reads the values.
+ * A page therefore ends after VERIFIED_BYTES_MAX. The merge also depends on the first key of every
+ * part, because a damaged key could sort behind the page. If verifying those takes more than that
+ * limit, it is spread over several turns, and the store remembers them for the following pages.
+ *
  * A folded scan (scan_page.h) moves each cursor past a subdirectory once the page has a key of it.
  * Its cost therefore depends on the number of subdirectories, and not on what they contain.
  *
@@ -58,6 +63,7 @@
 enum { PAGE_BYTES_FIRST = 4000 }; /* it grows */
 enum { PAGE_ABSENT_MAX = 8192 };  /* keys that a page of the past passes over */
 enum { PAGE_SKIPS_MAX = 16384 };  /* a folded page ends after moving cursors this often */
+enum { VERIFIED_BYTES_MAX = 16 << 20 };
 
 enum part_state { PART_NEW, PART_READING, PART_READABLE, PART_FORWARDED, PART_FETCHED };
 
@@ -84,6 +90,7 @@ struct scan_source {
     bool page_has_more;
     struct span page_end; /* if a query has made it and it has more: the last key examined */
     /* The head: what comes next. */
+    bool is_peeked; /* only its key is set; see read_head */
     struct span key;
     struct record record;         /* a cursor's */
     struct scan_page_entry entry; /* a page's */
@@ -101,6 +108,9 @@ struct scan {
     struct index_page *index;      /* of the page that is being made; NULL: no index suits it */
     struct span last_absent;       /* the last key that this page of the past has passed over */
     struct key_numbers numbers;    /* the keys of the range that are read */
+    uint64_t verified_end;         /* the limit for store_verified_bytes */
+    size_t verified_parts;         /* the first keys of so many were verified in earlier turns */
+    bool is_verifying;             /* the other first keys must be verified before the next page */
 };
 
 static void scan_dispatch(struct request *request);
@@ -603,6 +613,34 @@ static int advance(struct scan_source *source, struct err *err)
     return 1;
 }
 
+/* Completes the head if only its key is set. Returns 1 or an error. */
+static int read_head(struct scan_source *source, struct err *err)
+{
+    if (!source->is_peeked) {
+        return 1;
+    }
+    struct span peeked = source->key;
+    source->is_peeked = false;
+    int status = advance(source, err);
+    CHECK(status < 0 || (status == 1 && span_equal(source->key, peeked)));
+    return status;
+}
+
+static uint64_t verified_bytes(const struct request *request)
+{
+    return request->host->store ? store_verified_bytes(request->host->store) : 0;
+}
+
+static void renew_verify_limit(struct request *request)
+{
+    request->scan->verified_end = verified_bytes(request) + VERIFIED_BYTES_MAX;
+}
+
+static bool has_verified_enough(const struct request *request)
+{
+    return verified_bytes(request) >= request->scan->verified_end;
+}
+
 /* The sources, and the order among them. */
 struct merging {
     struct scan_source **sources;
@@ -668,22 +706,59 @@ static int open_range(struct request *request, struct scan_source *source, struc
     return 0;
 }
 
-static int open_cursor(struct request *request, struct merging *merging, struct store_replica *from,
-                       struct span begin, struct err *err)
+/* Gives the source a cursor on the part, and its first key from `begin` on. Returns as `advance`
+ * does. The caller closes the cursor in any case. */
+static int peek_part(struct request *request, size_t part, struct span begin, bool verifies,
+                     struct scan_source *source, struct err *err)
 {
     const Cairn__V1__ScanRequest *asked = request->scan->asked;
+    source->replica = replica_store(find_here(request, request->scan->parts[part].group));
+    source->is_peeked = true;
+    int status = open_range(request, source, begin, span_of(asked->to.data, asked->to.len), err);
+    return status < 0 ? status : store_cursor_peek(source->cursor, verifies, &source->key, err);
+}
+
+static int open_cursor(struct request *request, struct merging *merging, size_t part,
+                       struct span begin, bool verifies, struct err *err)
+{
     struct scan_source *source = request_try_alloc(request, sizeof *source);
     if (!source) {
         return err_set(err, ERR_NO_MEMORY, "no memory for a scan");
     }
-    source->replica = from;
-    int status = open_range(request, source, begin, span_of(asked->to.data, asked->to.len), err);
-    if (status < 0) {
-        return status;
-    }
-    status = add_source(merging, source, err);
-    if (status <= 0) {
+    int status = peek_part(request, part, begin, verifies, source, err);
+    if (status == 1) {
+        merging->sources[merging->count++] = source;
+    } else {
         store_cursor_close(source->cursor);
+    }
+    return status < 0 ? status : 0;
+}
+
+/* Abandons the page. A later turn goes on to verify the first keys, beginning with `part`. */
+static int pause_at(struct request *request, size_t part, struct err *err)
+{
+    request->scan->verified_parts = part;
+    request->scan->is_verifying = true;
+    request->host->counters->scan_pauses++;
+    return err_set(err, ERR_BUSY, "the scan continues in a later turn");
+}
+
+/* Continues after pause_at. Returns 0 once all first keys are verified, or an error. */
+static int verify_first_keys(struct request *request, struct err *err)
+{
+    struct scan *scan = request->scan;
+    struct span from = span_of(scan->asked->from.data, scan->asked->from.len);
+    int status = 0;
+    scan->is_verifying = false;
+    for (; status >= 0 && scan->verified_parts < scan->part_count; scan->verified_parts++) {
+        if (has_verified_enough(request)) {
+            return pause_at(request, scan->verified_parts, err);
+        }
+        if (scan->parts[scan->verified_parts].state == PART_READABLE) {
+            struct scan_source source = { 0 };
+            status = peek_part(request, scan->verified_parts, from, true, &source, err);
+            store_cursor_close(source.cursor);
+        }
     }
     return status < 0 ? status : 0;
 }
@@ -755,9 +830,11 @@ static int open_parts(struct request *request, struct merging *merging, struct e
     }
     for (size_t i = 0; i < scan->part_count; i++) {
         if (scan->parts[i].state == PART_READABLE) {
-            struct replica *replica = find_here(request, scan->parts[i].group);
             struct span begin = span_of(scan->asked->from.data, scan->asked->from.len);
-            int status = open_cursor(request, merging, replica_store(replica), begin, err);
+            bool verifies = i >= scan->verified_parts;
+            int status = verifies && has_verified_enough(request)
+                             ? pause_at(request, i, err)
+                             : open_cursor(request, merging, i, begin, verifies, err);
             if (status < 0) {
                 return status;
             }
@@ -773,8 +850,10 @@ static void add_pages(const struct scan *scan, struct merging *merging)
     }
 }
 
-static void begin_merge(const struct scan *scan, struct merging *merging)
+static void begin_merge(struct request *request, struct merging *merging)
 {
+    const struct scan *scan = request->scan;
+    renew_verify_limit(request); /* so that the page gets at least one entry */
     size_t count = merging->count > 0 ? merging->count : 1;
     merge_init(&merging->merge, merging->room, count, scan->asked->reverse);
     for (size_t i = 0; i < merging->count; i++) {
@@ -921,15 +1000,6 @@ static bool is_absent(const struct scan *scan, const struct scan_source *source)
            (has_record(source) ? source->record.version : source->entry.version) == 0;
 }
 
-/* A cursor verifies each value, even if the page gets only its metadata. Opening the sources has
- * verified one value of each, so a page of fewer entries would repeat more work than it does. */
-static bool has_verified_enough(const struct merging *merging, const struct filling *filling,
-                                size_t verified_bytes)
-{
-    enum { VERIFIED_BYTES_MAX = 16 << 20 };
-    return verified_bytes >= VERIFIED_BYTES_MAX && filling->count >= merging->count;
-}
-
 /* Adds to the page from the merge. 1: more is left; 0: all; or an error. */
 static int fill_page(struct request *request, struct merging *merging, struct buf *page,
                      struct err *err)
@@ -938,25 +1008,28 @@ static int fill_page(struct request *request, struct merging *merging, struct bu
     uint32_t at;
     struct scan *scan = request->scan;
     bool is_for_node = request->origin && request->origin->is_node;
-    size_t absent_count = 0, verified_bytes = 0;
+    size_t absent_count = 0;
     filling_init(&filling, request, page);
     while ((at = merge_first(&merging->merge)) != MERGE_NONE) {
         struct scan_source *first = merging->sources[at];
         struct span listed = span_of(filling.subdirectory, filling.subdirectory_size);
         bool is_listed = listed.size > 0 && span_has_prefix(first->key, listed);
-        int status;
+        if (has_verified_enough(request)) {
+            return 1;
+        }
+        int status = read_head(first, err);
+        if (status < 0) {
+            return status;
+        }
         if (is_listed) {
             filling.skips++;
-            status = 1;
-        } else if (filling.skips >= PAGE_SKIPS_MAX ||
-                   has_verified_enough(merging, &filling, verified_bytes)) {
+        } else if (filling.skips >= PAGE_SKIPS_MAX) {
             status = 0;
         } else if (is_absent(scan, first) && !is_for_node) {
             scan->last_absent = first->key;
             status = ++absent_count < PAGE_ABSENT_MAX;
         } else {
             status = filling_add(&filling, first, err);
-            verified_bytes += has_record(first) && !first->keys_only ? first->record.value.size : 0;
             if (filling.folds && is_absent(scan, first)) {
                 filling.subdirectory_size = 0; /* an absent key proves no subdirectory */
             }
@@ -1059,7 +1132,7 @@ static int merge_page(struct request *request, struct buf *page, struct err *err
     int status = open_parts(request, merging, err);
     if (status == 0) {
         add_pages(request->scan, merging);
-        begin_merge(request->scan, merging);
+        begin_merge(request, merging);
         status = fill_page(request, merging, page, err);
     }
     close_sources(merging);
@@ -1100,17 +1173,26 @@ static int count_parts(struct request *request, struct buf *page, Cairn__V1__Sca
     return status;
 }
 
+static bool is_query_full(const struct request *request, const struct query_page *query)
+{
+    return query_page_is_full(query) || has_verified_enough(request);
+}
+
 /* Examines the source's head and moves on. Returns as `advance` does. */
 static int query_head(const struct scan *scan, struct query_page *query, struct scan_source *source,
                       struct err *err)
 {
     struct scan_page_entry entry;
+    int status = read_head(source, err);
+    if (status < 0) {
+        return status;
+    }
     if (is_absent(scan, source)) {
         query_page_skip(query, source->key);
         return advance(source, err);
     }
     make_entry(source, SCAN_PAGE_META | SCAN_PAGE_VALUE, true, &entry);
-    int status = query_page_add(query, &entry, err);
+    status = query_page_add(query, &entry, err);
     return status < 0 ? status : advance(source, err);
 }
 
@@ -1131,22 +1213,22 @@ static int query_indexed(struct request *request, size_t first, size_t count, st
 }
 
 /* Examines the merged entries of the sources. Returns 1 if more are left, 0 if not, or an error. */
-static int query_sources(const struct scan *scan, struct merging *merging, struct query_page *query,
+static int query_sources(struct request *request, struct merging *merging, struct query_page *query,
                          struct err *err)
 {
     int status = 0;
     uint32_t at;
-    begin_merge(scan, merging);
+    begin_merge(request, merging);
     while (status == 0 && (at = merge_first(&merging->merge)) != MERGE_NONE) {
         struct scan_source *first = merging->sources[at];
-        status = query_head(scan, query, first, err);
+        status = query_head(request->scan, query, first, err);
         if (status == 1) {
             merge_next(&merging->merge, first->key);
-            status = query_page_is_full(query);
+            status = is_query_full(request, query);
         } else if (status == 0) {
             merge_end(&merging->merge);
             status = first->page_has_more ||
-                     (query_page_is_full(query) && merge_first(&merging->merge) != MERGE_NONE);
+                     (is_query_full(request, query) && merge_first(&merging->merge) != MERGE_NONE);
         }
     }
     return status;
@@ -1163,7 +1245,7 @@ static int query_merged(struct request *request, struct merging *merging, struct
         return status;
     }
     status = open_parts(request, merging, err);
-    return status < 0 ? status : query_sources(scan, merging, query, err);
+    return status < 0 ? status : query_sources(request, merging, query, err);
 }
 
 /* Examines one part from `begin` on. Returns 1 if it stopped within it, 0 if not, or an error. */
@@ -1176,13 +1258,12 @@ static int query_part(struct request *request, struct merging *merging, struct q
     if (status != ERR_NOT_FOUND) {
         return status;
     }
-    struct replica *replica = find_here(request, scan->parts[part].group);
-    status = open_cursor(request, merging, replica_store(replica), begin, err);
+    status = open_cursor(request, merging, part, begin, false, err);
     query_page_note_cursor(query);
     if (status == 0 && merging->count > at) {
         do {
             status = query_head(scan, query, merging->sources[at], err);
-        } while (status == 1 && !query_page_is_full(query));
+        } while (status == 1 && !is_query_full(request, query));
     }
     return status;
 }
@@ -1197,7 +1278,7 @@ static int query_unordered(struct request *request, struct merging *merging,
     struct span first = span_of(scan->asked->first_from.data, scan->asked->first_from.len);
     /* `from` is within the user's rights, so no part may begin before it. */
     struct span begin = span_compare(first, from) > 0 ? first : from;
-    for (; *done < scan->part_count && !query_page_is_full(query); ++*done, begin = from) {
+    for (; *done < scan->part_count && !is_query_full(request, query); ++*done, begin = from) {
         int status = query_part(request, merging, query, *done, begin, err);
         if (status != 0) {
             return status;
@@ -1288,7 +1369,7 @@ static int query_pages(struct request *request, struct scan_source *own, struct 
     query_page_unbound_work(query);
     add_source(merging, own, err);
     add_pages(scan, merging);
-    int status = query_page_end(query, query_sources(scan, merging, query, err), response, err);
+    int status = query_page_end(query, query_sources(request, merging, query, err), response, err);
     response->examined = 0;
     for (size_t i = 0; i <= scan->page_count; i++) {
         const Cairn__V1__ScanResponse *part = (i > 0 ? scan->pages[i - 1] : own)->response;
@@ -1495,12 +1576,15 @@ static void scan_settle(struct request *request)
     Cairn__V1__ScanResponse response = CAIRN__V1__SCAN_RESPONSE__INIT;
     struct buf payload = { 0 };
     struct err err;
-    int status = make_page(request, &payload, &response, &err);
+    renew_verify_limit(request);
+    int status = scan->is_verifying ? verify_first_keys(request, &err) : 0;
+    status = status < 0 ? status : make_page(request, &payload, &response, &err);
     pacing_end_scan(&work);
-    if (status < 0 && status != ERR_SNAPSHOT_LOST && !past_is_refusal(status)) {
+    bool is_paused = scan->is_verifying;
+    if (status < 0 && !is_paused && status != ERR_SNAPSHOT_LOST && !past_is_refusal(status)) {
         LOG_ERROR(request->host->logger, "scan failed: %s (%s)", err.text, err_info(status)->name);
     }
-    if (status < 0 ? give_up_damaged(request, &status) : !judge_alone(request)) {
+    if (is_paused || (status < 0 ? give_up_damaged(request, &status) : !judge_alone(request))) {
         buf_fini(&payload);
         rewind_pages(scan);
         request_park(request);

@@ -433,6 +433,31 @@ static int next_key(struct past_cursor *past, struct store_cursor *cursor, struc
     return rc == 0 ? 1 : rc;
 }
 
+/* Replaces *key by a copy that is valid until the end of the turn. Returns 1 or ERR_NO_MEMORY. */
+static int lend_key(const struct past_cursor *past, struct span *key, struct err *err)
+{
+    uint8_t *copy = store_lend(past->seeker.replica->store, key->size);
+    if (!copy) {
+        return err_set(err, ERR_NO_MEMORY, "no memory for a scan");
+    }
+    key->data = memcpy(copy, key->data, key->size);
+    return 1;
+}
+
+int store_past_peek(struct past_cursor *past, bool has_present, struct span *key, struct err *err)
+{
+    CHECK(past->needs_present && past->shows_absent);
+    if (!past->has_deleted) {
+        return has_present;
+    }
+    struct span deleted = span_of(past->deleted.bytes, past->deleted.size);
+    if (has_present && (span_compare(*key, deleted) > 0) == past->reverse) {
+        return 1;
+    }
+    *key = deleted;
+    return lend_key(past, key, err);
+}
+
 int store_past_next(struct past_cursor *past, struct store_cursor *cursor, bool keys_only,
                     struct span *key, struct record *record, struct err *err)
 {
@@ -455,18 +480,11 @@ int store_past_next(struct past_cursor *past, struct store_cursor *cursor, bool 
         return rc;
     }
     *key = lookup.key;
-    if (!lookup.present) {
-        uint8_t *copy = store_lend(past->seeker.replica->store, key->size);
-        if (!copy) {
-            return err_set(err, ERR_NO_MEMORY, "no memory for a scan");
-        }
-        key->data = memcpy(copy, key->data, key->size);
-    }
     if (record) {
         *record = rc == 0 ? version : (struct record){ 0 };
         record_show(record);
     }
-    return 1;
+    return lookup.present ? 1 : lend_key(past, key, err);
 }
 
 /* --- The journal */

@@ -8,6 +8,8 @@
 #include "base/check.h"
 #include "base/limits.h"
 
+enum { LARGE_RECORD_BYTES = 4096 }; /* smaller ones are verified again instead of remembered */
+
 struct source {
     const struct overlay *overlay;
     const struct overlay_node *node; /* NULL: at the end */
@@ -298,6 +300,28 @@ static int unpack_unchecked(struct span key, struct span bytes, struct record *r
     return record ? record_unpack(key, bytes, record, err) : 0;
 }
 
+static int unpack_verified(struct store_replica *replica, struct span key, struct span bytes,
+                           struct record *record, struct err *err)
+{
+    replica->store->verified_bytes += bytes.size;
+    int rc = record_unpack_checked(key, bytes, record, NULL, err);
+    if (rc == 0 && bytes.size >= LARGE_RECORD_BYTES) {
+        uint64_t digest = store_record_digest(key, bytes);
+        replica->intact_keys[digest % STORE_INTACT_KEYS] = digest;
+    }
+    return rc;
+}
+
+/* The digest covers the key, the version and the checksum, so it says nothing about the value. */
+static bool is_key_intact(const struct store_replica *replica, struct span key, struct span bytes)
+{
+    if (bytes.size < LARGE_RECORD_BYTES) {
+        return false;
+    }
+    uint64_t digest = store_record_digest(key, bytes);
+    return replica->intact_keys[digest % STORE_INTACT_KEYS] == digest;
+}
+
 int store_cursor_next_present(struct store_cursor *cursor, struct span *key, struct record *record,
                               struct err *err)
 {
@@ -321,7 +345,7 @@ int store_cursor_next_present(struct store_cursor *cursor, struct span *key, str
         if (!node) {
             struct span bytes = span_of_val(cursor->data);
             rc = cursor->keys_only ? unpack_unchecked(*key, bytes, record, err)
-                                   : record_unpack_checked(*key, bytes, record, NULL, err);
+                                   : unpack_verified(cursor->replica, *key, bytes, record, err);
             if (rc == 0 && record && !cursor->past) {
                 record_show(record);
             }
@@ -337,6 +361,24 @@ int store_cursor_next_present(struct store_cursor *cursor, struct span *key, str
             return 1;
         }
     }
+}
+
+int store_cursor_peek(struct store_cursor *cursor, bool verifies, struct span *key, struct err *err)
+{
+    bool keys_only = cursor->keys_only;
+    cursor->keys_only = true;
+    int status = store_cursor_next_present(cursor, key, NULL, err);
+    cursor->keys_only = keys_only;
+    struct span bytes = span_of_val(cursor->data);
+    bool is_flushed = status == 1 && key->data == cursor->key.mv_data;
+    if (is_flushed && verifies && !keys_only && !is_key_intact(cursor->replica, *key, bytes)) {
+        struct record record;
+        int rc = unpack_verified(cursor->replica, *key, bytes, &record, err);
+        status = rc == 0 ? 1 : store_read_failed(cursor->replica, rc, false, err);
+    }
+    cursor_use(cursor, span_of(NULL, 0)); /* it stays on the key */
+    return status >= 0 && cursor->past ? store_past_peek(cursor->past, status == 1, key, err)
+                                       : status;
 }
 
 int store_cursor_next(struct store_cursor *cursor, struct span *key, struct record *record,

@@ -531,6 +531,52 @@ static void a_scrub_finds_a_changed_key(void **state)
     scrub_finds(story, ERR_CORRUPT);
 }
 
+/* Peeks at the first key, and reads its record if `reads`. Returns the last status. */
+static int peek_first(struct fixture *fixture, bool reads)
+{
+    struct store_cursor *cursor;
+    struct span key = { 0 };
+    struct record record;
+    assert_int_equal(store_cursor_open(fixture->replica, key, key, false, &cursor, NULL), 0);
+    int status = store_cursor_peek(cursor, true, &key, NULL);
+    status = status == 1 && reads ? store_cursor_next(cursor, &key, &record, NULL) : status;
+    store_cursor_close(cursor);
+    store_turn_end(fixture->store);
+    return status;
+}
+
+/* Stores one large record, and has the store remember it as intact. */
+static void remember_large(struct fixture *fixture)
+{
+    char value[10000];
+    snprintf(value, sizeof value, "%9000s", "the value's end");
+    fixture_put(fixture, "victim", value);
+    fixture_flush(fixture);
+    assert_int_equal(peek_first(fixture, false), 1);
+    uint64_t verified = store_verified_bytes(fixture->store);
+    assert_true(verified > strlen(value));
+    assert_int_equal(peek_first(fixture, false), 1);
+    assert_int_equal(store_verified_bytes(fixture->store), verified);
+}
+
+static void a_peek_finds_a_changed_key(void **state)
+{
+    struct story *story = *state;
+    remember_large(&story->to);
+    assert_true(fixture_damage(&story->to, "victim") > 0);
+    assert_int_equal(peek_first(&story->to, false), ERR_CORRUPT);
+    expect_told(story, 1);
+}
+
+static void a_remembered_value_is_verified_again(void **state)
+{
+    struct story *story = *state;
+    remember_large(&story->to);
+    assert_true(fixture_damage(&story->to, "the value's end") > 0);
+    assert_int_equal(peek_first(&story->to, true), ERR_CORRUPT);
+    expect_told(story, 1);
+}
+
 /* Changes a byte of the session's value, wherever it stands. */
 static void spoil_sessions(struct fixture *fixture)
 {
@@ -615,6 +661,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         STORY(a_reader_finds_damage),
+        STORY(a_peek_finds_a_changed_key),
+        STORY(a_remembered_value_is_verified_again),
         STORY(apply_meets_damage),
         STORY(an_upload_meets_damage),
         STORY(it_stops_before_a_flush),
