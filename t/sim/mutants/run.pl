@@ -177,7 +177,7 @@ sub tree_build {
     my @san = ("BUILD=$tree_build", $ENV{SAN} ? "SAN=$ENV{SAN}" : ());
     my @quick = $option{keep} || $ENV{SAN} ? () : ('STAGE_CFLAGS=-g0', 'STAGE_LDFLAGS=-Wl,-S');
     my ($status, @lines) =
-      run_quietly($option{'build-seconds'}, 'make', '-s', '-C', $tree, @san, @quick, $simulator);
+      run_quietly($option{'build-seconds'}, 'make', '-rs', '-C', $tree, @san, @quick, $simulator);
     die "it does not build:\n", @lines > 20 ? @lines[-20 .. -1] : @lines if $status != 0;
     return "$tree/$simulator";
 }
