@@ -24,7 +24,7 @@ my $released = released_build('17da73e4') . '/bin';
 my $files    = $ENV{RENAME_FILES} // 160;
 my $size     = 1 + int(($ENV{RENAME_MIB} // 80) * 2**20 / $files);
 my $cluster  = Cairn::Cluster->new(nodes => $ENV{RENAME_MIB} ? 3 : 1, start => 0, timeout => '60s',
-    args => $ENV{RENAME_MIB} ? [] : [qw(--partitions 16)]);
+    args => $ENV{RENAME_MIB} ? [] : [qw(--partitions 16 --flush-idle-ms 100)]);
 my %token = map { $_ => $cluster->folder . "/$_.token" } qw(root ann);
 
 sub as {
@@ -86,7 +86,10 @@ as(qw(root quota set ann/ --bytes), $files * $size + 2**20);
 
 my $mount = mount_with();
 if (!$ENV{RENAME_MIB}) {
-    my $scans = sub { decode_json(as(qw(root status n1 -o json)))->{counters}{scans} };
+    my $counters = sub { decode_json(as(qw(root status n1 -o json)))->{counters} };
+    my $scans    = sub { $counters->()->{scans} };
+    # Only flushed values are verified.
+    wait_until('the flush', sub { $counters->()->{store_overlay_bytes} < $size });
     my $before = $scans->();
     stat $mount->path("a/$_") or die "stat: $!" for 90 .. 99;
     sleep 1;    # for the listing in the background
