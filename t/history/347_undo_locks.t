@@ -77,7 +77,7 @@ for my $way (sort keys %ways) {
     my %held = map { $_ => hold($m->path("p/$way-$_")) } qw(same written marked relocked);
     write_bytes($m->path("p/$way-written"), 'new');
     python('os.setxattr(f, "user.a", b"1")', $m->path("p/$way-marked"));
-    $ways{$way}->($way);
+    ok(eval { $ways{$way}->($way); 1 }, "$way succeeds beside the locks") or die $@;
     ok(is_locked("p/$way-$_"), "$way keeps the lock of the file '$_'") for sort keys %held;
     is(read_bytes($n->path("p/$way-written")), 'old', "$way restores the value");
     next if $way eq 'import';    # it leaves the attributes that a row does not have
