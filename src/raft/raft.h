@@ -59,7 +59,7 @@ enum raft_message_type {
 };
 
 /* Own digests that a replica remembers, to find the index that another one tells of: flushes come at their own times. Marks are rare,
- * and each is proposed only when the leader has flushed the one before. */
+ * and each is proposed only when the one before is flushed (raft_wants_mark). */
 enum { RAFT_DIGESTS = 8, RAFT_MARKS = 4 };
 
 struct raft_digest {
@@ -393,8 +393,11 @@ void raft_flushed(struct raft *raft, uint64_t index);
 void raft_digest(struct raft *raft, uint64_t digest);
 /* The same at a mark that the last flush passed, at or below raft->flushed. */
 void raft_mark(struct raft *raft, uint64_t index, uint64_t digest);
-/* For leaders: whether a replica within reach was not compared with the own store at `since` or later. It needs a mark then. */
-bool raft_wants_mark(const struct raft *raft, uint64_t since);
+/* For leaders: whether a replica within reach was not compared with the own store at `since` or later. It needs a mark then.
+ * False until the leader and all replicas within reach have flushed the previous mark, at index
+ * `previous` (0: none). A follower reports only one mark per flush, and the leader remembers only
+ * RAFT_MARKS, so faster marks would leave a slow follower with none in common with the others. */
+bool raft_wants_mark(const struct raft *raft, uint64_t since, uint64_t previous);
 /* Entries from `first` on were read from disk and can be sent: sends count entries (bytes in all) to the follower if they still
  * are what it needs (the append is the last of out.messages); false: not needed any more. count 0: they could not be read, try
  * again later. bytes: at most append_bytes_max, unless a single entry is larger. */

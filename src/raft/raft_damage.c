@@ -170,15 +170,19 @@ void raft_mark(struct raft *raft, uint64_t index, uint64_t digest)
     compare_at(raft, index);
 }
 
-bool raft_wants_mark(const struct raft *raft, uint64_t since)
+bool raft_wants_mark(const struct raft *raft, uint64_t since, uint64_t previous)
 {
     bool wants = false;
+    uint64_t flushed = raft->flushed;
     for (int i = 0; i < raft->config.replica_count; i++) {
         const struct raft_progress *peer = &raft->progress[i];
-        wants |= i != raft->private->self && raft_is_heard_lately(raft, peer->heard_ms) &&
-                 !peer->is_damaged && peer->state != RAFT_IMAGING && peer->compared < since;
+        if (i != raft->private->self && raft_is_heard_lately(raft, peer->heard_ms) &&
+            !peer->is_damaged && peer->state != RAFT_IMAGING) {
+            wants |= peer->compared < since;
+            flushed = min_u64(flushed, peer->flushed);
+        }
     }
-    return wants && raft->role == RAFT_LEADER && !raft->needs_image;
+    return wants && flushed >= previous && raft->role == RAFT_LEADER && !raft->needs_image;
 }
 
 void raft_digest(struct raft *raft, uint64_t digest)

@@ -345,10 +345,7 @@ void replica_mark(struct replica *replica)
     struct replica_write *mark = &replica->mark;
     uint64_t since = replica->mark_since;
     replica->mark_since = raft->commit;
-    /* Propose the next mark only after the last one is flushed here. Otherwise this replica would
-     * not know the last one's digest. */
-    if (!raft_wants_mark(raft, since) || list_is_linked(&mark->link) ||
-        mark->index > raft->flushed) {
+    if (!raft_wants_mark(raft, since, mark->index) || list_is_linked(&mark->link)) {
         return;
     }
     struct command command = { .type = COMMAND_MARK,

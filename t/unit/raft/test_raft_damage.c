@@ -405,6 +405,15 @@ static void a_majority_tells_who_holds_the_wrong_thing(void **state)
     world_free(w);
 }
 
+/* Long enough for followers to report both of their digests. */
+static void exchange_digests(struct world *w)
+{
+    for (int i = 0; i < 3; i++) {
+        world_tick(w, 1, WORLD_HEARTBEAT_MS);
+        world_settle(w);
+    }
+}
+
 /* A group that never rests: each replica's flushes end somewhere else, and all have passed the mark at 3. */
 static struct world *world_with_marks(uint64_t one, uint64_t two, uint64_t three)
 {
@@ -422,11 +431,54 @@ static struct world *world_with_marks(uint64_t one, uint64_t two, uint64_t three
         raft_mark(world_raft(w, id), 3, marks[id - 1]);
         raft_digest(world_raft(w, id), 100 + world_raft(w, id)->flushed);
     }
-    for (int i = 0; i < 3; i++) { /* of two answers one tells of the mark */
-        world_tick(w, 1, WORLD_HEARTBEAT_MS);
-        world_settle(w);
-    }
+    exchange_digests(w);
     return w;
+}
+
+/* Rounds of the scrub under load, in which no two flushes end at the same index. Replica 3 flushes
+ * only in the last round, and holds other data. As in the store, a flush yields its first mark. */
+static void a_slowly_flushing_follower_is_compared(void **state)
+{
+    enum { ROUNDS = 2 * RAFT_MARKS };
+    struct world *w = world_new(3);
+    struct raft *leader = world_raft(w, 1);
+    uint64_t first = 0, previous = 0;
+    world_elect(w, 1);
+    for (int round = 1; round <= ROUNDS; round++) {
+        exchange_digests(w);
+        if (raft_wants_mark(leader, leader->commit, previous)) {
+            world_propose(w, 1, 1);
+            previous = leader->last_index;
+            first = first ? first : previous;
+        }
+        for (int id = 1; id <= (round == ROUNDS ? 3 : 2); id++) {
+            struct raft *raft = world_raft(w, id);
+            uint64_t mark = id == 3 ? first : previous;
+            world_propose(w, 1, 1);
+            exchange_digests(w);
+            world_flush_store(w, id);
+            if (mark > raft->marks[0].index) {
+                raft_mark(raft, mark, id == 3 ? 9 : 7);
+            }
+        }
+    }
+    exchange_digests(w);
+    assert_int_equal(leader->progress[2].compared, first);
+    assert_true(w->nodes[3].saw_refuted);
+    assert_false(w->nodes[1].saw_undecided);
+    world_free(w);
+}
+
+static void a_mark_does_not_wait_for_a_damaged_follower(void **state)
+{
+    struct world *w = world_with_marks(7, 7, 7);
+    struct raft *leader = world_raft(w, 1);
+    uint64_t previous = world_raft(w, 2)->flushed; /* replica 3 has flushed less */
+    assert_false(raft_wants_mark(leader, leader->commit, previous));
+    world_damage(w, 3);
+    world_settle(w);
+    assert_true(raft_wants_mark(leader, leader->commit, previous));
+    world_free(w);
 }
 
 static void replicas_are_compared_at_marks(void **state)
@@ -437,13 +489,13 @@ static void replicas_are_compared_at_marks(void **state)
     assert_int_equal(leader->digests_differed, 0);
     assert_int_equal(leader->progress[1].compared, 3);
     assert_int_equal(leader->progress[2].compared, 3);
-    assert_false(raft_wants_mark(leader, 3));
-    assert_true(raft_wants_mark(leader, 4));
-    assert_false(raft_wants_mark(world_raft(w, 2), 4)); /* it doesn't lead */
+    assert_false(raft_wants_mark(leader, 3, 3));
+    assert_true(raft_wants_mark(leader, 4, 3));
+    assert_false(raft_wants_mark(world_raft(w, 2), 4, 3)); /* it doesn't lead */
     world_damage(w, 2);
     world_damage(w, 3);
     world_settle(w);
-    assert_false(raft_wants_mark(leader, 4)); /* they are being repaired */
+    assert_false(raft_wants_mark(leader, 4, 3)); /* they are being repaired */
     world_free(w);
     w = world_with_marks(7, 7, 9);
     assert_true(w->nodes[3].saw_refuted);
@@ -477,6 +529,8 @@ int main(void)
         cmocka_unit_test(an_unfit_replica_does_not_wait_for_one_that_lacks_entries),
         cmocka_unit_test(a_majority_tells_who_holds_the_wrong_thing),
         cmocka_unit_test(replicas_are_compared_at_marks),
+        cmocka_unit_test(a_slowly_flushing_follower_is_compared),
+        cmocka_unit_test(a_mark_does_not_wait_for_a_damaged_follower),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
