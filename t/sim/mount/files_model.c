@@ -229,16 +229,23 @@ static void limit_sure_size(struct model_descriptor *fd, int size)
     }
 }
 
-/* F4: the stored version is about to be replaced by `next`, or removed if that is NULL. */
-static void keep_versions(struct place at, const struct text *next)
+/* F4: whether a descriptor that moves to each new version may take the readers along. */
+static bool may_readers_follow(struct place at)
 {
-    bool is_shared = count_open(at, MODEL_ANY) - count_open(at, VIEW_OLD) > 1;
     bool has_follower = false;
     FOR_OPEN(at)
     {
         has_follower |= each->view != VIEW_OLD && each->view != VIEW_DRAFT &&
                         (each->has_locked || (each->flags & (O_ACCMODE | O_APPEND)) == O_RDWR);
     }
+    return has_follower;
+}
+
+/* F4: the stored version is about to be replaced by `next`, or removed if that is NULL. */
+static void keep_versions(struct place at, const struct text *next)
+{
+    bool is_shared = count_open(at, MODEL_ANY) - count_open(at, VIEW_OLD) > 1;
+    bool has_follower = may_readers_follow(at);
     FOR_OPEN(at)
     {
         each->shares_inode |= is_shared && each->view != VIEW_OLD;
@@ -500,8 +507,22 @@ static bool has_exact_inode(const struct model_descriptor *fd)
     return !fd->shares_inode && fd->sure_size == MODEL_ANY;
 }
 
+/* F4: reading to the end takes several calls, and the other host may store its edits between them.
+ * A reader that is taken along then gets the rest of the new version. */
+static void read_across_store(struct place at, struct model_outcome *out)
+{
+    struct place there = other_host(at);
+    struct text text = out->text;
+    if (may_readers_follow(at) && there.copy->has_edits &&
+        text_size(&there.copy->edited) > text_size(&text)) {
+        text_concatenate(&text, there.copy->edited.letters + text_size(&text));
+        expect_text(out, text);
+        store_copy(there);
+    }
+}
+
 static bool call_read(struct place at, const struct model_descriptor *fd,
-                      const struct files_step *step, struct model_outcome *out)
+                      const struct files_step *step, int choice, struct model_outcome *out)
 {
     bool has_other_reader = false; /* a writer, whose own reads may have filled the pages */
     FOR_OPEN(at)
@@ -516,6 +537,9 @@ static bool call_read(struct place at, const struct model_descriptor *fd,
         return false;
     }
     if (step->way == FILES_PLAIN || has_exact_inode(fd)) {
+        if (choice > 0 && fd->view == VIEW_SHARED) {
+            read_across_store(at, out);
+        }
         return true;
     }
     /* The kernel does not ask for the size, so it may miss another host's appends. */
@@ -804,7 +828,7 @@ static bool call_on_descriptor(struct model *model, const struct files_step *ste
     }
     switch (step->call) {
     case FILES_READ:
-        return call_read(at, fd, step, out);
+        return call_read(at, fd, step, choice, out);
     case FILES_WRITE:
     case FILES_FTRUNCATE:
         return call_change(at, fd, step, choice, out);
@@ -862,7 +886,8 @@ static bool call_open(struct place at, const struct files_step *step, struct mod
 }
 
 /* FILES_STAT and FILES_CAT */
-static bool call_look(struct place at, const struct files_step *step, struct model_outcome *out)
+static bool call_look(struct place at, const struct files_step *step, int choice,
+                      struct model_outcome *out)
 {
     struct model_descriptor reader = { .view = VIEW_SHARED, .sure_size = MODEL_ANY };
     const struct model_descriptor *draft = find_draft(at, step->descriptor / 2);
@@ -880,7 +905,7 @@ static bool call_look(struct place at, const struct files_step *step, struct mod
             return false; /* a disk would release the lock at close */
         }
     }
-    return call_read(at, &reader, step, out);
+    return call_read(at, &reader, step, choice, out);
 }
 
 static bool make_orphans(struct place at)
@@ -929,7 +954,7 @@ static bool call_rename(struct place at, int new_name)
     return count_open(at, VIEW_REFUSED) == 0; /* or the rename may report the conflict */
 }
 
-static bool call_by_name(struct model *model, const struct files_step *step,
+static bool call_by_name(struct model *model, const struct files_step *step, int choice,
                          struct model_outcome *out)
 {
     const struct model_descriptor *fd = &model->descriptors[step->descriptor];
@@ -972,7 +997,7 @@ static bool call_by_name(struct model *model, const struct files_step *step,
     case FILES_UNLINK:
         return remove_name(at);
     default:
-        return call_look(at, step, out);
+        return call_look(at, step, choice, out);
     }
 }
 
@@ -983,7 +1008,7 @@ bool model_call(struct model *model, const struct files_step *step, int choice,
     if (step->call == FILES_SLEEP) {
         return true;
     }
-    return step->call < FILES_SLEEP ? call_by_name(model, step, out)
+    return step->call < FILES_SLEEP ? call_by_name(model, step, choice, out)
                                     : call_on_descriptor(model, step, choice, out);
 }
 
