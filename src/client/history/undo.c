@@ -244,6 +244,28 @@ void undo_fetched(void *undo, int status)
     undo_resume(undo);
 }
 
+int undo_open_scan(struct undo *undo, struct span prefix, uint64_t time,
+                   struct cairn_scan_options options)
+{
+    if (undo->scan) {
+        return 0;
+    }
+    struct cairn_snapshot snapshot = { .id = time ? time : undo->snapshot, .is_past = time != 0 };
+    options.prefix = prefix.data;
+    options.prefix_size = prefix.size;
+    options.references = true;
+    options.consistency = CAIRN_SNAPSHOT;
+    options.snapshot = &snapshot;
+    options.timeout_ms = undo->options.timeout_ms;
+    return core_scan_open(undo->core, &options, undo->core->now_us, &undo->scan);
+}
+
+int undo_fetch_scan(struct undo *undo)
+{
+    int status = cursor_fetch(core_scan_cursor(undo->scan), undo_fetched, undo, undo->core->now_us);
+    return status ? status : UNDO_WAITS;
+}
+
 /* --- Helpers of the steps */
 
 static void on_answers(void *arg, struct cairn_result *results, size_t count)

@@ -84,18 +84,9 @@ static int begin(struct undo *undo)
 
 static int scan_sample(struct undo *undo, struct span prefix, struct undo_sample *sample)
 {
-    struct cairn_snapshot snapshot = { .id = undo->snapshot };
-    struct cairn_scan_options options = { .prefix = prefix.data,
-                                          .prefix_size = prefix.size,
-                                          .limit = SAMPLE_KEYS,
-                                          .meta_only = true,
-                                          .references = true,
-                                          .consistency = CAIRN_SNAPSHOT,
-                                          .snapshot = &snapshot,
-                                          .timeout_ms = undo->options.timeout_ms };
-    struct core *core = undo->core;
+    struct cairn_scan_options options = { .limit = SAMPLE_KEYS, .meta_only = true };
     struct cairn_entry entry;
-    int status = undo->scan ? 0 : core_scan_open(core, &options, core->now_us, &undo->scan);
+    int status = undo_open_scan(undo, prefix, 0, options);
     if (status != 0) {
         return status;
     }
@@ -108,8 +99,7 @@ static int scan_sample(struct undo *undo, struct span prefix, struct undo_sample
         sample->versions[sample->count++] = entry.meta.version;
     }
     if (status == ERR_BUSY) {
-        status = cursor_fetch(core_scan_cursor(undo->scan), undo_fetched, undo, core->now_us);
-        return status ? status : UNDO_WAITS;
+        return undo_fetch_scan(undo);
     }
     core_scan_close(undo->scan);
     undo->scan = NULL;

@@ -18,17 +18,9 @@ enum { BEGIN, RIVALS, PRESENT, PAST };
 int undo_find_key(struct undo *undo, struct span prefix, uint64_t time, bool omits_deleted,
                   bool *is_found)
 {
-    struct cairn_snapshot snapshot = { .id = time ? time : undo->snapshot, .is_past = time != 0 };
-    struct cairn_scan_options options = { .prefix = prefix.data,
-                                          .prefix_size = prefix.size,
-                                          .keys_only = true,
-                                          .references = true,
-                                          .consistency = CAIRN_SNAPSHOT,
-                                          .snapshot = &snapshot,
-                                          .timeout_ms = undo->options.timeout_ms };
-    struct core *core = undo->core;
+    struct cairn_scan_options options = { .keys_only = true };
     struct cairn_entry entry;
-    int status = undo->scan ? 0 : core_scan_open(core, &options, core->now_us, &undo->scan);
+    int status = undo_open_scan(undo, prefix, time, options);
     if (status != 0) {
         return status;
     }
@@ -40,8 +32,7 @@ int undo_find_key(struct undo *undo, struct span prefix, uint64_t time, bool omi
         }
     }
     if (status == ERR_BUSY) {
-        status = cursor_fetch(core_scan_cursor(undo->scan), undo_fetched, undo, core->now_us);
-        return status ? status : UNDO_WAITS;
+        return undo_fetch_scan(undo);
     }
     core_scan_close(undo->scan);
     undo->scan = NULL;

@@ -263,6 +263,12 @@ struct undo {
 void undo_resume(void *undo);
 /* The same as the callback of a fetch, whose error the next try repeats. */
 void undo_fetched(void *undo, int status);
+/* Opens undo->scan unless it is open: at a commit time, or (0) in the read snapshot. `options` gives
+ * the limit and the parts of an entry to return. */
+int undo_open_scan(struct undo *undo, struct span prefix, uint64_t time,
+                   struct cairn_scan_options options);
+/* Asks for the next page of undo->scan, and returns UNDO_WAITS or an error. */
+int undo_fetch_scan(struct undo *undo);
 /* Sends the requests and returns UNDO_WAITS or an error. The step continues with undo->results. */
 int undo_ask(struct undo *undo, const struct cairn_request *requests, size_t count);
 void undo_free_results(struct undo *undo);

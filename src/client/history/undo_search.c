@@ -31,18 +31,9 @@ bool undo_choose_search(struct undo *undo)
 
 static int scan_names(struct undo *undo, struct span prefix)
 {
-    struct cairn_snapshot snapshot = { .id = undo->search_time ? undo->search_time : undo->snapshot,
-                                       .is_past = undo->search_time != 0 };
-    struct cairn_scan_options options = { .prefix = prefix.data,
-                                          .prefix_size = prefix.size,
-                                          .meta_only = true,
-                                          .references = true,
-                                          .consistency = CAIRN_SNAPSHOT,
-                                          .snapshot = &snapshot,
-                                          .timeout_ms = undo->options.timeout_ms };
-    struct core *core = undo->core;
+    struct cairn_scan_options options = { .meta_only = true };
     struct cairn_entry entry;
-    int status = undo->scan ? 0 : core_scan_open(core, &options, core->now_us, &undo->scan);
+    int status = undo_open_scan(undo, prefix, undo->search_time, options);
     if (status != 0) {
         return status;
     }
@@ -50,8 +41,7 @@ static int scan_names(struct undo *undo, struct span prefix)
         status = core_scan_try(undo->scan, &entry);
     } while (status == 1);
     if (status == ERR_BUSY) {
-        status = cursor_fetch(core_scan_cursor(undo->scan), undo_fetched, undo, core->now_us);
-        return status ? status : UNDO_WAITS;
+        return undo_fetch_scan(undo);
     }
     core_scan_close(undo->scan);
     undo->scan = NULL;
