@@ -25,9 +25,17 @@ bool run_is_outage(int result)
     return result == -EIO || result == -ENOTCONN || result == -ECONNABORTED;
 }
 
+/* A daemon that was stopped beyond the call's timeout cannot repeat an aborted transaction. */
+static bool is_late_abort(const struct actor *actor, int result)
+{
+    return result == -EBUSY && actor->machine != NULL &&
+           actor->machine->caller.env->paused_until_us >=
+               actor->process.began_us + 1000ull * actor->run->timeout_ms;
+}
+
 bool actor_expect(struct actor *actor, int result, const char *what)
 {
-    if (result < 0 && !run_is_outage(result)) {
+    if (result < 0 && !run_is_outage(result) && !is_late_abort(actor, result)) {
         run_fail(actor->run, "unexpected error: %s: %s for pid %d", what, strerrorname_np(-result),
                  actor->process.pid);
     }
