@@ -599,6 +599,46 @@ static bool has_caught_up(struct world *world)
     return !node_log_is_full(server_node(world->slow->server)) && world_are_replicas_whole(world);
 }
 
+/* Counts the replica snapshots that were abandoned by nodes whose stores are larger than their logs. */
+static uint64_t count_outrun_snapshots(const struct world *world)
+{
+    uint64_t count = 0;
+    for (uint32_t i = 0; i < world->node_count; i++) {
+        const struct node *node = world->nodes[i].server ? server_node(world->nodes[i].server) : NULL;
+        if (node && node->store && store_stored_bytes(node->store) > node_log_budget(node)) {
+            count += node->counters.images_given_up;
+        }
+    }
+    return count;
+}
+
+static bool has_caught_up_or_is_outrun(struct world *world)
+{
+    return has_caught_up(world) || count_outrun_snapshots(world) >= world->outrun_max;
+}
+
+/* The sender's log must hold the writes during a transfer (docs/internals/repair.md). If the load
+ * outruns the transfer again and again, the node must catch up once the load pauses. */
+static bool catches_up(struct world *world)
+{
+    enum { OUTRUN_LEAST = 5 };
+    world->outrun_max = count_outrun_snapshots(world) + OUTRUN_LEAST;
+    uint64_t end_us = world->schedule.now_us + world_images_max_us(world);
+    if (!world_run_until(world, end_us, has_caught_up_or_is_outrun)) {
+        return false;
+    }
+    if (has_caught_up(world)) {
+        return true;
+    }
+    end_us = world->schedule.now_us + world_images_max_us(world);
+    LOG_INFO(&world->logger, "world: the load pauses for a transfer in pieces of %lu bytes",
+             (unsigned long)world->image_chunk_bytes);
+    workload_pause(&world->workload, end_us);
+    bool is_done = world_run_until(world, end_us, has_caught_up);
+    workload_end_lull(&world->workload);
+    return is_done;
+}
+
 /* Whether the log is full soon when flushes hang, and only then, and who falls behind it is sure to catch up: in a small map images
  * may be given up again and again while the load goes on (src/store/README.md). */
 static bool may_hang_a_flush(const struct world *world)
@@ -631,9 +671,7 @@ static void live_on_a_hung_flush(struct world *world)
                "a partition takes no writes while a flush hangs elsewhere");
     }
     env_sim_heal_disk(env);
-    expect(world,
-           world_run_until(world, schedule->now_us + world_images_max_us(world), has_caught_up),
-           "a node whose flush hung does not catch up");
+    expect(world, catches_up(world), "a node whose flush hung does not catch up");
     expect(world, world_run_until(world, schedule->now_us + RETURN_MAX_US, has_got_back),
            "primaries do not return to a node whose flushes are well again");
 }

@@ -114,6 +114,7 @@ struct world {
     struct world_node *slow; /* whose disk is, in live_on_a_slow_disk */
     uint64_t slow_batches;   /* of its log: then it has measured that */
     uint64_t waited_us; /* when a group was last seen to lack a majority until an image arrives */
+    uint64_t outrun_max; /* see catches_up */
     /* A node that comes and goes: world_members.c. It stands behind the others in `nodes`, and isn't in node_count. */
     struct world_guest {
         struct world_node *node; /* NULL: this run has none */
