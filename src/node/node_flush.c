@@ -24,6 +24,12 @@ enum {
      * flushed, for so long. */
     TRIM_BYTES = 2 << 20,
     TRIM_AFTER_US = 1000 * 1000,
+    /* A node that is not idle returns the allocator's free memory after each period in which its
+     * log wrote less than TRIM_HEAVY_BYTES. A heavier load soon reuses what each flush frees, and
+     * returning that would stall it for 10 to 20 ms. The allocator is not asked how much is free,
+     * because mallinfo2 visits every free block. */
+    TRIM_PERIOD_US = 15 * 1000 * 1000,
+    TRIM_HEAVY_BYTES = 128 << 20,
     /* See pace_flush. */
     FLUSH_BYTES_PER_US = 24,
     FLUSH_IN_PART = 2,
@@ -187,12 +193,23 @@ static void consider_flush(struct node *node)
 
 static void consider_trim(struct node *node)
 {
-    if (node->untrimmed_bytes >= TRIM_BYTES && !store_is_flushing(node->store) &&
-        store_active_operations(node->store) == 0 &&
-        env_now_us(node->env) - node->flushed_us >= TRIM_AFTER_US) {
+    uint64_t now_us = env_now_us(node->env);
+    bool has_load_ended = node->untrimmed_bytes >= TRIM_BYTES && !store_is_flushing(node->store) &&
+                          store_active_operations(node->store) == 0 &&
+                          now_us - node->flushed_us >= TRIM_AFTER_US;
+    if (has_load_ended) {
         node->untrimmed_bytes = 0;
         log_trim(node->log);
         requests_trim(&node->requests);
+    }
+    bool was_load_light = false;
+    if (now_us - node->trim_period_us >= TRIM_PERIOD_US) {
+        uint64_t log_bytes = log_stats(node->log)->bytes;
+        was_load_light = log_bytes - node->trim_log_bytes < TRIM_HEAVY_BYTES;
+        node->trim_period_us = now_us;
+        node->trim_log_bytes = log_bytes;
+    }
+    if (has_load_ended || was_load_light) {
         env_memory_trim(node->env);
     }
 }

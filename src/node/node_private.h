@@ -135,6 +135,8 @@ struct node {
     uint64_t kept_chunk_bytes;     /* in the log, and flushed: see node_log_bytes */
     bool are_chunks_awaited;       /* see replica.h */
     uint64_t untrimmed_bytes;      /* that went through the overlay since memory was last given back */
+    uint64_t trim_period_us;       /* when the current TRIM_PERIOD_US began */
+    uint64_t trim_log_bytes;       /* what the log had written in all at that time */
     struct images *images;
     struct scrub *scrub;
     struct node_compaction compaction;
