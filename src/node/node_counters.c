@@ -13,6 +13,7 @@
 #include "base/reference.h"
 #include "node/monitor/reach.h"
 #include "store/history/store_history.h"
+#include "store/snapshot/store_snapshot.h"
 #include "wire/tls.h"
 #include "wire/tls_env.h"
 
@@ -232,6 +233,7 @@ void node_count(void *ctx, struct counters *out)
     out->store_replaced_bytes = store_replaced_bytes(node->store);
     out->store_size_bytes = store->quota_bytes;
     out->store_pinned_bytes = store->pinned_bytes;
+    out->read_snapshot_bytes = store_snapshots_bytes(node->store);
     out->store_keys = store->keys;
     out->store_verified_bytes = store_verified_bytes(node->store);
     out->store_checksum_failures = store->checksum_failures;

@@ -557,6 +557,11 @@ bool store_snapshots_have_saved(struct store_replica *replica, struct span key,
     return false;
 }
 
+uint64_t store_snapshots_bytes(const struct store *store)
+{
+    return store->moment_bytes;
+}
+
 bool store_snapshot_is_locked(const struct store_snapshot *snapshot,
                               const struct store_replica *replica, struct span from, struct span to)
 {

@@ -46,6 +46,8 @@ int store_snapshot_time(struct store_snapshot *snapshot, struct store_replica *r
 bool store_snapshots_have_saved(struct store_replica *replica, struct span key,
                                 bool (*matches)(const void *arg, const struct record *record),
                                 const void *arg);
+/* The memory that the old records of all snapshots take. */
+uint64_t store_snapshots_bytes(const struct store *store);
 /* Whether a snapshot shows a value of the note's key that has one of its chunks (store_large.c). */
 bool store_note_is_in_snapshot(struct store_replica *replica, const struct large_item *note);
 /* Identifies the state that store_snapshot_cursor shows; see struct store_view. */
