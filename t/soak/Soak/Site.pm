@@ -171,9 +171,11 @@ sub remount {
 
 sub start_backup {
     my ($self, $program) = @_;
-    $self->processes->start(backup => $program, '--endpoints', $self->live->endpoints, files('saver'),
+    # By default glibc keeps up to about 25 MiB of freed buffers, which looks like growth or hides it.
+    my @cairn = ('env', 'MALLOC_MMAP_THRESHOLD_=131072', $program);
+    $self->processes->start(backup => @cairn, '--endpoints', $self->live->endpoints, files('saver'),
         qw(--timeout 60s backup --follow), $self->backup, @BACKUP_OPTIONS);
-    $self->processes->start(follower => $program, '--endpoints', $self->standby->endpoints,
+    $self->processes->start(follower => @cairn, '--endpoints', $self->standby->endpoints,
         qw(--timeout 60s restore --follow), $self->backup);
 }
 
