@@ -9,7 +9,7 @@ use lib 't/soak';
 use Test::More;
 use Soak::Resources;
 
-# Takes the value as a function of the minute.
+# Takes the value, and optionally the part that read snapshots keep, as a function of the minute.
 sub verdict {
     my ($resource, $value, $minutes) = @_;
     return join '', Soak::Resources::complaint_of($resource,
@@ -25,4 +25,7 @@ like(verdict(descriptors => sub { 20 + 2 * $_[0] }), qr/^has grown/, 'so are two
 like(verdict(disk => sub { $_[0] < 25 ? 40 : 100 }), qr/^has grown/, 'and a late step that stays');
 is(verdict(memory => sub { 30 + 10 * $_[0] }, 2), '', 'a short run may still be filling up');
 like(verdict(memory => sub { 300 * $_[0] }, 2), qr/^has reached 600/, 'but not without a limit');
+is(verdict(memory => sub { $_[0] < 30 ? (25, 0) : (85, 60) }), '', 'a late read snapshot is no growth');
+like(verdict(memory => sub { $_[0] < 30 ? (25, 0) : (85, 45) }), qr/^has grown/, 'but it excuses only its own size');
+like(verdict(memory => sub { (450, 250) }), qr/^has reached/, 'and it counts toward the ceiling');
 done_testing;

@@ -5,17 +5,21 @@ package Soak::Resources;
 # A series has levelled off if the median of its last quarter exceeds the maximum of its second
 # quarter by at most a tenth and a small slack. The first quarter is left out, because logs, history
 # and backups fill up then. Every sample must also stay below a ceiling, however short the run.
+#
+# The read snapshot of a killed client keeps old values in the nodes' memory for ten minutes, which
+# can be the whole last quarter. So a node's growth counts only if it also shows without that memory.
 use strict;
 use warnings;
 use List::Util qw(max sum0);
 use Time::HiRes qw(time);
 use Cairn::Cluster qw(run_command);
 use Cairn::Mount qw(read_bytes);
+use Cairn::Upgrade qw(counters_of);
 
 use constant SECONDS_TO_LEVEL => 720;
 
-# In MiB, or as a count. A node returns freed memory only when it is idle, so its resident size is
-# that of its highest peak so far. Its `memory` is therefore what it has allocated.
+# In MiB, or as a count. A node returns freed memory only every 15 seconds, so its resident size is
+# that of a recent peak. Its `memory` is therefore what it has allocated.
 my %SLACK   = (memory => 6,   resident => 48,  descriptors => 12,  disk => 16,  log => 64);
 my %CEILING = (memory => 400, resident => 400, descriptors => 500, disk => 1200, log => 400);
 
@@ -41,8 +45,9 @@ sub sample {
         backup => [ $site->backup ], standby => [ $site->standby->folder(1) ]);
     for my $name (sort keys %pids) {
         my ($n) = $name =~ /^n(\d)$/;
-        $self->add(memory => $name, read_bytes($site->heap_file($n)) / 2**20) if $n;
-        $self->add($n ? 'resident' : 'memory', $name, max 0, map { memory_of($_) } @{ $pids{$name} });
+        my @snapshots = $n ? counters_of($site->live, $n)->{read_snapshot_bytes} / 2**20 : ();
+        $self->add(memory => $name, read_bytes($site->heap_file($n)) / 2**20, @snapshots) if $n;
+        $self->add($n ? 'resident' : 'memory', $name, max(0, map { memory_of($_) } @{ $pids{$name} }), @snapshots);
         $self->add(descriptors => $name, max 0, map { descriptors_of($_) } @{ $pids{$name} });
     }
     $self->add(disk => $_, sum0 map { disk_of('--exclude=log', $_) } @{ $disks{$_} }) for sort keys %disks;
@@ -52,10 +57,10 @@ sub sample {
 }
 
 sub add {
-    my ($self, $resource, $name, $value) = @_;
-    push @{ $self->{series}{$resource}{$name} }, [ time, $value ];
+    my ($self, $resource, $name, @values) = @_;
+    push @{ $self->{series}{$resource}{$name} }, [ time, @values ];
     open my $file, '>>', $self->{site}->run . '/logs/resources' or die "resources: $!";
-    printf $file "%.0f %s %s %.1f\n", time, $resource, $name, $value;
+    printf $file "%.0f %s %s %s\n", time, $resource, $name, join ' ', map { sprintf '%.1f', $_ } @values;
 }
 
 # Takes samples as [time, value]. Returns the two figures that are compared, or nothing if the
@@ -69,13 +74,21 @@ sub figures_of {
     return (max(0, $quarter->(1)), $last[ $#last / 2 ]);
 }
 
-# Returns what is wrong with a series, or nothing.
+sub has_grown {
+    my ($resource, @samples) = @_;
+    my ($early, $late) = figures_of(@samples) or return 0;
+    return $late > 1.1 * $early + $SLACK{$resource};
+}
+
+# Returns what is wrong with a series, or nothing. A sample may have a third member, the part of its
+# value that read snapshots keep.
 sub complaint_of {
     my ($resource, @samples) = @_;
     my $most = max map { $_->[1] } @samples;
     return sprintf 'has reached %.0f', $most if $most > $CEILING{$resource};
-    my ($early, $late) = figures_of(@samples) or return;
-    return $late > 1.1 * $early + $SLACK{$resource} ? sprintf 'has grown from %.0f to %.0f', $early, $late : ();
+    my @without_snapshots = map { [ $_->[0], $_->[1] - ($_->[2] // 0) ] } @samples;
+    return if !has_grown($resource, @samples) || !has_grown($resource, @without_snapshots);
+    return sprintf 'has grown from %.0f to %.0f', figures_of(@samples);
 }
 
 sub complaints {
