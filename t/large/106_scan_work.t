@@ -51,6 +51,15 @@ lists([qw(top/d/ top/e)],  qw(ls -l top/));
 lists(\@keys,              qw(scan -o raw top/d/));
 lists([ $keys[40] ],       qw(scan -o raw --where n=40 top/d/));
 
+# Many small candidates behind the large ones make the lookup long, and so allow a long page.
+must($node, 'mput', { input => join '', map { qq(top/d/small$_\t{"n":-1,"text":""}\n) } 1 .. 1000 });
+must($node, qw(index create top/d/ n));
+flush();
+is(must($node, qw(scan --where), 'n < 100 and text is null', 'top/d/'), '', 'no row lacks its text');
+cmp_ok(counters_of($node, 1)->{index_scans}, '>=', $COUNT * $MIB / 16,
+    'pages from an index end at the limit too');
+must($node, qw(del --prefix top/d/small));
+
 must($node, qw(snapshot create before top/));
 must($node, 'del', $_) for @keys[ 0, 7, -1 ];
 flush();

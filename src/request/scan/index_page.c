@@ -199,6 +199,8 @@ static struct scan_page_entry entry_of(struct span key, const struct record *rec
 static int feed(struct index_page *page, const struct index_lookup *lookup, struct err *err)
 {
     bool must_finish = index_match_reduces(lookup->match) && fits_page(lookup); /* I1 */
+    const struct store *store = page->request->host->store;
+    uint64_t verified_end = store_verified_bytes(store) + PAGE_VERIFIED_MAX;
     for (size_t i = 0; i < lookup->count; i++) {
         const struct index_candidate *candidate =
             &lookup->candidates[page->asked->reverse ? lookup->count - 1 - i : i];
@@ -206,6 +208,9 @@ static int feed(struct index_page *page, const struct index_lookup *lookup, stru
         if (i > 0 && !must_finish &&
             (i * STEPS_PER_RECORD < lookup->steps ? !query_page_has_room(page->query)
                                                   : query_page_is_full(page->query))) {
+            return 1;
+        }
+        if (!must_finish && store_verified_bytes(store) >= verified_end) {
             return 1;
         }
         int status = index_lookup_read(lookup, candidate, &record, err);

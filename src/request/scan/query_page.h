@@ -10,6 +10,9 @@
 #include "request/request_private.h"
 #include "wire/scan_page.h"
 
+/* Any page, with a query or without, ends once it has added this much to store_verified_bytes. */
+enum { PAGE_VERIFIED_MAX = 16 << 20 };
+
 struct query_page;
 
 /* Begins a page that appends its entries to `payload`. `cursor_count` is the number of cursors that

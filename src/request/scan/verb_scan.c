@@ -20,7 +20,7 @@
  * (count_page.h). Else the page is a usual one: the asker counts for himself.
  *
  * A record has one checksum for its key and its value, so even a page of metadata reads the values.
- * A page therefore ends after VERIFIED_BYTES_MAX. The merge also depends on the first key of every
+ * A page therefore ends after PAGE_VERIFIED_MAX. The merge also depends on the first key of every
  * part, because a damaged key could sort behind the page. If verifying those takes more than that
  * limit, it is spread over several turns, and the store remembers them for the following pages.
  *
@@ -63,7 +63,6 @@
 enum { PAGE_BYTES_FIRST = 4000 }; /* it grows */
 enum { PAGE_ABSENT_MAX = 8192 };  /* keys that a page of the past passes over */
 enum { PAGE_SKIPS_MAX = 16384 };  /* a folded page ends after moving cursors this often */
-enum { VERIFIED_BYTES_MAX = 16 << 20 };
 
 enum part_state { PART_NEW, PART_READING, PART_READABLE, PART_FORWARDED, PART_FETCHED };
 
@@ -633,7 +632,7 @@ static uint64_t verified_bytes(const struct request *request)
 
 static void renew_verify_limit(struct request *request)
 {
-    request->scan->verified_end = verified_bytes(request) + VERIFIED_BYTES_MAX;
+    request->scan->verified_end = verified_bytes(request) + PAGE_VERIFIED_MAX;
 }
 
 static bool has_verified_enough(const struct request *request)

@@ -131,6 +131,9 @@ static int get_verified(const struct lookup *lookup, const struct history_positi
     rc = out->entry.flags & ENTRY_PURGED
              ? refuse_purged(lookup->key, err)
              : store_judge_size(lookup->seeker->replica->store, out->item.value.size, err);
+    if (rc == 0 && out->item.is_flushed) {
+        lookup->seeker->replica->store->verified_bytes += out->item.value.size;
+    }
     return rc != 0 ? rc : store_state_verify_item(lookup->seeker, &out->item, err);
 }
 
@@ -182,6 +185,7 @@ static int rebuild(const struct lookup *lookup, struct history_found *found, str
         history_patch_apply(patches[--count], value, size);
     }
     found->entry.old.value = span_of(value, size);
+    store->verified_bytes += size;
     return record_content_checksum(lookup->key, found->entry.old.value) ==
                    found->entry.value_checksum
                ? 0
