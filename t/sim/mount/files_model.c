@@ -28,6 +28,8 @@
 #include <string.h>
 #include <sys/file.h>
 
+#include "base/check.h"
+
 /* A file as one host sees it. */
 struct place {
     struct model *model;
@@ -45,6 +47,7 @@ static int text_size(const struct text *text)
 
 static void text_resize(struct text *text, int size)
 {
+    CHECK(size <= FILES_LETTERS_MAX);
     for (int i = text_size(text); i < size; i++) {
         text->letters[i] = '.';
     }
@@ -652,6 +655,7 @@ static bool has_room(struct place at, const struct files_step *step)
         FOR_OPEN(at)
         {
             fits &= text_size(&each->text) + text_size(&each->foreign) < room;
+            fits &= step->offset + text_size(&each->foreign) < room;
         }
     }
     return fits;
