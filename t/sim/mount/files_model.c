@@ -14,8 +14,8 @@
  *       descriptor up to date, but never loads another file that took the name. Readers that
  *       share a kernel inode with a writer or a lock holder may be brought up to date with it.
  *   F5  Attributes and names do not wait for unstored data. Appends are stored soon.
- *   F6  A host that has lost a conflict over its own new file may refuse a read-only fsync, until it
- *       rewrites the file (mount-outages.md, "Files that have lost bytes").
+ *   F6  A host that has lost a conflict over its own new file may refuse a read-only fsync or a
+ *       rename, until it rewrites the file (mount-outages.md, "Files that have lost bytes").
  *
  * An inode with a lock stays its file, also if a draft of it continues under the name.
  *
@@ -996,6 +996,10 @@ static bool call_by_name(struct model *model, const struct files_step *step, int
     case FILES_RENAME:
         if (find_draft(at, step->descriptor / 2)) {
             finish_draft(at, find_draft(at, step->descriptor / 2));
+        }
+        if (choice > 0 && (model->damaged_files & bit_of(at))) {
+            out->error = EIO; /* F6 */
+            return true;
         }
         return call_rename(at, step->new_name);
     case FILES_UNLINK:

@@ -184,7 +184,8 @@ static void on_returned(struct vfs_process *process, int result)
     uint64_t took_us = run_now_us(run) - process->began_us;
     run_count_call(run, result);
     /* The model of open files knows when this is allowed (F6). */
-    bool is_modeled = run->checks_files && result == -EIO && strcmp(process->call, "fsync") == 0;
+    bool is_modeled = run->checks_files && result == -EIO &&
+                      (strcmp(process->call, "fsync") == 0 || strcmp(process->call, "rename") == 0);
     /* A host that gives a database up to another gets EIO. */
     if (run->is_calm && run_is_outage(result) && run->sole_workload != RUN_WAL && !is_modeled) {
         run_fail(run, "failure without a fault: %s of pid %d returned %s after %lu ms",
