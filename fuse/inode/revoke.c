@@ -9,7 +9,11 @@
  * R4  The kernel stores a lookup's timeout when the caller runs again, without a lock, which undoes
  *     an expiry in between. So an expiry counts only if it is sent SETTLE_US after that reply.
  * R5  Whether a name is awaited (knode.c, N3) is decided at each check, because its file may be
- *     opened or closed meanwhile. */
+ *     opened or closed meanwhile.
+ * R6  Before Linux 6.13, an evicted inode takes its invalidation along, and an earlier reply can
+ *     create it again with the old attributes. Such a reply shows as a lookup that FORGET leaves,
+ *     so the invalidation is then repeated as in R1. Nothing waits for that, because the recall is
+ *     already acknowledged: the old attributes can show until the next repetition. */
 #include "revoke.h"
 
 #include <errno.h>
@@ -26,7 +30,7 @@ enum { REPEAT_US = 500, RECHECK_US = 2000, SETTLE_US = 100 * 1000, DEFER_US = 20
 struct revocation {
     struct list link;
     struct mount *mount;
-    enum { REVOKE_ATTRIBUTES, REVOKE_NAME, REVOKE_WAITER } kind;
+    enum { REVOKE_ATTRIBUTES, REVOKE_EVICTED, REVOKE_NAME, REVOKE_WAITER } kind;
     uint64_t until_us; /* it is complete then at the latest */
     uint64_t number;   /* the knode; 0 for a name without one */
 
@@ -74,6 +78,18 @@ void revoke_attributes(struct mount *mount, const struct inode *inode)
             mount_tick_at(mount, clock_now_us() + REPEAT_US);
         }
         knode->attributes_until_us = 0;
+    }
+}
+
+void revoke_after_forget(struct mount *mount, uint64_t number)
+{
+    const struct knode *knode = knode_find(mount, number);
+    if (knode != NULL && list_is_empty(&knode->descriptions) && !try_attributes(mount, number)) {
+        struct revocation repeated = { .kind = REVOKE_EVICTED,
+                                       .number = number,
+                                       .until_us = clock_now_us() + REVOKE_LATE_US };
+        enqueue(mount, &repeated, "");
+        mount_tick_at(mount, clock_now_us() + REPEAT_US);
     }
 }
 
@@ -179,7 +195,7 @@ void revoke_other_names(struct mount *mount, const struct knode *knode, uint64_t
 
 static bool holds_up_waiters(const struct revocation *revocation, uint64_t now_us)
 {
-    if (now_us >= revocation->until_us) { /* R2 */
+    if (now_us >= revocation->until_us || revocation->kind == REVOKE_EVICTED) { /* R2, R6 */
         return false;
     }
     if (revocation->kind == REVOKE_ATTRIBUTES || revocation->number == 0) {
@@ -222,7 +238,7 @@ bool revoke_await(struct mount *mount, void (*done)(void *arg, uint64_t ticket),
 static bool advance(struct revocation *revocation, uint64_t now_us)
 {
     struct mount *mount = revocation->mount;
-    if (revocation->kind == REVOKE_ATTRIBUTES) {
+    if (revocation->kind == REVOKE_ATTRIBUTES || revocation->kind == REVOKE_EVICTED) {
         mount_tick_at(mount, now_us + REPEAT_US);
         return now_us >= revocation->until_us || try_attributes(mount, revocation->number);
     }

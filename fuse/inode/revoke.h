@@ -13,6 +13,8 @@ struct mount;
 enum { REVOKE_LATE_US = 2000 * 1000 };
 
 void revoke_attributes(struct mount *mount, const struct inode *inode);
+/* Call it when a FORGET for this knode has been counted (R6). */
+void revoke_after_forget(struct mount *mount, uint64_t number);
 /* Expires the names that the kernel has for the inode (N6). `is_own`: a write of this mount is the
  * cause. It may remove the name anyway, so the expiry is deferred. */
 void revoke_names(struct mount *mount, const struct inode *inode, bool is_own);

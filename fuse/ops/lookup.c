@@ -411,6 +411,7 @@ void ops_forget_multi(fuse_req_t request, size_t count, struct fuse_forget_data 
         struct knode *knode = knode_find(mount_of(request), forgets[i].ino);
         if (knode != NULL) {
             knode_forget(mount_of(request), knode, forgets[i].nlookup);
+            revoke_after_forget(mount_of(request), forgets[i].ino);
         }
     }
     fuse_reply_none(request);
