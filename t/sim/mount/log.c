@@ -8,7 +8,11 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/hlc.h"
+#include "client/core_private.h"
+#include "sim/mount/machine_rescue.h"
 #include "sim/mount/run.h"
+#include "store/session.h"
 
 enum { LINE_BYTES = 8, LINES_MAX = 3000, ROTATIONS_MAX = 5, LINES_PER_OPEN_MAX = 3, POLLS = 3 };
 
@@ -21,7 +25,13 @@ struct log_state {
     struct line lines[LINES_MAX];
     uint32_t line_count;
     uint32_t rotations_begun, rotations_ended, rotations_max;
+    struct run *run;
+    uint64_t prepared_time; /* the cluster's, before any fault */
+    /* When each host last saved the log because the nodes had forgotten a write; 0: never. */
+    uint64_t forgotten_us[RUN_MACHINES_MAX];
 };
+
+static struct log_state *the_log; /* for on_rescue */
 
 /* The last byte tells lines apart too, because the mount places it in the kernel's pages. */
 static void format_line(uint32_t number, uint8_t *out)
@@ -37,10 +47,28 @@ static bool has_succeeded(struct log_state *log, struct actor *actor, int result
            actor_expect(actor, result, "appending to the log");
 }
 
+/* A run is so short that the nodes forget a write's outcome only if a clock jumps ahead. */
+static void on_rescue(const struct machine *machine, const struct machine_saved *saved)
+{
+    struct log_state *log = the_log;
+    if (strcmp(saved->reason, "unknown-outcome") == 0 && strcmp(saved->path, "logs/log") == 0 &&
+        machine->caller.core->time >= log->prepared_time + hlc_from_us(SESSION_KEEP_US)) {
+        log->forgotten_us[machine - log->run->machines] = run_now_us(log->run);
+    }
+}
+
+/* Lines whose outcome is forgotten cannot be appended again, so their writers get ESTALE. */
+static bool has_appended(struct log_state *log, struct actor *actor, uint64_t opened_us, int result)
+{
+    bool is_forgotten = log->forgotten_us[actor->machine - log->run->machines] >= opened_us;
+    return !(result == -ESTALE && is_forgotten) && has_succeeded(log, actor, result);
+}
+
 static void append_lines(struct log_state *log, struct actor *actor)
 {
     struct vfs_file *file;
     uint32_t written[LINES_PER_OPEN_MAX], count = 0, rotations = log->rotations_ended;
+    uint64_t opened_us = run_now_us(actor->run);
     int result = vfs_open(&actor->process, "/logs/log", O_WRONLY | O_CREAT | O_APPEND, &file);
     if (!has_succeeded(log, actor, result)) {
         return;
@@ -53,14 +81,14 @@ static void append_lines(struct log_state *log, struct actor *actor)
         log->lines[number].rotations = rotations;
         format_line(number, bytes);
         LOG_DEBUG(&actor->run->world->logger, "pid=%d appends line %u", actor->process.pid, number);
-        is_well = has_succeeded(log, actor, vfs_write(file, bytes, sizeof bytes));
+        is_well = has_appended(log, actor, opened_us, vfs_write(file, bytes, sizeof bytes));
         if (is_well && random_one_in(&actor->random, 4)) {
-            is_well = has_succeeded(log, actor, vfs_fsync(file));
+            is_well = has_appended(log, actor, opened_us, vfs_fsync(file));
             log->lines[number].acknowledged_us = is_well ? run_now_us(actor->run) : 0;
         }
         actor_pause(actor);
     }
-    is_well = has_succeeded(log, actor, vfs_close(file)) && is_well;
+    is_well = has_appended(log, actor, opened_us, vfs_close(file)) && is_well;
     for (uint32_t i = 0; i < count && is_well; i++) {
         struct line *line = &log->lines[written[i]];
         line->acknowledged_us =
@@ -168,6 +196,10 @@ static void *log_prepare(struct actor *actor)
     struct log_state *log = MEM_NEW(struct log_state);
     log->rotations_max = random_one_in(&actor->run->shape, 2) ? ROTATIONS_MAX : 0;
     actor_expect(actor, vfs_mkdir(&actor->process, "/logs"), "mkdir");
+    log->run = actor->run;
+    log->prepared_time = actor->machine->caller.core->time;
+    the_log = log;
+    machine_on_rescue = on_rescue;
     return log;
 }
 
