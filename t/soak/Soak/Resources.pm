@@ -26,9 +26,15 @@ my %CEILING = (memory => 400, resident => 400, descriptors => 500, disk => 1200,
 sub new { return bless { site => $_[1], series => {} }, $_[0] }
 
 # The clean pages of a mapped store are left out, because the kernel can drop them.
-sub memory_of      { return sum0(read_bytes("/proc/$_[0]/status") =~ /^(?:RssAnon|VmSwap):\s*(\d+)/mg) / 1024 }
-sub descriptors_of { return scalar(() = glob "/proc/$_[0]/fd/*") }
-sub disk_of        { return ((run_command([ 'du', '-sk', @_ ]))[1] =~ /^(\d+)/)[0] / 1024 }
+sub memory_of { return sum0(read_bytes("/proc/$_[0]/status") =~ /^(?:RssAnon|VmSwap):\s*(\d+)/mg) / 1024 }
+sub disk_of   { return ((run_command([ 'du', '-sk', @_ ]))[1] =~ /^(\d+)/)[0] / 1024 }
+
+# PostgreSQL keeps the files of its own tables open once it has read them. After a restart its
+# buffers are empty, so a backend has about 30 more of those.
+sub descriptors_of {
+    my ($pid) = @_;
+    return scalar grep { (readlink($_) // '') !~ m{/data/(?:base/\d+|global)/\d} } glob "/proc/$pid/fd/*";
+}
 
 sub sample {
     my ($self) = @_;
