@@ -74,7 +74,7 @@ subtest 'a purge finishes when the last snapshot goes' => sub {
     ok(cairn(qw(get --at second), "late/$_") eq $secrets{$_}, "the $_ one stays whole for the other") for keys %secrets;
     cairn(qw(snapshot remove second));
     for my $name (keys %secrets) {
-        ok(wait_until('the sweep', sub { $old->($name) =~ /ERR_PURGED/ }), "then the $name one is erased");
+        ok(eval { wait_until('the sweep', sub { $old->($name) =~ /ERR_PURGED/ }) }, "then the $name one is erased") or last;
     }
     is($old->('other'), 'kept', 'and no other key');
 };
