@@ -57,4 +57,21 @@ $cluster->wait_back;
 wait_until('n1 to answer', sub { is_served(1, 'root') });
 ok(!is_served(1, 'alice'), 'the recovered cluster has the revocation');
 like(must('status'), qr/ 5 replicas each$/m, 'and the number of replicas');
+
+# Above, n1 may have stored the revocation in other files too. Here only `topology-heard` has it.
+$cluster->kill9($_) for 1, 2;
+$cluster = Cairn::Cluster->new(nodes => 1, start => 0, args => [ files('node'), qw(--partitions 8 --reserve-bytes 1MiB) ]);
+my ($data, $earlier) = ($cluster->folder(1), $cluster->folder . '/earlier');
+$cluster->start(1);
+must(qw(put key value));
+$cluster->stop(1);
+system('cp', '-a', $data, $earlier) == 0 or die "cannot copy $data";
+$cluster->start(1);
+must(qw(cert revoke), "$pki/alice.crt");
+$cluster->stop(1);
+rename "$data/topology-heard", "$earlier/topology-heard" or die "rename: $!";
+rename $data, "$data.later" and rename $earlier, $data or die "rename: $!";
+$cluster->start(1);
+wait_until('n1 to answer', sub { is_served(1, 'root') });
+ok(!is_served(1, 'alice'), 'a start reads the revocation from topology-heard');
 done_testing;
