@@ -429,4 +429,20 @@ subtest 'rights and options' => sub {
     like($there->ask("INSERT INTO u VALUES (95, 'ann', 0)"), qr/42501.*right to read all keys/s, 'so is a Cairn user who may read only some rows');
 };
 
+# These nodes do not refuse a commit that has overlooked an index.
+subtest "row_locks 'local' below feature level 15" => sub {
+    my $old = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16 --feature-level-max 14)]);
+    my $session = connect_to('there');
+    is($session->ask("CREATE SERVER older FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '@{[ $old->endpoints ]}', row_locks 'local', timeout '60s', commit_timeout '60s');"
+        . "CREATE FOREIGN TABLE older (id int OPTIONS (key '1'), email text) SERVER older OPTIONS (prefix 'older/', format 'json');"
+        . "BEGIN; INSERT INTO older VALUES (1, 'a'), (2, 'a')"), '', 'a transaction writes a value twice');
+    is(($old->cairn(qw(--timeout 60s index create --unique older/ email)))[0], 0, 'an index is created meanwhile');
+
+    # Like CREATE INDEX in another session, GRANT marks the cached list as outdated. The commit
+    # gives up reading it after 2 s, which a stalled node can cause.
+    my $began  = time;
+    my $answer = $session->ask('GRANT SELECT ON older TO PUBLIC; COMMIT');
+    ok($answer =~ /0A000.*needs row locks/ || time - $began >= 2, 'the commit reads the list again') or diag $answer;
+};
+
 done_testing;
