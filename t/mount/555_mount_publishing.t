@@ -79,14 +79,20 @@ ok(truncate($sparse, 4) && close $sparse, 'unless the program settles for anothe
 
 # The writes are accepted before the quota is exceeded.
 mkdir "$T/$_" or die "mkdir: $!" for 'q', map {"q/$_"} @kinds;
-make_file($_) for map { ("q/$_/f", "$_-lock") } @kinds;
+make_file($_) for 'q/first', map { ("q/$_/f", "$_-lock") } @kinds;
 write_bytes("$T/q/filler", 'x' x 30_000);
 my %files = map { $_ => opened("q/$_/f", O_WRONLY | O_TRUNC, 'new contents') } @kinds;
-my $lock  = opened('linked-lock', O_RDONLY);
-flock $lock, LOCK_EX or die "flock: $!";
+my $first = opened('q/first', O_WRONLY | O_TRUNC, 'new contents');
+my %locks = map { $_ => opened("$_-lock", O_RDONLY) } @kinds;
+flock $_, LOCK_EX or die "flock: $!" for values %locks;
 ($cluster->cairn(qw(quota set q/ --bytes 20000)))[0] == 0 or die 'no quota';
 my $probes = 0;
 wait_until('the nodes to refuse', sub { ($cluster->cairn('put', 'q/probe' . $probes++, 'x'))[0] != 0 });
+
+is(error_of(sub { close $first }), $EDQUOT, 'a closed file waits for room');
+unlink "$H/single-lock" or die "unlink: $!";
+ok(eval { wait_until('the save', sub { $here->log_text =~ m{changes saved path=q/first} }) },
+    'the removal of a lock file ends that wait');
 
 for my $kind (@kinds) {
     is(error_of(sub { close $files{$kind} }), $EDQUOT, "$kind: the close of a rewrite fails");
@@ -96,9 +102,9 @@ for my $kind (@kinds) {
 }
 
 unlink "$H/linked-lock" or die "unlink: $!";
-ok(eval { wait_until('the saves', sub { 2 == (() = $here->log_text =~ /changes saved path=q/g) }) },
+ok(eval { wait_until('the saves', sub { 3 == (() = $here->log_text =~ /changes saved path=q/g) }) },
     'the removal of a lock file with hard links ends the wait for room');
-close $lock;
+close $_ for values %locks;
 ($cluster->cairn(qw(quota remove q/)))[0] == 0 or die 'the quota stays';
 
 for my $kind (@kinds) {

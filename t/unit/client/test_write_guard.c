@@ -4,6 +4,7 @@
 #include "base/level.h"
 #include "client/files/ticket_cache.h"
 #include "client/write_guard.h"
+#include "client/write_outcome.h"
 #include "fake_cluster.h"
 
 enum { DEADLINE_US = 4711 };
@@ -367,6 +368,22 @@ static void a_link_gives_up_while_it_reads(void **state)
     give_up(fake, &guard, &call, CAIRN_TIMEOUT);
 }
 
+static void a_write_that_times_out_is_in_doubt_until_it_is_barred(void **state)
+{
+    struct fake *fake = begin(LEVEL_0_4, 1000);
+    struct guard guard = guard_of(WRITE_GO);
+    struct fake_call call;
+    fake->rule = drop_requests;
+    put(fake, "a", &guard, &call);
+    assert_int_equal(await(fake, &call), CAIRN_UNKNOWN_OUTCOME);
+    assert_false(write_doubts_have_ended(fake->core, 1));
+    fake->rule = lose_and_refuse;
+    fake_run(fake, &never, 8000); /* an unanswered doubt lasts 12 s */
+    assert_true(fake->frames[VERB_OUTCOME] > 0);
+    assert_true(write_doubts_have_ended(fake->core, 1));
+    fake_free(fake);
+}
+
 /* --- The window */
 
 static int stall_marked_keys(struct fake *fake, struct span key)
@@ -457,6 +474,7 @@ int main(void)
         cmocka_unit_test(a_put_gives_up_in_flight),
         cmocka_unit_test(a_transaction_gives_up_in_flight_and_while_it_is_staged),
         cmocka_unit_test(a_link_gives_up_while_it_reads),
+        cmocka_unit_test(a_write_that_times_out_is_in_doubt_until_it_is_barred),
         cmocka_unit_test(a_stuck_write_stays_in_its_session_and_blocks_no_other),
         cmocka_unit_test(a_window_of_stuck_writes_stays_closed),
         cmocka_unit_test(refused_writes_leave_the_window_to_others),
