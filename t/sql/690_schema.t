@@ -106,6 +106,7 @@ CREATE DOMAIN d AS int CHECK (VALUE > 0); @ ALTER v TYPE d
 UPDATE t SET v = 0; @ ALTER v SET NOT NULL
 @ ADD c int DEFAULT 7; @ ALTER c SET NOT NULL
 @ ADD CHECK (v > 0)
+@ ADD CHECK (1 > 2) -- 23514
 SET constraint_exclusion = on; @ ADD CHECK (v > 10) -- 23514
 @ ADD c int DEFAULT 0 CHECK (c > 0) -- 23514
 @ ADD c timestamptz DEFAULT '2026-01-01Z'; SET datestyle = SQL; SET timezone = 'Asia/Kolkata'; @ ADD CHECK (c < '2025-12-31 23:00Z') -- 23514
