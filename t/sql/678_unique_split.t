@@ -79,8 +79,8 @@ subtest 'two rows exchange their values' => sub {
 };
 
 subtest 'all parts succeed' => sub {
-    unlike($writer->ask("BEGIN; DELETE FROM t WHERE id = 9; INSERT INTO t VALUES (2, 'y'), (8, 'h'); @{[ filler('c') ]}; COMMIT"),
-        qr/ERROR/, 'COMMIT');
+    $writer->send("BEGIN; DELETE FROM t WHERE id = 9; INSERT INTO t VALUES (2, 'y'), (8, 'h'); @{[ filler('c') ]}; COMMIT");
+    unlike(eval { $writer->receive } // "ERROR: $@", qr/ERROR/, "the commit's own locks stop no part");
     is(rows(), '1z 2y 7new 8h', 'the rows');
     is($pg->value("SELECT count(*) FROM kv WHERE key LIKE 't/5c%'"), 41, 'and the other keys');
 };
