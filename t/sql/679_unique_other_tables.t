@@ -29,9 +29,8 @@ sub put { return "INSERT INTO raw VALUES ('$_[0]', '$_[1]')" }
 
 sub other_waits {
     $other->send($_[0]);
-    wait_until('the lock wait', sub {
-        $pg->value("SELECT wait_event_type FROM pg_stat_activity WHERE pid = $other_pid") eq 'Lock';
-    });
+    my $waits = sub { $pg->value("SELECT wait_event_type FROM pg_stat_activity WHERE pid = $other_pid") eq 'Lock' };
+    ok(eval { wait_until('the lock wait', $waits) }, "$_[0] waits") or diag $@;
     return;
 }
 
