@@ -145,7 +145,7 @@ sub run_quietly {
     my @lines = <$pipe>;
     close $pipe;
     delete $below{$pid};
-    return ($? >> 8, @lines);
+    return ($? & 127 ? 128 + ($? & 127) : $? >> 8, @lines);
 }
 
 # A tree in which make finds everything as it left it, times included, so that it rebuilds only what a patch touches. (Objects are
