@@ -81,8 +81,8 @@ struct scan_source {
     struct store_cursor *cursor;
     struct number_cursor *numbers; /* instead of a cursor */
     struct store_replica *replica; /* a cursor's */
-    bool keys_only;         /* a cursor: record is not filled in */
-    const uint32_t *groups; /* a page's partitions */
+    bool keys_only;                /* a cursor: record is not filled in */
+    const uint32_t *groups;        /* a page's partitions */
     size_t group_count;
     Cairn__V1__ScanResponse *response;
     struct span page, rest; /* all of it, and what is behind the head */
@@ -872,6 +872,7 @@ static void make_entry(const struct scan_source *source, uint8_t wanted, bool kn
     }
     const struct record *record = &source->record;
     entry->flags = wanted;
+    entry->attributes.mask = 0;
     entry->key = source->key;
     entry->version = record->version;
     entry->time = record->time;
