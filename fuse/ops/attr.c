@@ -296,6 +296,8 @@ static void getattr_refreshed(struct op *op, int error)
     }
     if (inode->is_directory) {
         directory_found(self);
+    } else if (self->description == NULL && file_is_kept_behind(inode)) {
+        op_poll(op, getattr_refreshed);
     } else if (data != NULL && !data_is_ready(data) && has_readers(self, data)) {
         op_data(op, data, DATA_REFRESH, getattr_reply);
     } else {

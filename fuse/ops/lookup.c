@@ -325,6 +325,10 @@ static void load(struct lookup *self, struct inode *inode)
     if (inode->data != NULL) {
         data_note_version(inode->data);
     }
+    if (file_is_kept_behind(inode)) {
+        op_poll(op, lookup_again);
+        return;
+    }
     if (!needs_value(self, inode)) {
         choose(self, inode);
         return;

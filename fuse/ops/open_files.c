@@ -161,6 +161,12 @@ void file_keep(struct op *op, struct file_keep *keep, struct inode *inode, op_st
     op_data_then(op, keep->data, DATA_LOAD, kept, keep, step);
 }
 
+bool file_is_kept_behind(const struct inode *inode)
+{
+    const struct data *data = inode->data;
+    return data != NULL && data->is_kept && data->base_version < inode->meta.version;
+}
+
 void file_keep_end(struct file_keep *keep)
 {
     struct data *data = keep->data;

@@ -43,6 +43,9 @@ struct file_keep {
 /* Before a file loses its last name: if it is open, loads its contents. Its commits then wait
  * for file_keep_end or file_removed. `inode` may be NULL. */
 void file_keep(struct op *op, struct file_keep *keep, struct inode *inode, op_step step);
+/* Whether another client has changed the file since it was kept. The kept bytes cannot be refreshed,
+ * so a call by name must wait for the outcome of the removal. */
+bool file_is_kept_behind(const struct inode *inode);
 /* The file still has a name: its commits go on. Harmless if nothing is kept. */
 void file_keep_end(struct file_keep *keep);
 /* The file with this record is gone. Detaches its inode, which may be NULL, and deletes its
