@@ -4,8 +4,8 @@
  * Invariants
  * S1  A part's pieces are numbered in the order sent, and its items in the order added. So "item n
  *     of group g" in a response identifies one item.
- * S2  At most UNSENT_BYTES plus two items are buffered, and at most FLYING_BYTES plus two pieces are
- *     in flight.
+ * S2  At most UNSENT_BYTES plus two items are buffered, and at most FLYING_BYTES plus BURST_PIECES
+ *     pieces are in flight.
  * S3  The put and the delete that move a large value within a partition are in one piece. */
 #include "client/txn/stage.h"
 
@@ -16,8 +16,10 @@ enum {
     UNSENT_BYTES = 16 << 20,
     FLYING_BYTES = 8 << 20,
     FLYING_MAX = 32,
-    PLACES = FLYING_MAX + 1, /* stage_add starts below FLYING_MAX and sends at most two pieces */
-    PIECES_MAX = 1024,       /* per part; the nodes accept no more */
+    /* After stage_status has found room, two items may be added, and each sends up to two pieces. */
+    BURST_PIECES = 4,
+    PLACES = FLYING_MAX - 1 + BURST_PIECES,
+    PIECES_MAX = 1024, /* per part; the nodes accept no more */
     /* Per part, with few partitions. A node applies a part in one step of about 1.5 µs per item. A
      * step that far exceeds the election timeout makes one primary after another lose its role. */
     FEW_ITEMS_MAX = 400 * 1000,
@@ -194,7 +196,7 @@ static int cut(struct stage *stage, struct part *part)
     stage->flying_count++;
     stage->flying_bytes += flying->size;
     CHECK(stage->flying_bytes <=
-          FLYING_BYTES + 2ull * (LIMIT_PART_BYTES + LIMIT_VALUE_BYTES)); /* S2 */
+          FLYING_BYTES + (uint64_t)BURST_PIECES * (LIMIT_PART_BYTES + LIMIT_VALUE_BYTES)); /* S2 */
     stage->unsent_bytes -= part->items.size;
     part->pieces++;
     part->sent_us = core->now_us;
@@ -269,7 +271,7 @@ static int add(struct stage *stage, const struct batch_item *item)
 
 int stage_add(struct stage *stage, const struct batch_item *item)
 {
-    CHECK(stage_status(stage) == 0);
+    CHECK(stage->status == 0 && stage->parts != NULL);
     int status = add(stage, item);
     stage->status = status < 0 ? status : 0;
     return status;

@@ -31,9 +31,9 @@ void stage_free(struct stage *stage);
 /* Returns 0 if items may be added, CORE_LOAD_WAITS if the caller must wait for `moved`, or a
  * permanent error. */
 int stage_status(const struct stage *stage);
-/* Copies an item into the stage. Call it only after stage_status has returned 0. No key may be
- * written twice. Returns 1 if a piece is ready for core_step to send, 0 if not, or ERR_LIMIT or
- * ERR_NO_MEMORY. */
+/* Copies an item into the stage. After stage_status has returned 0, up to two items may be added,
+ * such as the notes of one move. No key may be written twice. Returns 1 if a piece is ready for
+ * core_step to send, 0 if not, or ERR_LIMIT or ERR_NO_MEMORY. */
 int stage_add(struct stage *stage, const struct batch_item *item);
 /* Sends the remaining items. Returns 0 once the nodes have all of them, or CORE_LOAD_WAITS if it
  * must be called again after `moved`. Returns ERR_ABORTED if staging took so long that the nodes

@@ -384,6 +384,34 @@ static void a_write_that_times_out_is_in_doubt_until_it_is_barred(void **state)
     fake_free(fake);
 }
 
+static void ignore_room(void *arg)
+{
+}
+
+/* A move has two items. With every item in its own piece, and with or without a put before the
+ * moves, the last free place goes to a first item in one of the rounds. */
+static void a_load_waits_only_between_moves(void **state)
+{
+    for (int puts = 0; puts < 2; puts++) {
+        struct fake *fake = begin_silent();
+        struct cairn_request write = fake_request(CAIRN_PUT, "a", "v");
+        struct cairn_move move = { .id = 1, .from = "a", .from_size = 1, .to = "b", .to_size = 1 };
+        struct core_txn *txn;
+        char id[CAIRN_TXN_ID_BYTES];
+        fake->core->piece_bytes = 1;
+        assert_int_equal(core_load_open(fake->core, ignore_room, NULL, fake->now_us, &txn), 0);
+        fake_run(fake, &never, 100);
+        int status = puts ? core_load_add(txn, &write, NULL, fake->now_us) : 0;
+        for (; status == 0; move.id++) {
+            status = core_load_move(txn, &move);
+        }
+        assert_int_equal(status, CORE_LOAD_WAITS);
+        assert_true(move.id > 10);
+        core_txn_abandon(fake->core, txn, id);
+        fake_free(fake);
+    }
+}
+
 /* --- The window */
 
 static int stall_marked_keys(struct fake *fake, struct span key)
@@ -475,6 +503,7 @@ int main(void)
         cmocka_unit_test(a_transaction_gives_up_in_flight_and_while_it_is_staged),
         cmocka_unit_test(a_link_gives_up_while_it_reads),
         cmocka_unit_test(a_write_that_times_out_is_in_doubt_until_it_is_barred),
+        cmocka_unit_test(a_load_waits_only_between_moves),
         cmocka_unit_test(a_stuck_write_stays_in_its_session_and_blocks_no_other),
         cmocka_unit_test(a_window_of_stuck_writes_stays_closed),
         cmocka_unit_test(refused_writes_leave_the_window_to_others),
