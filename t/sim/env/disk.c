@@ -126,6 +126,7 @@ void disk_power_loss(struct disk *disk, bool torn)
         disk_operation_fini(disk, &disk->journal[i]);
     }
     disk->journal_count = 0;
+    size_t former_count = disk->now.count;
     names_fini(disk, &disk->now);
     for (size_t i = 0; i < disk->durable.count;) {
         if (names_is_reachable(&disk->durable, disk->durable.items[i].path)) {
@@ -143,6 +144,12 @@ void disk_power_loss(struct disk *disk, bool torn)
         names_put(disk, &disk->now, name->path, name->inode);
     }
     disk->last_inode = NULL;
+    /* A real file system cannot bring back a file whose inode it has used again. This one can, so
+     * files that return must not take its last inodes. */
+    enum { LAST_INODES = 64 };
+    if (disk->now.count > former_count && disk_free_inodes(disk) < LAST_INODES) {
+        disk->faults.inodes += (uint32_t)(disk->now.count - former_count);
+    }
 }
 
 /* --- Room */
