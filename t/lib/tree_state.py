@@ -16,10 +16,15 @@ def contents(path: bytes, found: os.stat_result) -> object:
     return found.st_rdev
 
 
+def fail(error: OSError) -> None:
+    """Without this, os.walk takes a directory that it cannot list for an empty one."""
+    raise error
+
+
 def main() -> None:
     os.chdir(sys.argv[1])
     paths = [b"."]
-    for parent, directories, files in os.walk(b"."):
+    for parent, directories, files in os.walk(b".", onerror=fail):
         paths += [os.path.join(parent, name) for name in directories + files]
     first_links: dict[int, bytes] = {}
     for path in sorted(paths):
