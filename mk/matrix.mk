@@ -40,7 +40,8 @@ ARM64_BUILD    = $(BUILD)/arm64
 ARM64_SYSROOT ?= $(abspath $(ARM64_BUILD))/sysroot
 ARM64_CC      ?= aarch64-linux-gnu-gcc
 # The loader is named here, because with qemu's -L a program that opens "/" would get the sysroot.
-ARM64_RUN     ?= qemu-aarch64 $(ARM64_SYSROOT)/lib/ld-linux-aarch64.so.1 --library-path \
+ARM64_RUN     ?= qemu-aarch64 -E GCONV_PATH=$(ARM64_SYSROOT)/usr/lib/aarch64-linux-gnu/gconv \
+                 $(ARM64_SYSROOT)/lib/ld-linux-aarch64.so.1 --library-path \
                  $(ARM64_SYSROOT)/lib/aarch64-linux-gnu:$(ARM64_SYSROOT)/usr/lib/aarch64-linux-gnu
 # Scripts that run the arm64 programs of the same names, so that binfmt_misc is not needed.
 ARM64_SCRIPTS  = $(addprefix $(ARM64_BUILD)/emulated/,bin/cairnd bin/cairn t/sim)
