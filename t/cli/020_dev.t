@@ -6,7 +6,7 @@ use strict;
 use warnings;
 use lib 't/lib';
 use Test::More;
-use Cairn::Cluster qw(run_command free_ports bin);
+use Cairn::Cluster qw(run_command free_ports bin wait_until);
 use Cairn::Timing qw(timing_ok);
 use File::Temp qw(tempdir);
 
@@ -69,8 +69,8 @@ is($exit, 3, 'killing it again: there is none');
 is($exit, 0, 'it starts again');
 is((dev('kill', '2'))[0] . (dev('start', '2'))[0], '00', 'at once, each time') for 1 .. 5;
 ($exit) = dev('pause', 'n3');
-($exit, $out) = dev('status');
-like($out, qr/n3 .* paused/, 'a paused node is seen as such');
+ok(wait_until('the signal to arrive', sub { (dev('status'))[1] =~ /n3 .* paused/ }),
+    'a paused node is seen as such');
 ($exit) = dev('resume', 'n3');
 ($exit, $out) = dev('status');
 unlike($out, qr/paused|stopped/, 'all run');
