@@ -60,6 +60,7 @@ struct stage {
     struct flying flying[PLACES];
     uint32_t flying_count;
     bool is_flushed;
+    bool had_room;             /* when the last item was added */
     const struct part *moving; /* the part of the last item, if that was the put of a move */
     int status;
 };
@@ -271,7 +272,9 @@ static int add(struct stage *stage, const struct batch_item *item)
 
 int stage_add(struct stage *stage, const struct batch_item *item)
 {
-    CHECK(stage->status == 0 && stage->parts != NULL);
+    bool has_room = stage_status(stage) == 0;
+    CHECK(has_room || (stage->had_room && stage->status == 0)); /* S2 */
+    stage->had_room = has_room;
     int status = add(stage, item);
     stage->status = status < 0 ? status : 0;
     return status;
