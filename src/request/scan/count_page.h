@@ -1,7 +1,7 @@
 /* Counting scans. A scan that names a key shape (wire/key_shape.h) gets the number of keys that
  * have this shape instead of the keys themselves. Only the other keys are returned.
  *
- * verb_scan.c calls count_page_make once for each page, with the replicas that it may read. The
+ * merged_page.c calls count_page_make once for each page, with the replicas that it may read. The
  * call does not wait. The caller owns the struct count_page and the page buffer; scratch memory
  * comes from the request and is freed with it. After an error, the counts are not valid. */
 #ifndef REQUEST_COUNT_PAGE_H

@@ -1,4 +1,4 @@
-/* Builds the page of a scan that has a query (query/README.md). verb_scan.c reads the records and
+/* Builds the page of a scan that has a query (query/README.md). merged_page.c reads the records and
  * passes each to query_page_add, until the page is full.
  *
  * A page is full after a fixed amount of work, however few records matched. So a scan holds up the
