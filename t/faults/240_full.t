@@ -192,6 +192,8 @@ SKIP: {
     my $stuck = Cairn::Cluster->new(standalone => 1, folder => "$room/stuck", args => [qw(--partitions 16 --flush-idle-ms 1h --reserve-bytes 4MiB)]);
     push @clusters, $stuck;
     ($keys) = fill($stuck, 'f', 10000, 6);
+    # A full disk makes the log delete a spare segment that is half written, which would give the flush room.
+    wait_until('both spare segments', sub { my @segments = glob "$room/stuck/n1/log/*.log"; @segments >= 3 });
     eat("$room/ballast", 300 << 20);
     ($exit, undef, $err) = $stuck->cairn('compact', { timeout => 30 });
     like("$exit $err", qr/^5 .*cannot compact n1: a flush found no space; free some on the disk first.*ERR_DISK_FULL/s, 'a compaction does not wait for such a flush');
