@@ -29,6 +29,12 @@ is((stat $fifo)[2] & 0777, 0644, 'which keeps its mode');
 like(($cluster->cairn(qw(user add bob --no-token --save), "$dir/bob"))[2], qr/writes no file/,
     "a --save without a token is reported");
 
+# The error goes through a pipe, to which the limit does not apply.
+my @limited = ('sh', '-c', 'prlimit --fsize=10 "$@" 2>&1 | cat', 'sh', bin('cairn'), '--endpoints', $cluster->endpoints);
+like((run_command([ @limited, qw(user token root --save), "$dir/root" ]))[1],
+    qr/cannot save the token.*File too large/, 'a limit on the size of files is reported');
+is(fails($cluster, qw(user list)), '', 'and the old token still works');
+
 $cluster->disk_delay(1, 3);
 my ($exit) = $cluster->cairn(qw(--timeout 1s user grant ann --read late/));
 $cluster->disk_delay(1, 0);

@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -334,10 +335,17 @@ static bool token_prepare_file(struct token *token)
         return false;
     }
     token->is_regular = S_ISREG(file.st_mode);
-    return !token->is_regular ||
-           (fchmod(token->fd, 0600) == 0 &&
-            (fallocate(token->fd, FALLOC_FL_KEEP_SIZE, 0, sizeof token->text) == 0 ||
-             (errno != ENOSPC && errno != EDQUOT)));
+    if (!token->is_regular) {
+        return true;
+    }
+    struct rlimit limit; /* it also forbids overwriting, which fallocate does not report */
+    if (getrlimit(RLIMIT_FSIZE, &limit) == 0 && limit.rlim_cur < sizeof token->text) {
+        errno = EFBIG;
+        return false;
+    }
+    return fchmod(token->fd, 0600) == 0 &&
+           (fallocate(token->fd, FALLOC_FL_KEEP_SIZE, 0, sizeof token->text) == 0 ||
+            (errno != ENOSPC && errno != EDQUOT));
 }
 
 /* Generates a token and opens the --save file. This must happen before the list is changed, because
