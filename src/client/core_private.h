@@ -300,6 +300,7 @@ struct flight {
     struct link *link;
     uint64_t id;
     uint16_t verb;
+    bool opens_snapshot;
     uint64_t end;      /* link->progress.sent after its bytes; 0: they have not left yet */
     uint64_t moved_us; /* when a slow upload of its bytes, or of those before, last moved */
     struct question *question; /* or operations */

@@ -314,6 +314,7 @@ static void exchange_send_one(struct core *core, struct link *link, struct opera
         return;
     }
     operation_hook(operation, flight, 0);
+    flight->opens_snapshot = operation->verb == CORE_SNAPSHOT && operation->value.size == 0;
     struct frame frame = { .type = FRAME_REQUEST,
                            .verb = flight->verb,
                            .request_id = flight->id,
@@ -983,6 +984,10 @@ int exchange_answered(struct core *core, struct flight *flight, const struct fra
         }
     } else if (flight->operations[0]) {
         status = exchange_read_one(core, flight, frame, outcomes);
+    } else if (flight->opens_snapshot && frame->status == 0 &&
+               read_snapshot(core, frame, outcomes) == 0) {
+        /* Each attempt gets its own id, and the caller will never see this one. */
+        core_snapshot_close(core, outcomes->version, core->now_us);
     }
     if (status) {
         return status;
