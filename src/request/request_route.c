@@ -12,6 +12,7 @@
 
 #include "base/check.h"
 #include "request/request_private.h"
+#include "request/snapshot/snapshot.h"
 
 enum {
     /* How long to wait for the node that holds a part of a read snapshot. A broken connection comes
@@ -314,6 +315,10 @@ void request_forward_answered(struct requests *requests, struct peer_link *link,
         hashtab_take(&requests->peers[link->slot]->forwards, frame->request_id);
     link->heard_us = env_now_us(requests->host.env);
     round_trip_end(&link->round_trip, frame->request_id, frame->status == 0, link->heard_us);
+    if (frame->verb == VERB_SNAPSHOT &&
+        (!forward || !forward->request || !forward->request->origin)) {
+        snapshots_release_unwanted(requests->snapshots, frame);
+    }
     if (!forward) {
         uint32_t *unconfirmed = &requests->peers[link->slot]->unconfirmed_handovers;
         *unconfirmed -= frame->verb == VERB_ROW_LOCK && *unconfirmed > 0;

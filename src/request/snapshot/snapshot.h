@@ -37,6 +37,7 @@
 #include "store/snapshot/store_snapshot.h"
 
 struct account;
+struct frame;
 struct replica;
 struct request;
 struct requests;
@@ -62,6 +63,8 @@ static inline uint32_t snapshot_reader(uint64_t id)
 struct snapshots *snapshots_new(struct requests *requests);
 void snapshots_expire(struct snapshots *snapshots, uint64_t now_us);
 void snapshots_free(struct snapshots *snapshots); /* NULL allowed */
+/* Releases the snapshot in the answer to a forwarded request. No client may get that answer. */
+void snapshots_release_unwanted(struct snapshots *snapshots, const struct frame *answer);
 
 /* Returns the node that holds this group's part of the snapshot, or else the coordinator, which
  * knows the holder. Returns 0 if the snapshot is lost. */

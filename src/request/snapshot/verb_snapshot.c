@@ -61,6 +61,7 @@ struct snapshot_round {
     uint64_t *holders;
     struct buf prepared, decided; /* ids of transactions */
     struct list readers;
+    uint32_t reader_count; /* as sent in KEEP; a request that expires later leaves `readers` */
 };
 
 /* --- Pin requests */
@@ -143,12 +144,17 @@ static void succeed(struct request *request)
     struct snapshots *snapshots = snapshots_of(request);
     struct snapshot_round *round = request->round;
     Cairn__V1__SnapshotResponse response = CAIRN__V1__SNAPSHOT_RESPONSE__INIT;
-    struct list *link;
-    for (uint64_t reader = 0; (link = list_take_first(&round->readers)); reader++) {
+    for (uint64_t reader = 0; reader < round->reader_count; reader++) {
+        struct list *link = list_take_first(&round->readers);
+        response.id = round->id | reader << SNAPSHOT_NODE_BITS;
+        if (!link) {
+            notify_all(request, CAIRN__V1__PIN_REQUEST__STEP__DROP, response.id);
+            continue;
+        }
         struct request *opener = container_of(link, struct snapshot_opening, link)->request;
         const char *text = NULL;
-        int refusal = request_judge_loading(opener, &text); /* all primaries have just answered */
-        response.id = round->id | reader << SNAPSHOT_NODE_BITS;
+        /* Loading can be judged now, because all primaries have just answered. */
+        int refusal = opener->origin ? request_judge_loading(opener, &text) : ERR_CANCELLED;
         if (refusal != 0) {
             notify_all(request, CAIRN__V1__PIN_REQUEST__STEP__DROP, response.id);
             request_fail(opener, refusal, text);
@@ -230,7 +236,7 @@ static void keep(struct request *request)
     Cairn__V1__PinRequest message = CAIRN__V1__PIN_REQUEST__INIT;
     message.step = CAIRN__V1__PIN_REQUEST__STEP__KEEP;
     message.id = round->id;
-    message.readers = take_readers(snapshots, round);
+    message.readers = round->reader_count = take_readers(snapshots, round);
     message.groups = request_try_alloc(request, group_count * sizeof *message.groups);
     message.nodes.data = request_try_alloc(request, group_count * sizeof(uint64_t));
     if (message.readers == 0 || !message.groups || !message.nodes.data) {
@@ -507,6 +513,21 @@ static void give_back(struct request *request, uint64_t id)
     response.id = id;
     notify_all(request, CAIRN__V1__PIN_REQUEST__STEP__DROP, id);
     request_answer(request, 0, 0, &response.base, NULL, 0);
+}
+
+void snapshots_release_unwanted(struct snapshots *snapshots, const struct frame *answer)
+{
+    struct request *request =
+        answer->status == 0 ? request_begin_own(snapshots->requests, &verb_round, ROUND_MS) : NULL;
+    if (!request) {
+        return;
+    }
+    const Cairn__V1__SnapshotResponse *response = message_unpack(
+        &cairn__v1__snapshot_response__descriptor, &request->allocator, answer->message);
+    if (response) {
+        notify_all(request, CAIRN__V1__PIN_REQUEST__STEP__DROP, response->id);
+    }
+    request_answer(request, 0, 0, NULL, NULL, 0);
 }
 
 static void snapshot_start(struct request *request, const struct frame *frame)
