@@ -73,6 +73,20 @@ static void lookup_again(struct op *op, int error)
 
 /* --- Choose */
 
+/* A truncating open that could not be refused shares its knode with the owner. Its writes then
+ * change the kernel's size, at which a later opener's appends and splices would begin or end. */
+static bool has_other_draft(const struct knode *knode, const struct data *data)
+{
+    LIST_FOR(link, &knode->descriptions)
+    {
+        const struct data *used = KNODE_DESCRIPTION(link)->data;
+        if (used != data && used->role == DATA_DRAFT) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* How well the knode suits a caller that sees `data`; 0: not at all. A retry may be a truncating
  * open, so it stays away from readers, unless it would lose a shared mapping. */
 static int suitability(const struct lookup *self, const struct knode *knode,
@@ -93,7 +107,8 @@ static int suitability(const struct lookup *self, const struct knode *knode,
         return 0;
     }
     bool avoids_readers =
-        self->is_protected && refusal_was_in(mount, self->name.parent, self->name.text);
+        has_other_draft(knode, data) ||
+        (self->is_protected && refusal_was_in(mount, self->name.parent, self->name.text));
     return pages_may_be_written(knode, data) ? 4 : !owner->can_read ? 2 : avoids_readers ? 0 : 3;
 }
 
