@@ -25,7 +25,5 @@ like(verdict(descriptors => sub { 20 + 2 * $_[0] }), qr/^has grown/, 'so are two
 like(verdict(disk => sub { $_[0] < 25 ? 40 : 100 }), qr/^has grown/, 'and a late step that stays');
 is(verdict(memory => sub { 30 + 10 * $_[0] }, 2), '', 'a short run may still be filling up');
 like(verdict(memory => sub { 300 * $_[0] }, 2), qr/^has reached 600/, 'but not without a limit');
-is(verdict(memory => sub { $_[0] < 30 ? (25, 0) : (85, 60) }), '', 'a late read snapshot is no growth');
-like(verdict(memory => sub { $_[0] < 30 ? (25, 0) : (85, 45) }), qr/^has grown/, 'but it excuses only its own size');
-like(verdict(memory => sub { (450, 250) }), qr/^has reached/, 'and it counts toward the ceiling');
+like(verdict(memory => sub { $_[0] < 30 ? (25, 0) : (85, 60) }), qr/^has grown/, 'memory that read snapshots keep counts too');
 done_testing;

@@ -5,9 +5,6 @@ package Soak::Resources;
 # A series has levelled off if the median of its last quarter exceeds the maximum of its second
 # quarter by at most a tenth and a small slack. The first quarter is left out, because logs, history
 # and backups fill up then. Every sample must also stay below a ceiling, however short the run.
-#
-# The read snapshot of a killed client keeps old values in the nodes' memory for ten minutes, which
-# can be the whole last quarter. So a node's growth counts only if it also shows without that memory.
 use strict;
 use warnings;
 use List::Util qw(max sum0);
@@ -80,21 +77,13 @@ sub figures_of {
     return (max(0, $quarter->(1)), $last[ $#last / 2 ]);
 }
 
-sub has_grown {
-    my ($resource, @samples) = @_;
-    my ($early, $late) = figures_of(@samples) or return 0;
-    return $late > 1.1 * $early + $SLACK{$resource};
-}
-
-# Returns what is wrong with a series, or nothing. A sample may have a third member, the part of its
-# value that read snapshots keep.
+# Returns what is wrong with a series, or nothing.
 sub complaint_of {
     my ($resource, @samples) = @_;
     my $most = max map { $_->[1] } @samples;
     return sprintf 'has reached %.0f', $most if $most > $CEILING{$resource};
-    my @without_snapshots = map { [ $_->[0], $_->[1] - ($_->[2] // 0) ] } @samples;
-    return if !has_grown($resource, @samples) || !has_grown($resource, @without_snapshots);
-    return sprintf 'has grown from %.0f to %.0f', figures_of(@samples);
+    my ($early, $late) = figures_of(@samples) or return;
+    return $late > 1.1 * $early + $SLACK{$resource} ? sprintf 'has grown from %.0f to %.0f', $early, $late : ();
 }
 
 sub complaints {
