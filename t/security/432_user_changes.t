@@ -35,6 +35,14 @@ like((run_command([ @limited, qw(user token root --save), "$dir/root" ]))[1],
     qr/cannot save the token.*File too large/, 'a limit on the size of files is reported');
 is(fails($cluster, qw(user list)), '', 'and the old token still works');
 
+{
+    my ($status, $out, $err) = $cluster->cairn(qw(user token ann --save /dev/full));
+    like("$status $err", qr/^1 .*No space.*standard output/, 'a write that fails after the change is reported');
+    local $ENV{CAIRN_TOKEN} = $out =~ s/\n//r;
+    is(($cluster->cairn(qw(user show)))[1], "ann\n", 'and the new token is printed');
+}
+is(($cluster->cairn(qw(user token root --no-token --save), "$dir/root"))[0], 2, '--no-token and --save are refused together');
+
 $cluster->disk_delay(1, 3);
 my ($exit) = $cluster->cairn(qw(--timeout 1s user grant ann --read late/));
 $cluster->disk_delay(1, 0);

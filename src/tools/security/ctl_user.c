@@ -378,7 +378,8 @@ static int token_begin(const struct ctl *ctl, struct token *token, bool is_new)
 static int token_output(struct ctl *ctl, struct token *token, const char *name)
 {
     size_t size = strlen(token->text);
-    if (ctl->output == CTL_JSON || ctl->output == CTL_JSONL) {
+    bool is_json = ctl->output == CTL_JSON || ctl->output == CTL_JSONL;
+    if (is_json) {
         ctl_print_json(json_pack("{s:s, s:s}", "name", name, "token", token->text), false);
     } else if (!token->path) {
         printf("%s\n", token->text);
@@ -389,10 +390,14 @@ static int token_output(struct ctl *ctl, struct token *token, const char *name)
                           (!token->is_regular ||
                            (ftruncate(token->fd, (off_t)size + 1) == 0 && fsync(token->fd) == 0));
         if (close(token->fd) != 0 || !is_written) {
+            int cause = errno;
+            if (!is_json) { /* it may now be the only way into the cluster */
+                printf("%.*s\n", (int)size, token->text);
+            }
             return ctl_fail(CAIRN_FAILED,
-                            "cannot save the token to %s: %s; create a new one "
-                            "with `cairn user token %s`",
-                            token->path, strerror(errno), name);
+                            "cannot save the token to %s: %s; it is already the token of %s, so "
+                            "it was printed on standard output instead",
+                            token->path, strerror(cause), name);
         }
     }
     return 0;
@@ -542,6 +547,9 @@ int ctl_user_token(struct ctl *ctl)
 {
     struct token token = { .fd = -1 };
     bool has_token = !ctl_flag(ctl, "no-token");
+    if (!has_token && ctl_option(ctl, "save")) {
+        return ctl_usage("--no-token removes the user's token, so it cannot be used with --save");
+    }
     int exit_code = has_token ? token_begin(ctl, &token, false) : 0;
     exit_code = exit_code ? exit_code : change_list(ctl, renew, has_token ? &token : NULL);
     if (exit_code) {
