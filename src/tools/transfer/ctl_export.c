@@ -9,8 +9,8 @@
  *
  * main calls ctl_export through the command table and exits with its result. The rows are written
  * in key order (table.h has the formats) from a read snapshot, which shows all keys as of one point
- * in time. If the snapshot is lost or the export is resumed, the remaining keys come from a new
- * one, and a message says so. After any other failure an existing FILE is unchanged, unless it was
+ * in time. If the snapshot is lost, the export fails. Only --resume takes the remaining keys from a
+ * new one, and a message says so. After a failure an existing FILE is unchanged, unless it was
  * being written directly. */
 #include <errno.h>
 #include <fcntl.h>
@@ -300,8 +300,7 @@ static int add_row(struct export *export, struct cairn_entry *entry)
     return 0;
 }
 
-/* Returns 0 when done, CAIRN_SNAPSHOT_LOST if the caller should continue with a new snapshot, or
- * another error. An error of the output file is returned in *exit_code. */
+/* Returns 0 or an error of the cluster. An error of the output file is returned in *exit_code. */
 static int write_rows(struct export *export, int *exit_code)
 {
     const char *prefix = export->prefix;
@@ -443,34 +442,39 @@ static int finish_part(struct export *export, int exit_code)
     return exit_code ? exit_code : rename_part(export);
 }
 
+static int fail_read(const struct export *export, int status)
+{
+    if (status == CAIRN_SNAPSHOT_LOST && export->time == 0) {
+        return ctl_fail(status,
+                        "the export's read snapshot expired or was lost, so the remaining keys "
+                        "would be from a later time; start again, or create a named snapshot and "
+                        "export it with --at");
+    }
+    return status == CAIRN_CANCELLED ? ctl_fail(status, "interrupted")
+                                     : outage_fail(export->ctl, status);
+}
+
 static int run(struct export *export)
 {
-    int exit_code = open_file(export), status = CAIRN_SNAPSHOT_LOST;
+    int exit_code = open_file(export), status;
     if (exit_code) {
         return exit_code;
     }
-    bool is_begun = export->rows > 0;
-    if (!is_begun) {
+    uint64_t resumed_rows = export->rows;
+    if (resumed_rows == 0) {
         table_write_head(&export->writer, &export->text);
+    } else if (export->time == 0) {
+        fprintf(stderr, "cairn: the keys after the first %llu come from a later snapshot\n",
+                (unsigned long long)resumed_rows);
     }
     progress_begin(&export->progress, "exporting", "keys", 0);
-    while (status == CAIRN_SNAPSHOT_LOST && exit_code == 0) {
-        if (is_begun && export->time == 0) {
-            progress_end(&export->progress);
-            fprintf(stderr, "cairn: the keys after the first %llu come from a later snapshot\n",
-                    (unsigned long long)export->rows);
-        }
+    do { /* a new snapshot can replace only one that has supplied no row */
         status = write_rows(export, &exit_code);
-        is_begun = true;
-        if (export->time != 0) {
-            break; /* no later snapshot can stand in for the past */
-        }
-    }
+    } while (status == CAIRN_SNAPSHOT_LOST && export->time == 0 && export->rows == resumed_rows);
     progress_end(&export->progress);
     exit_code = exit_code ? exit_code : write_text(export);
     if (exit_code == 0 && status) {
-        exit_code = status == CAIRN_CANCELLED ? ctl_fail(status, "interrupted")
-                                              : outage_fail(export->ctl, status);
+        exit_code = fail_read(export, status);
     }
     if (export->part) {
         return finish_part(export, exit_code);
