@@ -369,7 +369,7 @@ struct filling {
     size_t begin, bytes_max; /* bytes before the first entry; where the page should end */
     size_t count, limit;     /* entries: now, at most */
     uint8_t wanted;
-    bool knows_large, knows_names; /* who asks */
+    bool knows_large, knows_names; /* the client supports large values, hard links */
     bool wants_ids;
     bool folds;
     size_t fold_from, skips;
