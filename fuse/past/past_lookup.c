@@ -20,6 +20,7 @@
 #include "fuse/names/dir_time.h"
 #include "fuse/op/claim.h"
 #include "fuse/op/errors.h"
+#include "fuse/sys/caller.h"
 #include "past.h"
 #include "past_flush.h"
 #include "past_handlers.h"
@@ -345,6 +346,30 @@ static void resolve_point(struct op *op, const char *point, op_step step)
                     step);
 }
 
+static bool is_reserved_name(const char *name)
+{
+    struct point point;
+    return point_parse(name, &point) && point.kind != POINT_NAME;
+}
+
+/* The kernel answers the mkdir of a name that exists, such as "now", with EEXIST. Its caller would
+ * then take a moving point for a snapshot. So the name is absent for mkdir, which past_mkdir refuses. */
+static void resolve_unless_created(struct op *op, int error)
+{
+    const char *name = lookup_of(op)->name;
+    if (op_failed(op, error)) {
+        return;
+    }
+    enum caller_gave gave = is_reserved_name(name) ? caller_gave(op->thread) : CALLER_DOES_OTHER;
+    if (gave == CALLER_IS_BUSY) {
+        op_poll(op, resolve_unless_created);
+    } else if (gave == CALLER_MAKES_DIRECTORY) {
+        op_fail(op, ENOENT);
+    } else {
+        resolve_point(op, name, point_resolved);
+    }
+}
+
 static void find_point(struct op *op)
 {
     struct past_lookup *self = lookup_of(op);
@@ -359,7 +384,7 @@ static void find_point(struct op *op)
     if (time == 0 || make_child(op, PAST_DIRECTORY, time, &path)) {
         past_inode_free(self->child);
         self->child = NULL;
-        resolve_point(op, self->name, point_resolved);
+        resolve_unless_created(op, 0);
     }
 }
 
@@ -603,6 +628,14 @@ static void store_files(struct op *op, int error)
 
 void past_mkdir(fuse_req_t request, fuse_ino_t parent, const char *name)
 {
+    if (is_reserved_name(name)) {
+        host_log(LOG_WARNING,
+                 "cannot create a snapshot name=\"%s\" reason=\"the name is reserved, because it "
+                 "means a point in time\" advice=\"choose another name, such as copy\"",
+                 name);
+        fuse_reply_err(request, ENOENT); /* after any other error, `mkdir -p` would succeed */
+        return;
+    }
     struct op *op = lookup_start(request, parent, name);
     if (op != NULL) {
         past_flush_init(&lookup_of(op)->flush, op->mount, OP_STATE(struct past_op, op)->inode);

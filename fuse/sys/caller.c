@@ -94,9 +94,10 @@ static enum caller_gave judge(const struct call *call)
         return CALLER_GAVE_NAME;
     case SYS_rename:
         return CALLER_RENAMES;
+    case SYS_mkdir:
+        return CALLER_MAKES_DIRECTORY;
     case SYS_open:
     case SYS_creat:
-    case SYS_mkdir:
     case SYS_mknod:
     case SYS_link:
     case SYS_symlink:
@@ -122,6 +123,8 @@ static enum caller_gave judge(const struct call *call)
 #endif
     case SYS_renameat2:
         return CALLER_RENAMES;
+    case SYS_mkdirat:
+        return CALLER_MAKES_DIRECTORY;
     case SYS_fstat:
         return CALLER_GAVE_DESCRIPTOR;
     case SYS_openat:
@@ -129,7 +132,6 @@ static enum caller_gave judge(const struct call *call)
     case SYS_execve:
     case SYS_truncate:
     case SYS_utimensat:
-    case SYS_mkdirat:
     case SYS_mknodat:
     case SYS_linkat:
     case SYS_symlinkat:

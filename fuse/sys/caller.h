@@ -19,6 +19,7 @@ enum caller_gave {
     CALLER_GAVE_DESCRIPTOR,
     CALLER_GAVE_NAME, /* to read attributes */
     CALLER_RENAMES,
+    CALLER_MAKES_DIRECTORY,
     CALLER_DOES_OTHER, /* by name, and certainly none of the above */
     CALLER_IS_HIDDEN, /* /proc does not show the call, or it is not recognized: it may be any */
     CALLER_IS_BUSY, /* the thread has not blocked yet: ask again */

@@ -113,6 +113,11 @@ subtest 'mkdir and rmdir' => sub {
     }
     is(error_of(sub { mkdir "$root/d/.cairn-snap/before" }), 'EEXIST', 'names belong to the whole cluster');
     is(error_of(sub { mkdir "$root/d/.cairn-snap/a b" }), 'EINVAL', 'an invalid name');
+    for my $point (qw(now NOW 10m 2026-01-31)) {
+        like(sh("mkdir $_ $root/d/.cairn-snap/$point 2>&1 || echo failed"), qr/No such file.*failed/s,
+            "mkdir $_ of the point $point fails") for '', '-p';
+        like($mount->log_text, qr/cannot create a snapshot name="$point" reason="the name is reserved/, 'the log says why');
+    }
     is(error_of(sub { rmdir "$root/tree/moved/.cairn-snap/before" }), 'EPERM', 'a subdirectory cannot remove a snapshot');
     is(error_of(sub { stat "$root/d/.cairn-snap/0s" }), 'ENODATA', 'a time without history is an error');
 };
