@@ -411,18 +411,31 @@ static void own(struct op *op, int error)
     }
 }
 
-/* SQLite also takes the writer's byte to rebuild the index, but then without a read mark. It takes
- * the checkpoint's byte for that too, but together with the next one. */
+static bool is_read_mark(const struct flock *flock)
+{
+    return flock->l_type == F_RDLCK && flock->l_start >= READ_MARK_FIRST &&
+           flock->l_start <= READ_MARK_LAST;
+}
+
+/* A write transaction has the writer's byte and a read mark. With SQLITE_ENABLE_SETLK_TIMEOUT, the
+ * byte comes first. SQLite also takes that byte to build the index, but only before its first read
+ * mark. It takes the checkpoint's byte for that too, but together with the next one. */
 static bool is_for_writing(const struct shm_call *call)
 {
     const struct flock *flock = &call->flock;
-    struct lock marks = { .owner = call->file.lock_owner,
-                          .first = READ_MARK_FIRST,
-                          .last = READ_MARK_LAST };
-    const struct inode *inode = description_of(&call->file)->knode->inode;
-    return !call->is_test && flock->l_type == F_WRLCK && flock->l_len == 1 &&
-           (flock->l_start == CHECKPOINT_BYTE ||
-            (flock->l_start == WRITE_BYTE && lock_object_has(lockers_object(inode), &marks)));
+    const struct description *description = description_of(&call->file);
+    struct lock writer = { .owner = call->file.lock_owner,
+                           .first = WRITE_BYTE,
+                           .last = WRITE_BYTE };
+    if (call->is_test || flock->l_len != 1) {
+        return false;
+    }
+    if (is_read_mark(flock)) {
+        return lock_object_has(lockers_object(description->knode->inode), &writer);
+    }
+    bool has_read = description->member != NULL && description->member->has_read;
+    return flock->l_type == F_WRLCK &&
+           (flock->l_start == CHECKPOINT_BYTE || (flock->l_start == WRITE_BYTE && has_read));
 }
 
 /* --- Attaching */
@@ -636,6 +649,8 @@ void database_admit(fuse_req_t request, struct shm_call *call)
     self = self != NULL && self->database != NULL && self->stage != STAGE_BORROWING ? self : NULL;
     if (!is_lock && self != NULL) {
         note_unlock(self, flock);
+    } else if (self != NULL && is_read_mark(flock)) {
+        description->member->has_read = true;
     }
     if (error == EAGAIN) {
         reply_busy(request, call);

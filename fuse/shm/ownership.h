@@ -49,6 +49,7 @@ struct member {
     struct ownership *ownership; /* a reference */
     struct description *description;
     struct tenure *tenure; /* from STAGE_OWNING on */
+    bool has_read;         /* it has asked for a read mark, so it has seen a valid index */
 };
 
 #define MEMBER(link_) container_of(link_, struct member, link)

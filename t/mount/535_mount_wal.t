@@ -6,6 +6,7 @@
 # Tier: gate
 use strict;
 use warnings;
+use Fcntl qw(F_SETLK F_RDLCK F_WRLCK F_UNLCK);
 use List::Util qw(min);
 use Sys::Hostname qw(hostname);
 use Test::More;
@@ -83,6 +84,29 @@ subtest 'an owner' => sub {
     is($refused->run("pragma busy_timeout=30000; $insert; $count"), '30000 106', 'hands over when it closes');
     $refused->finish;
     is(names($here->path('owner')), 'db', 'and the last connection leaves only the database');
+};
+
+# With SQLITE_ENABLE_SETLK_TIMEOUT, a writer takes byte 120 of the index before its read mark.
+subtest 'blocking locks' => sub {
+    for my $has_read (0, 1) {
+        my ($near, $far) = database("blocking$has_read");
+        my ($local, $reader) = map { connected($_, $count) } $near, $far;
+        my $late = Cairn::Sqlite->new($far);
+        open my $index, '+<', "$near-shm" or die "$near-shm: $!";
+        my $lock = sub { my $range = pack 's s x4 q q i x4', $_[0], 0, $_[1], 1, 0; fcntl $index, F_SETLK, $range };
+        $lock->(F_RDLCK, 128) or die "cannot attach: $!";
+        $lock->($_, 124) or die "cannot read: $!" for $has_read ? (F_RDLCK, F_UNLCK) : ();
+        my $begin = sub { !$lock->(F_WRLCK, 120) ? 'byte' : !$lock->(F_RDLCK, 124) ? 'mark' : 'begun' };
+
+        is($begin->(), $has_read ? 'byte' : 'mark', 'a writer is refused while another host reads');
+        $reader->finish;
+        wait_until('the writer to begin', sub { $begin->() eq 'begun' });
+        $lock->(F_UNLCK, $_) for 120, 124;
+        sleep 1;    # a mere claim has ended by now
+        is($late->run($count), $locked, 'afterwards it owns the database');
+        close $index;
+        $_->finish for $late, $local;
+    }
 };
 
 subtest 'readers' => sub {
