@@ -85,6 +85,21 @@ static int take_report(fuse_req_t request, const struct lock_report *report)
     return report->state == LOCK_IOCTL_ENDS ? end_command(mount, tenure) : 0;
 }
 
+bool ioctl_take_xattr(fuse_req_t request, const char *name, size_t size)
+{
+    struct lock_report report;
+    if (size != 0 || !lock_xattr_unpack(name, &report)) {
+        return false;
+    }
+    int error = take_report(request, &report);
+    if (error != 0) {
+        fuse_reply_err(request, error);
+    } else {
+        fuse_reply_xattr(request, 0);
+    }
+    return true;
+}
+
 void ops_ioctl(fuse_req_t request, fuse_ino_t number, unsigned command, void *argument,
                struct fuse_file_info *file, unsigned flags, const void *in, size_t in_size,
                size_t out_size)

@@ -11,6 +11,7 @@
 
 #include "base/check.h"
 #include "client/file_access.h"
+#include "fsformat/lock_ioctl.h"
 #include "fsformat/mount_source.h"
 #include "fuse/ops/tick.h"
 #include "past.h"
@@ -109,7 +110,7 @@ static void route_getxattr(fuse_req_t request, fuse_ino_t number, const char *na
     } else if (strcmp(name, MOUNT_CLUSTER_XATTR) == 0) {
         file_access_cluster(mount->cairn, text);
         reply_text(request, text, size);
-    } else if (is_past(request, number)) {
+    } else if (is_past(request, number) && !lock_xattr_unpack(name, &(struct lock_report){ 0 })) {
         past_xattr(request, number, name, size);
     } else {
         mount_operations.getxattr(request, number, name, size);

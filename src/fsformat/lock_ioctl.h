@@ -11,6 +11,7 @@
 #ifndef FSFORMAT_LOCK_IOCTL_H
 #define FSFORMAT_LOCK_IOCTL_H
 
+#include <stdbool.h>
 #include <stdint.h>
 #include <sys/ioctl.h>
 
@@ -29,5 +30,16 @@ struct lock_report {
 };
 
 #define LOCK_IOCTL_REPORT _IOW(0xCB, 0xA2, struct lock_report)
+
+/* An ioctl needs an open directory, and so the right to read it. A caller without that right gets
+ * an extended attribute instead, whose name holds the report. The kernel checks no permission for
+ * the namespace "system.", and unlike setxattr, getxattr does not wait for the directory's lock.
+ * The errors are the same, but mounts before 0.5.0 fail with EOPNOTSUPP. */
+#define LOCK_XATTR_PREFIX "system.cairn.lock."
+enum { LOCK_XATTR_BYTES = sizeof LOCK_XATTR_PREFIX + 2 * sizeof(struct lock_report) };
+
+void lock_xattr_pack(const struct lock_report *report, char name[LOCK_XATTR_BYTES]);
+/* Returns false if the name is not that of a report. */
+bool lock_xattr_unpack(const char *name, struct lock_report *out);
 
 #endif

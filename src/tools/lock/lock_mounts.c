@@ -16,6 +16,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "base/mem.h"
@@ -62,13 +63,37 @@ static bool start_thread(void *(*run)(void *), void *arg)
     return is_started;
 }
 
-/* Returns 0 or an errno. */
-static int deliver(const char *directory, const struct lock_report *report)
+/* Returns 0 or an errno. The ioctl comes first, because mounts of 0.4.0 know only that. */
+static int deliver_at(const char *path, const struct lock_report *report)
 {
-    int fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0 && (errno == EACCES || errno == ENOTDIR)) {
+        char name[LOCK_XATTR_BYTES];
+        lock_xattr_pack(report, name);
+        return getxattr(path, name, NULL, 0) < 0 ? errno : 0;
+    }
     int error = fd < 0 || ioctl(fd, LOCK_IOCTL_REPORT, report) != 0 ? errno : 0;
     if (fd >= 0) {
         close(fd);
+    }
+    return error;
+}
+
+/* Tries the ways by which the command can reach the mount: its mount points, and the working
+ * directory. Returns EACCES if none of them is open to this user. */
+static int deliver(const struct courier *self, const struct lock_report *report)
+{
+    const struct mount_path_table *table = &self->all->table;
+    dev_t device = self->mount->device;
+    struct stat here;
+    int error = EACCES;
+    for (size_t i = 0; i < table->count && error == EACCES; i++) {
+        if (table->entries[i].is_cairn && table->entries[i].device == device) {
+            error = deliver_at(table->entries[i].mountpoint, report);
+        }
+    }
+    if (error == EACCES && stat(".", &here) == 0 && here.st_dev == device) {
+        error = deliver_at(".", report);
     }
     return error;
 }
@@ -91,7 +116,7 @@ static void *run_courier(void *arg)
         struct lock_report report = all->report;
         uint64_t number = all->number;
         pthread_mutex_unlock(&all->mutex);
-        error = deliver(self->mount->mountpoint, &report);
+        error = deliver(self, &report);
         pthread_mutex_lock(&all->mutex);
         self->error = error;
         self->delivered = error == 0 ? number : self->delivered;
@@ -260,6 +285,9 @@ static const char *explain(const struct courier *courier)
     case ENOTTY:
     case ENOSYS:
         return "its cairn-fuse is older than 0.4.0; upgrade it and mount again";
+    case EOPNOTSUPP:
+        return "this user cannot read its top directory, and its cairn-fuse is older than 0.5.0; "
+               "upgrade it and mount again";
     case ESRCH:
         return "its cairn-fuse cannot see this process; run both in the same PID namespace, or "
                "cairn-fuse in an outer one";
