@@ -140,12 +140,16 @@ $(LARGE_PROGRAMS): $(BUILD)/t/%: $(BUILD)/obj/t/lib/large/%.o $(call links,$(CLI
 	@mkdir -p $(@D)
 	@$(CC) $(ALL_LDFLAGS) -o $@ $< -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
 
+$(BUILD)/t/forks: $(BUILD)/obj/t/lock/forks.o $(call links,$(CLIENT_LAYERS))
+	@mkdir -p $(@D)
+	@$(CC) $(ALL_LDFLAGS) -o $@ $< -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
+
 # One that spoils stores.
 $(BUILD)/t/forget: $(BUILD)/obj/t/lib/forget.o $(call links,store $(call needs,store))
 	@mkdir -p $(@D)
 	@$(CC) $(ALL_LDFLAGS) -o $@ $< -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
 
-TEST_PROGRAMS := $(CLIENT_PROGRAMS) $(LARGE_PROGRAMS) $(BUILD)/t/forget $(BUILD)/t/file_ids_fake
+TEST_PROGRAMS := $(CLIENT_PROGRAMS) $(LARGE_PROGRAMS) $(BUILD)/t/forks $(BUILD)/t/forget $(BUILD)/t/file_ids_fake
 
 .PHONY: unit
 unit: $(UNIT_TESTS) ## test: run the unit tests

@@ -13,6 +13,17 @@
  * signals, shares no data with the handle, and exits after the lookup. So a slow name server delays
  * only connections to that name. A program that must have no threads should use numeric addresses.
  *
+ * FORK
+ *
+ * Parent and child may both go on using a handle. At its first call, the child's copy becomes a
+ * session of its own, with new connections. Locks and cache leases stay with the parent: in the
+ * child, a held lock is lost, and ending it releases nothing. So a daemon must lock after it forks.
+ *
+ * Other objects that are open at the fork, such as snapshots and contents, may be used and closed
+ * by only one of the processes. A request that is submitted but not yet sent would be sent by both,
+ * like unflushed output of stdio. cairn_fd keeps its number, but a child that waits with epoll must
+ * call cairn_fd and register the descriptor again.
+ *
  * BLOCKING AND EVENT-DRIVEN CALLS
  *
  * Blocking calls (cairn_call, cairn_call_many, cairn_scan_next, ...) return when the result is

@@ -179,6 +179,14 @@ bool core_records_labels(const struct core *core)
     return core->topology && core->topology->feature_level >= LEVEL_0_3;
 }
 
+static void take_seed(struct core *core, const uint64_t seed[4])
+{
+    core->random = seed[2] ^ seed[3];
+    core->replica_bias = core_random(core);
+    core->upload_seed[0] = hash_u64(seed[2]) ^ seed[1];
+    core->upload_seed[1] = hash_u64(seed[3]) ^ seed[0];
+}
+
 int core_open(const struct core_options *options, const struct core_transport *transport, void *ctx,
               uint64_t now_us, struct core **out, struct err *err)
 {
@@ -202,10 +210,7 @@ int core_open(const struct core_options *options, const struct core_transport *t
     core->transport = transport;
     core->transport_ctx = ctx;
     core->now_us = core->driven_us = now_us;
-    core->random = options->seed[2] ^ options->seed[3];
-    core->replica_bias = core_random(core);
-    core->upload_seed[0] = hash_u64(options->seed[2]) ^ options->seed[1];
-    core->upload_seed[1] = hash_u64(options->seed[3]) ^ options->seed[0];
+    take_seed(core, options->seed);
     core->whole_bytes = LIMIT_VALUE_BYTES;
     core->chunk_bytes = CHUNK_BYTES;
     core->program = program;
@@ -401,6 +406,17 @@ void core_closed(struct core *core, uint64_t number, const char *reason, uint64_
     if (link) {
         link->number = 0; /* nothing left to close */
         link_fail(core, link, reason);
+    }
+}
+
+void core_forked(struct core *core, const uint64_t seed[4], uint64_t now_us)
+{
+    core_set_now(core, now_us);
+    take_seed(core, seed);
+    session_retire(core, seed[1]);
+    locks_disown(core);
+    if (core->keep) {
+        core_cache_disown(core->keep);
     }
 }
 

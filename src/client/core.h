@@ -85,6 +85,9 @@ void core_waits_for(struct core *core, uint64_t link, const char *what);
 void core_bytes(struct core *core, uint64_t link, struct span bytes, uint64_t now_us);
 /* The connection could not be made or is gone. The reason is for people. */
 void core_closed(struct core *core, uint64_t link, const char *reason, uint64_t now_us);
+/* The core is the copy in a forked child. It takes a new identity from the seed, and so loses its
+ * locks and cache leases. The driver then reports all connections as closed. */
+void core_forked(struct core *core, const uint64_t seed[4], uint64_t now_us);
 /* Only moves the clock. Timeouts of requests are postponed if the driver comes long after core_due_us. */
 void core_set_now(struct core *core, uint64_t now_us);
 /* Timers, callbacks, routing, sending. Returns the number of callbacks made. */

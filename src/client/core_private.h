@@ -687,6 +687,8 @@ void stream_drive(struct core *core);
 
 /* --- Locks: those that are being given back end here. */
 void locks_drop(struct core *core);
+/* After a fork: held locks are lost, and waiting ones go on as new holders. */
+void locks_disown(struct core *core);
 
 /* --- Watches */
 int watch_callbacks(struct core *core);

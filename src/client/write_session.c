@@ -27,7 +27,13 @@ static void on_blocked(struct core *core, struct timer *timer)
         timer_set(core, timer, core->now_us + BLOCKED_US);
         return;
     }
-    session->id_low++;
+    session_retire(core, session->id_low + 1);
+}
+
+void session_retire(struct core *core, uint64_t id_low)
+{
+    struct session *session = &core->session;
+    session->id_low = id_low;
     session->lowest = session->next;
     session->doubtful = 0;
     session->unanswered = 0;

@@ -15,6 +15,8 @@
 
 /* The caller reserves one timer. */
 void session_init(struct session *session, uint64_t id_high, uint64_t id_low);
+/* Retires the session. New writes get an id with this low half. */
+void session_retire(struct core *core, uint64_t id_low);
 /* Gives the write a number. Returns false if the window is full; core->window is woken later. */
 bool session_begin_write(struct core *core, struct operation *operation);
 /* Takes the write's number back. With `is_doubtful`, its outcome may still be asked for. */

@@ -1075,6 +1075,11 @@ void core_cache_end(struct core_cache *cache, uint64_t now_us)
     call_wake(cache->leases.core, &cache->leases.core->window, UINT64_MAX);
 }
 
+void core_cache_disown(struct core_cache *cache)
+{
+    leases_disown(&cache->leases);
+}
+
 void core_cache_close(struct core_cache *cache)
 {
     if (!cache) {

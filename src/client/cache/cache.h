@@ -16,6 +16,8 @@ int core_cache_open(struct core *core, const struct cairn_keep_options *options,
 void core_cache_end(struct core_cache *cache, uint64_t now_us);
 /* Accepts NULL. core_close also calls it. */
 void core_cache_close(struct core_cache *cache);
+/* After a fork: the leases stay with the parent, so no entry is valid any more. */
+void core_cache_disown(struct core_cache *cache);
 int core_cache_acquire(struct core_cache *cache, struct span directory, enum cairn_keep_scope scope,
                        void (*done)(void *arg), void *arg, uint64_t now_us);
 /* See file_access_acquire_name and file_access_acquire_ahead. */

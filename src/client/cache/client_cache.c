@@ -22,6 +22,13 @@ static uint64_t touch(const struct cairn_keep *keep)
     return sockets_now_us();
 }
 
+/* The time for a call that only reads. A forked child must not rely on its parent's leases. */
+static uint64_t now_us(const struct cairn_keep *keep)
+{
+    sockets_notice_fork(keep->cairn->sockets);
+    return sockets_now_us();
+}
+
 int cairn_keep_open_with(struct cairn *cairn, const struct cairn_keep_options *options,
                          struct cairn_keep **out)
 {
@@ -77,7 +84,7 @@ void file_access_acquire_ahead(struct cairn_keep *keep, const void *directory, s
 void file_access_note_hits(struct cairn_keep *keep, const void *name, size_t name_size,
                            uint32_t count)
 {
-    core_cache_note_hits(keep->cache, span_of(name, name_size), count, sockets_now_us());
+    core_cache_note_hits(keep->cache, span_of(name, name_size), count, now_us(keep));
 }
 
 uint64_t cairn_keep_turn(struct cairn_keep *keep)
@@ -95,12 +102,12 @@ bool cairn_keep_fill(struct cairn_keep *keep, struct cairn_kept *kept, const voi
 bool cairn_keep_complete(struct cairn_keep *keep, const void *folder, size_t folder_size,
                          uint64_t turn)
 {
-    return core_cache_complete(keep->cache, span_of(folder, folder_size), turn, sockets_now_us());
+    return core_cache_complete(keep->cache, span_of(folder, folder_size), turn, now_us(keep));
 }
 
 bool cairn_keep_is_absent(struct cairn_keep *keep, const void *name, size_t name_size)
 {
-    return core_cache_is_absent(keep->cache, span_of(name, name_size), sockets_now_us());
+    return core_cache_is_absent(keep->cache, span_of(name, name_size), now_us(keep));
 }
 
 struct cairn_kept *cairn_keep_find(struct cairn_keep *keep, const void *name, size_t name_size)
@@ -112,12 +119,12 @@ bool cairn_keep_names(struct cairn_keep *keep, const void *folder, size_t folder
                       cairn_keep_visit visit, void *arg)
 {
     return core_cache_names(keep->cache, span_of(folder, folder_size), visit, arg,
-                            sockets_now_us());
+                            now_us(keep));
 }
 
 uint64_t cairn_keep_left_us(const struct cairn_keep *keep, const struct cairn_kept *kept)
 {
-    return core_cache_left_us(keep->cache, kept, sockets_now_us());
+    return core_cache_left_us(keep->cache, kept, now_us(keep));
 }
 
 void cairn_keep_forget(struct cairn_keep *keep, struct cairn_kept *kept)
@@ -132,7 +139,7 @@ void cairn_keep_dropped(struct cairn_keep *keep, uint64_t ticket)
 
 void cairn_keep_stats(const struct cairn_keep *keep, struct cairn_keep_stats *out)
 {
-    core_cache_stats(keep->cache, out, sockets_now_us());
+    core_cache_stats(keep->cache, out, now_us(keep));
 }
 
 /* --- The interface of 0.1.0. A name's directory follows from the name. */

@@ -903,6 +903,15 @@ void leases_end(struct leases *leases)
     }
 }
 
+void leases_disown(struct leases *leases)
+{
+    leases->id = core_random(leases->core) | 1;
+    GRANTORS_FOR(leases)
+    {
+        end_incarnation(grantor);
+    }
+}
+
 void leases_fini(struct leases *leases)
 {
     struct list *first;

@@ -96,6 +96,8 @@ struct leases {
 bool leases_init(struct leases *leases, struct core *core, const struct lease_events *events,
                  const struct cairn_keep_options *options);
 void leases_fini(struct leases *leases);
+/* Starts again as a new holder, and says nothing to the nodes about the old one. */
+void leases_disown(struct leases *leases);
 /* Gives up all leases at once. Nothing may depend on them any more. */
 void leases_end(struct leases *leases);
 /* Makes all leases invalid until they are granted again. */

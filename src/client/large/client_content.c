@@ -23,6 +23,7 @@ uint64_t cairn_value_bytes_max(const struct cairn *cairn)
 int cairn_content_open(struct cairn *cairn, const void *key, size_t key_size,
                        const struct cairn_result *from, struct cairn_content **out)
 {
+    sockets_notice_fork(cairn->sockets); /* the content gets an upload id */
     struct cairn_content *content = MEM_TRY_NEW(NULL, struct cairn_content);
     bool is_reference = from && from->meta.attributes.form == CAIRN_LARGE;
     int status =

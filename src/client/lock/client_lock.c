@@ -111,6 +111,7 @@ uint64_t cairn_lock_fence(const struct cairn_lock *lock)
 
 uint32_t cairn_lock_left_ms(const struct cairn_lock *lock)
 {
+    sockets_notice_fork(lock->cairn->sockets);
     return core_lock_left_ms(lock->lock, sockets_now_us());
 }
 
@@ -121,6 +122,7 @@ uint64_t lock_nodes_until_us(const struct cairn_lock *lock)
 
 void cairn_lock_detach(struct cairn_lock *lock, struct cairn_lock_holder *out)
 {
+    sockets_notice_fork(lock->cairn->sockets);
     core_lock_detach(lock->lock, out);
     mem_free(lock);
 }

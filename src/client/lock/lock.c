@@ -454,6 +454,12 @@ static void set_holder(struct core_lock *lock, struct cairn_lock_holder holder)
     snprintf(lock->id, sizeof lock->id, "%016" PRIx64 "%016" PRIx64, holder.id[0], holder.id[1]);
 }
 
+static void draw_holder(struct core_lock *lock)
+{
+    uint64_t low = core_random(lock->core), high = core_random(lock->core);
+    set_holder(lock, (struct cairn_lock_holder){ { high, low } });
+}
+
 int core_lock_begin(struct core *core, const struct cairn_lock_options *options,
                     cairn_lock_told callback, void *arg, uint64_t now_us, struct core_lock **out)
 {
@@ -473,8 +479,7 @@ int core_lock_begin(struct core *core, const struct cairn_lock_options *options,
     core->now_us = now_us > core->now_us ? now_us : core->now_us;
     lock->core = core;
     buf_append(&lock->key, options->key, options->key_size);
-    uint64_t low = core_random(core), high = core_random(core);
-    set_holder(lock, (struct cairn_lock_holder){ { high, low } });
+    draw_holder(lock);
     memcpy(lock->owner, owner, strlen(owner));
     lock->is_shared = options->is_shared;
     lock->is_try = options->is_try;
@@ -537,6 +542,24 @@ void locks_drop(struct core *core)
         struct core_lock *lock = container_of(core->locks.next, struct core_lock, node);
         CHECK(is_unowned(lock));
         end_with(lock, ERR_CANCELLED);
+    }
+}
+
+void locks_disown(struct core *core)
+{
+    LIST_FOR(node, &core->locks)
+    {
+        struct core_lock *lock = container_of(node, struct core_lock, node);
+        if (is_unowned(lock)) {
+            continue; /* it does no harm if both processes finish that */
+        }
+        stop(lock);
+        draw_holder(lock);
+        lock->may_be_there = lock->is_writing = false;
+        lock->until_us = 0;
+        if (lock->state != LOCK_OVER) {
+            timer_set(core, &lock->timer, core->now_us);
+        }
     }
 }
 

@@ -218,6 +218,18 @@ void resolver_fini(struct resolver *resolver)
     }
 }
 
+void resolver_abandon(struct resolver *resolver)
+{
+    LIST_FOR(node, &resolver->hosts)
+    {
+        struct host *host = container_of(node, struct host, node);
+        if (host->fd >= 0) {
+            close(host->fd);
+            host->fd = -1;
+        }
+    }
+}
+
 /* Evicts one unused host if the table is full. Nodes may come and go under new names for years. */
 static void lookup_make_room(struct resolver *resolver)
 {

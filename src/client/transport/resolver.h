@@ -44,6 +44,8 @@ struct resolver {
 void resolver_init(struct resolver *resolver);
 /* Frees the table without waiting for running lookups. */
 void resolver_fini(struct resolver *resolver);
+/* Gives up the running lookups, and leaves their answers unread. */
+void resolver_abandon(struct resolver *resolver);
 /* Returns the entry for a host name or numeric address, or NULL if out of memory. The resolver owns
  * the entry. While `count` is 0 and `fd` is not -1, the lookup is still running. *is_asked is set
  * if this call started a lookup; the caller must then poll `fd`. */

@@ -17,10 +17,12 @@
  *   S2  Events are looked up by number and given to the core by the link's, so that what a core
  *       closes meanwhile is simply not found.
  *   S3  A handle whose core was told or given something, and not stepped since, is touched; for the
- *       timers of all others the set's timer is armed. */
+ *       timers of all others the set's timer is armed.
+ *   S4  A forked child only closes the descriptors that it has inherited. */
 #include "client/transport/sockets.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <linux/sockios.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -41,6 +43,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "client/transport/credentials.h"
+#include "client/transport/fork_mark.h"
 #include "client/transport/resolver.h"
 #include "wire/tls.h"
 #include "wire/tls_certificate.h"
@@ -76,6 +79,7 @@ struct sock {
 
 struct sockets_set {
     int epoll_fd, timer_fd;
+    struct fork_mark fork_mark;
     uint64_t armed_us;    /* 0: not armed */
     bool is_coarse;       /* epoll_pwait2 is missing here */
     struct hashtab table; /* by event number */
@@ -106,6 +110,7 @@ static const uint64_t lookup_number = 1ull << 63; /* and below that: its descrip
 
 static void set_free(struct sockets_set *set)
 {
+    fork_mark_fini(&set->fork_mark);
     hashtab_fini(&set->table);
     resolver_fini(&set->resolver);
     buf_fini(&set->plain);
@@ -116,6 +121,15 @@ static void set_free(struct sockets_set *set)
         close(set->epoll_fd);
     }
     mem_free(set);
+}
+
+static bool set_open_timer(struct sockets_set *set)
+{
+    struct epoll_event event = { .events = EPOLLIN, .data.u64 = timer_number };
+    set->timer_fd = timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK | TFD_CLOEXEC);
+    set->armed_us = 0;
+    return set->epoll_fd >= 0 && set->timer_fd >= 0 &&
+           epoll_ctl(set->epoll_fd, EPOLL_CTL_ADD, set->timer_fd, &event) == 0;
 }
 
 static int set_new(struct sockets_set **out, struct err *err)
@@ -129,11 +143,9 @@ static int set_new(struct sockets_set **out, struct err *err)
     list_init(&set->waiting);
     resolver_init(&set->resolver);
     set->next_event = 1;
+    fork_mark_init(&set->fork_mark);
     set->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
-    set->timer_fd = timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK | TFD_CLOEXEC);
-    struct epoll_event event = { .events = EPOLLIN, .data.u64 = timer_number };
-    if (set->epoll_fd < 0 || set->timer_fd < 0 ||
-        epoll_ctl(set->epoll_fd, EPOLL_CTL_ADD, set->timer_fd, &event)) {
+    if (!set_open_timer(set)) {
         int status =
             err_set(err, ERR_IO, "cannot create the client's descriptors: %s", strerror(errno));
         set_free(set);
@@ -244,6 +256,7 @@ static struct sock *sock_find(const struct sockets *sockets, uint64_t number)
 
 void sockets_touch(struct sockets *sockets)
 {
+    sockets_notice_fork(sockets);
     if (!list_is_linked(&sockets->in_touched)) {
         list_append(&sockets->set->touched, &sockets->in_touched);
     }
@@ -251,6 +264,7 @@ void sockets_touch(struct sockets *sockets)
 
 int sockets_fd(const struct sockets *sockets)
 {
+    sockets_notice_fork(sockets);
     return sockets->set->epoll_fd;
 }
 
@@ -699,6 +713,44 @@ static void set_tell_broken(struct sockets_set *set)
     }
 }
 
+/* The epoll set keeps its number, which the program may have from cairn_fd. The timer is closed
+ * first, so that a descriptor is free. */
+static void set_replace_descriptors(struct sockets_set *set)
+{
+    close(set->timer_fd);
+    int own = epoll_create1(EPOLL_CLOEXEC);
+    if (own >= 0 && dup3(own, set->epoll_fd, O_CLOEXEC) >= 0) {
+        close(own);
+    } else if (own != set->epoll_fd) {
+        close(set->epoll_fd);
+        set->epoll_fd = own;
+    }
+    (void)set_open_timer(set); /* without descriptors, every request times out */
+}
+
+void sockets_notice_fork(const struct sockets *sockets)
+{
+    struct sockets_set *set = sockets->set;
+    if (!fork_mark_take(&set->fork_mark)) {
+        return;
+    }
+    size_t at = 0;
+    for (struct sock *sock; (sock = hashtab_next(&set->table, &at, NULL));) {
+        sock_break(sock, "the connection belongs to the parent process"); /* S4 */
+    }
+    resolver_abandon(&set->resolver);
+    set_replace_descriptors(set);
+    LIST_FOR(node, &set->members)
+    {
+        struct sockets *member = container_of(node, struct sockets, in_set);
+        uint64_t seed[4];
+        CHECK(sockets_random(seed, sizeof seed, NULL) == 0); /* it has worked in cairn_open */
+        core_forked(member->core, seed, sockets_now_us());
+        sockets_touch(member);
+    }
+    set_tell_broken(set);
+}
+
 /* A name was looked up: connections that waited for it begin. */
 static void set_looked_up(struct sockets_set *set, int fd)
 {
@@ -767,6 +819,7 @@ static int set_wait(struct sockets_set *set, struct epoll_event *events, int64_t
 
 void sockets_poll(struct sockets *sockets, int64_t timeout_us)
 {
+    sockets_notice_fork(sockets);
     struct sockets_set *set = sockets->set;
     struct epoll_event events[SOCKETS_EVENTS];
     int count = set_wait(set, events, timeout_us);
@@ -810,6 +863,7 @@ static void sockets_wake_at(struct sockets *sockets, uint64_t due_us)
 /* Those that are touched meanwhile wait for the next call. */
 int sockets_step(struct sockets *sockets)
 {
+    sockets_notice_fork(sockets);
     struct sockets_set *set = sockets->set;
     uint64_t now_us = sockets_now_us();
     int calls = 0;
@@ -833,6 +887,7 @@ int sockets_step(struct sockets *sockets)
 
 uint64_t sockets_due_us(const struct sockets *sockets)
 {
+    sockets_notice_fork(sockets);
     const struct sockets_set *set = sockets->set;
     bool has_work = set->broken || can_shake(set) || !list_is_empty(&set->touched);
     return has_work ? 0 : set->armed_us ? set->armed_us : UINT64_MAX;

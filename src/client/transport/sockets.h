@@ -22,6 +22,9 @@ int sockets_use_tls(struct sockets *sockets, const struct cairn_tls *tls, struct
 void sockets_keep_secret(struct sockets *sockets);
 /* To be closed after its core. */
 void sockets_close(struct sockets *sockets);
+/* In a forked child, separates all handles of the set from the parent's, once (core_forked). The
+ * functions below do that themselves. Call it before using a core's identity without them. */
+void sockets_notice_fork(const struct sockets *sockets);
 int sockets_fd(const struct sockets *sockets);
 /* Feeds what has arrived to the cores of the set. timeout_us: waits so long for the first event; 0: does not
  * wait; -1: no limit. */

@@ -76,6 +76,10 @@ void sockets_close(struct sockets *sockets)
     caller_of(sockets)->core = NULL;
 }
 
+void sockets_notice_fork(const struct sockets *sockets)
+{
+}
+
 int sockets_fd(const struct sockets *sockets)
 {
     return -1;
