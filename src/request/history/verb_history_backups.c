@@ -100,6 +100,8 @@ bool backups_apply(struct history_admin *admin, const HistoryRequest *asked)
         }
     }
     const BackupRecord *old = find(all, asked->name);
+    /* A single backup into the directory of a continuous one must not end the watch on that. */
+    uint64_t every_us = old && asked->every_us == 0 ? old->every_us : asked->every_us;
     old = old || all->n_backups < BACKUPS_MAX ? old : find_oldest_single(all);
     if (old) {
         catalog_erase(catalog, (void *)&all->backups, &all->n_backups, old);
@@ -114,7 +116,7 @@ bool backups_apply(struct history_admin *admin, const HistoryRequest *asked)
     }
     backup->name = asked->name;
     backup->user = asked->user;
-    backup->every_us = asked->every_us;
+    backup->every_us = every_us;
     backup->time = asked->time;
     backup->troubles = has_troubles ? asked->troubles : 0;
     backup->reported_us = history_date_us(&admin->requests->host);

@@ -4,6 +4,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
 #include <stdio.h>
 #include <sys/file.h>
 #include <sys/statvfs.h>
@@ -15,9 +16,37 @@
 
 /* --- Files */
 
+/* Whether root is about to create a file in the directory of another user. */
+static bool is_for_other_user(const char *path, int flags, struct stat *directory)
+{
+    if (!(flags & O_CREAT) || geteuid() != 0) {
+        return false;
+    }
+    char *copy = mem_strdup(path);
+    bool is_other = stat(dirname(copy), directory) == 0 && directory->st_uid != 0;
+    mem_free(copy);
+    return is_other;
+}
+
 int backup_io_open(const char *path, int flags)
 {
-    return open(path, flags | O_CLOEXEC, 0600);
+    struct stat directory;
+    if (!is_for_other_user(path, flags, &directory)) {
+        return open(path, flags | O_CLOEXEC, 0600);
+    }
+    /* Only a new file is given away: that user could have linked the name to any file. */
+    int fd = open(path, flags | O_CLOEXEC | O_EXCL, 0600);
+    if (fd < 0) {
+        return errno == EEXIST ? open(path, flags | O_CLOEXEC | O_NOFOLLOW, 0600) : -1;
+    }
+    /* Other errors mean that root cannot choose owners here, as on NFS with root_squash. */
+    if (fchown(fd, directory.st_uid, directory.st_gid) != 0 && errno == EDQUOT) {
+        close(fd);
+        unlink(path);
+        errno = EDQUOT;
+        return -1;
+    }
+    return fd;
 }
 
 int backup_io_close(int fd)

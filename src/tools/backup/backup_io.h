@@ -12,7 +12,8 @@
 
 #include "base/err.h"
 
-/* --- Files. New files and directories are private to the user. */
+/* --- Files. New files and directories are private to the user. Root gives a new file to the
+ * directory's owner, whose backup service could not read it otherwise. */
 
 int backup_io_open(const char *path, int flags);
 int backup_io_close(int fd);
