@@ -70,7 +70,13 @@ like(said('restore', "$top/ruled", qw(--at 2 --into copy/)), qr/\A0 2\n.*exclude
 SKIP: {
     skip 'cannot mount', 1 if !can_mount();
     my $mount = Cairn::Mount->new(source => $cluster->endpoints . '/files');
-    like(said('backup', $mount->path('backup')), qr/\A1 .*on a mount of the cluster itself/s,
-        'a backup into the cluster itself is refused');
+    for my $options ([], ['--follow']) {
+        like(said('backup', $mount->path('backup'), @$options), qr/\A1 .*on a mount of the cluster itself/s,
+            "a backup @$options into the cluster itself is refused");
+        ok(!-e $mount->path('backup/lock'), 'and leaves no lock file');
+    }
+    must($cluster, qw(put files/backup/lock mine));
+    said('backup', $mount->path('backup'));
+    is(read_bytes($mount->path('backup/lock')), 'mine', 'one that was there before stays');
 }
 done_testing;

@@ -168,20 +168,20 @@ static int clean(const char *directory, struct err *err)
     return 0;
 }
 
-static int create_directory(const char *directory, struct err *err)
+static int create_directory(const char *directory, bool has_lock, struct err *err)
 {
     if (backup_io_mkdir(directory) != 0 && errno != EEXIST) {
         return fail(err, "creating the directory", directory);
     }
     /* The name may come from a run that has failed here, or from a user. The lock file is created
      * afterwards, so only it shows that the name is durable. */
-    return has_file(directory, "lock") ? 0 : backup_io_sync_parent(directory, err);
+    return has_lock ? 0 : backup_io_sync_parent(directory, err);
 }
 
 int backup_set_lock(struct backup_set *set, const char *directory, struct err *err)
 {
-    *set = (struct backup_set){ .lock = -1 };
-    int code = create_directory(directory, err);
+    *set = (struct backup_set){ .lock = -1, .is_lock_new = !has_file(directory, "lock") };
+    int code = create_directory(directory, !set->is_lock_new, err);
     if (code != 0) {
         return code;
     }
@@ -194,7 +194,17 @@ int backup_set_lock(struct backup_set *set, const char *directory, struct err *e
                    ? err_set(err, ERR_BUSY, "another backup into %s is in progress", directory)
                    : fail(err, "locking", directory);
     }
+    if (code == 0 && backup_set_check_lock(set, directory, NULL) != 0) { /* backup_set_withdraw */
+        code = err_set(err, ERR_BUSY, "another backup into %s has just ended", directory);
+    }
     return code ? code : clean(directory, err);
+}
+
+void backup_set_withdraw(const struct backup_set *set, const char *directory)
+{
+    if (set->is_lock_new && backup_set_check_lock(set, directory, NULL) == 0) {
+        remove_file(directory, "lock");
+    }
 }
 
 int backup_set_check_lock(const struct backup_set *set, const char *directory, struct err *err)

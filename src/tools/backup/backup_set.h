@@ -57,6 +57,7 @@ struct backup_set {
     struct backup_damage *damage; /* see backup_damage_accept; NULL: readers stop at damage */
     int readers; /* descriptor of the directory, for the shared lock; valid if `directory` is set */
     int lock;     /* descriptor of the lock file; -1 if not locked */
+    bool is_lock_new; /* backup_set_lock has created that file */
 };
 
 /* Creates the directory if necessary, locks it, and removes the leftovers of crashed runs. A
@@ -65,6 +66,8 @@ int backup_set_lock(struct backup_set *set, const char *directory, struct err *e
 /* For a set that backup_set_lock has locked. Returns ERR_NOT_FOUND if the lock file has been removed
  * or replaced since, so that it no longer keeps other writers out. */
 int backup_set_check_lock(const struct backup_set *set, const char *directory, struct err *err);
+/* For a run that has the lock, and has failed: removes the lock file if this run has created it. */
+void backup_set_withdraw(const struct backup_set *set, const char *directory);
 /* Lists the layers and reads their headers and end records. Damage, including a newest layer that
  * has lost its keys file, is recorded in the layer's `err`. A directory without layers is
  * ERR_NOT_FOUND unless is_new is set. May also return ERR_IO. */

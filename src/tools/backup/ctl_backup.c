@@ -209,10 +209,7 @@ static int take_backup(struct run *run)
     int exit_code = 0, status = 0;
     run->until = backup_io_monotonic_us() + RETRY_US;
     do {
-        int lock = run->set.lock;
-        run->set.lock = -1;
         backup_set_fini(&run->set);
-        run->set.lock = lock;
         status = backup_set_read(&run->set, run->source.directory, true, &run->last.err);
         run->last.is_local = status != 0;
         status = status ? status : run_once(run);
@@ -300,6 +297,7 @@ int ctl_backup(struct ctl *ctl)
                        .set.lock = -1,
                        .base.needs_full = ctl_flag(ctl, "full") };
     struct err err = { 0 };
+    struct backup_set lock = { .lock = -1 };
     int exit_code = take_options(&run);
     exit_code = exit_code ? exit_code : choose_point(&run);
     if (exit_code) {
@@ -311,16 +309,20 @@ int ctl_backup(struct ctl *ctl)
     int status = source_identify(&run.source);
     if (status) {
         exit_code = ctl_fail_last(ctl, status);
-    } else if ((status = backup_set_lock(&run.set, run.source.directory, &err)) != 0) {
+    } else if ((status = backup_set_lock(&lock, run.source.directory, &err)) != 0) {
         exit_code = ctl_fail(status, "%s", err.text);
     } else {
         source_name(&run.source);
         follow_until_signal();
         exit_code = take_backup(&run);
+        if (exit_code != 0) {
+            backup_set_withdraw(&lock, run.source.directory);
+        }
     }
     if (exit_code == 0 && ctl->is_past_ruled) {
         filter_note_skipped(ctl, span_of(NULL, 0));
     }
     backup_set_fini(&run.set);
+    backup_set_fini(&lock);
     return exit_code;
 }

@@ -228,6 +228,9 @@ int backup_follow(struct backup_source *source)
         follower.merger = merger_new(source->directory, &follower.tiers);
         exit_code = follow(&follower);
         merger_free(follower.merger);
+        if (exit_code != 0) {
+            backup_set_withdraw(&follower.lock, source->directory);
+        }
     }
     backup_set_fini(&follower.lock);
     return exit_code;
