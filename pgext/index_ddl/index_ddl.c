@@ -11,7 +11,8 @@
  *
  * If that trigger will not fire, the utility hook takes the statement instead.
  *
- * I1: A name that PostgreSQL knows is never taken, and costs no request.
+ * I1: A name means the first schema of the search path that has it, as a relation or a Cairn index.
+ *     Within a schema the relation wins. Only Cairn tables in earlier schemas cost it a request.
  * I2: An index is changed only under the lock of its prefix, and is looked up under that lock. */
 #include "pgext/index_ddl/index_ddl.h"
 #include "pgext/index/index_cache.h"
@@ -181,14 +182,17 @@ static struct target find_index(struct search *search, const RangeVar *name)
 {
     List *schemas = name->schemaname != NULL
                         ? list_make1_oid(LookupExplicitNamespace(name->schemaname, true))
-                        : fetch_search_path(false);
+                        : fetch_search_path(true);
+    Oid local_schema = get_rel_namespace(RangeVarGetRelid(name, NoLock, true));
     struct target found = { 0 };
     ListCell *cell;
 
     search->tables = search->tables != NIL ? search->tables : index_tables_list();
     foreach (cell, schemas) {
-        found =
-            found.table != NULL ? found : find_in_schema(search, lfirst_oid(cell), name->relname);
+        if (found.table != NULL || lfirst_oid(cell) == local_schema) { /* I1 */
+            break;
+        }
+        found = find_in_schema(search, lfirst_oid(cell), name->relname);
     }
     return found;
 }
@@ -203,15 +207,10 @@ static struct connection *lock_indexes(const struct table_place *place)
     return connection;
 }
 
-static bool is_local(const RangeVar *name)
-{
-    return OidIsValid(RangeVarGetRelid(name, NoLock, true)); /* I1 */
-}
-
 /* The transaction that had the lock may have dropped, renamed or replaced the index. */
 static struct target find_and_lock(struct search *search, const RangeVar *name)
 {
-    struct target target = is_local(name) ? (struct target){ 0 } : find_index(search, name);
+    struct target target = find_index(search, name);
     const struct table_place *locked = NULL;
 
     while (target.table != NULL && target.table != locked) {
@@ -334,7 +333,7 @@ static Oid table_of(const Node *statement)
         return catalog_is_cairn_table(relid) ? relid : InvalidOid;
     }
     name = ((const RenameStmt *)statement)->relation;
-    table = is_local(name) ? NULL : find_index(&(struct search){ 0 }, name).table;
+    table = find_index(&(struct search){ 0 }, name).table;
     return table != NULL ? table->relid : InvalidOid;
 }
 

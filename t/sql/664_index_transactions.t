@@ -147,6 +147,19 @@ subtest 'ON CONFLICT names an index that another server has dropped' => sub {
     like($far->ask($upsert), qr/42P10/, 'it does not choose between two rows');
 };
 
+subtest 'a name means the first schema of the search path that has it' => sub {
+    new_table();
+    $near->ask("CREATE INDEX same ON $_.t (email)") for $schema, "l$schema";
+    my $owners = "SELECT (SELECT count(*) FROM cairn_indexes WHERE name = 'same'), to_regclass('l$schema.same') IS NOT NULL";
+    for my $change ('DROP INDEX same', 'ALTER INDEX same RENAME TO other') {
+        my $after = sub { $near->ask("BEGIN; SET LOCAL search_path = $_[0], public; $_[1]; $owners; ROLLBACK") };
+        is($after->("$schema, l$schema", $change), "0|t\n", "$change takes the Cairn index");
+        is($after->("l$schema, $schema", $change), "1|f\n", 'or the native one');
+        is($after->($schema, "CREATE TEMP TABLE x (a int); CREATE INDEX same ON x (a); $change"), "1|t\n", 'or a temporary one');
+    }
+    $near->ask('DROP INDEX same');
+};
+
 subtest 'a session that dies' => sub {
     my $die = sub {
         new_table();
