@@ -14,6 +14,7 @@ struct spare {
     uint64_t since_us[RUN_ACTORS_MAX];
     uint64_t removing_us[RUN_ACTORS_MAX]; /* when its rmdir in progress began; else 0 */
     uint64_t removed_us;                  /* when the last rmdir succeeded, or may have */
+    unsigned unknown_count;               /* of the rmdirs whose outcome is unknown */
 };
 
 static const char directory[] = "/spare/d";
@@ -29,6 +30,7 @@ static void remove_directory(struct spare *spare, struct actor *actor)
     uint64_t began_us = *removing_us = run_now_us(actor->run);
     int result = vfs_rmdir(&actor->process, directory);
     *removing_us = 0;
+    spare->unknown_count += run_is_outage(result);
     if (result == 0 || run_is_outage(result)) {
         spare->removed_us = run_now_us(actor->run);
     }
@@ -67,13 +69,16 @@ static void use_file(struct spare *spare, struct actor *actor)
         return;
     }
     *since_us = run_now_us(actor->run);
-    /* A call that is inside the directory when an rmdir succeeds finds it empty. */
+    /* A call that is inside the directory when an rmdir succeeds finds it empty. An rmdir of unknown
+     * outcome can take effect after it has returned, but only once. A lost file stays absent. */
     uint64_t began_us;
+    unsigned excused = 0;
     do {
         actor_pause(actor);
         began_us = run_now_us(actor->run);
         result = vfs_stat(&actor->process, path, &attr);
-    } while (result == -ENOENT && meets_removal(spare, actor, began_us));
+    } while (result == -ENOENT &&
+             (meets_removal(spare, actor, began_us) || excused++ < spare->unknown_count));
     *since_us = 0;
     if (result == 0 && attr.st_size == 4) {
         result = vfs_unlink(&actor->process, path);
