@@ -193,14 +193,3 @@ int references_probe_record(struct cairn *cairn, struct span key, const struct c
     }
     return status == ERR_NOT_FOUND ? 0 : status;
 }
-
-int references_probe(struct cairn *cairn, struct span key, const struct cairn_snapshot *snapshot,
-                     enum reference_fault *out)
-{
-    struct cairn_meta meta;
-    int status = read_meta(cairn, key, snapshot, &meta);
-    *out = FAULT_NONE;
-    return status == 0               ? references_probe_record(cairn, key, &meta, snapshot, out)
-           : status == ERR_NOT_FOUND ? 0
-                                     : status;
-}

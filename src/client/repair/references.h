@@ -7,7 +7,8 @@
  * leave two rows with one value under a unique index.
  *
  * A node of the recovered cluster runs references_check once (daemon/check_thread.h), and `cairn
- * check` runs it again. Backup, export and restore ask about single keys with references_probe.
+ * check` runs it again. Backup, export and restore ask about single keys with
+ * references_probe_record.
  *
  * Invariants
  * K1  Only link counts, REFERENCES_BROKEN_KEY and the validity of indexes change. No value is
@@ -55,12 +56,9 @@ const char *fault_text(enum reference_fault fault);
  * request. */
 bool references_are_suspect(struct cairn *cairn);
 
-/* Finds whether the key has one of the first three faults. An absent key has none. `snapshot` may
- * be NULL. Returns CAIRN_SNAPSHOT_LOST if a large value was replaced and freed meanwhile. */
-int references_probe(struct cairn *cairn, struct span key, const struct cairn_snapshot *snapshot,
-                     enum reference_fault *out);
-/* Does the same for a key whose own record, with links not followed, has this metadata. It asks the
- * cluster nothing about a key without references. */
+/* Finds whether the key has one of the first three faults. `meta` is that of its own record, with
+ * links not followed. It asks the cluster nothing about a key without references. `snapshot` may be
+ * NULL. Returns CAIRN_SNAPSHOT_LOST if a large value was replaced and freed meanwhile. */
 int references_probe_record(struct cairn *cairn, struct span key, const struct cairn_meta *meta,
                             const struct cairn_snapshot *snapshot, enum reference_fault *out);
 

@@ -512,19 +512,6 @@ int backup_set_chain(const struct backup_set *set, size_t last, size_t *first, s
     return backup_set_find_changes(set, last, 0, 0, first, err);
 }
 
-bool backup_set_find_whole(const struct backup_set *set, int64_t until_us, size_t *last)
-{
-    for (size_t i = set->backup_count; i-- > 0;) {
-        size_t first, at = set->backups[i];
-        if ((int64_t)set->layers[at].end.snapshot_us <= until_us &&
-            backup_set_chain(set, at, &first, NULL) == 0) {
-            *last = at;
-            return true;
-        }
-    }
-    return false;
-}
-
 int backup_set_remove(const struct backup_set *set, struct layer_name name, struct err *err)
 {
     struct stream_reader reader;

@@ -97,10 +97,6 @@ const struct backup_layer *backup_set_find_newer_damage(const struct backup_set 
  * Returns ERR_CORRUPT if a layer in between is damaged or missing. */
 int backup_set_chain(const struct backup_set *set, size_t last, size_t *first, struct err *err);
 
-/* Finds the backup with the newest data up to a time whose layers can all be opened. Returns false
- * if there is none. Use it for a directory that is still being copied. */
-bool backup_set_find_whole(const struct backup_set *set, int64_t until_us, size_t *last);
-
 /* Finds the layers that lead to the one at `last` from an earlier layer with this number and id,
  * which need not exist any more. They are `first` to `last`; read them with backup_walk_open_range.
  * If the layer at `first` is full, they hold the whole state instead of the changes. That happens
