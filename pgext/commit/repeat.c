@@ -1,6 +1,6 @@
 /* repeat.c: retries an autocommit statement whose commit conflicted with another client's write.
  *
- * Row locks order the sessions of one PostgreSQL server. A writer that takes none, such as a mount,
+ * Row locks order the sessions of all PostgreSQL servers. A writer that takes none, such as a mount,
  * is noticed only when the commit finds that a row has changed. If the statement is the whole
  * transaction, the client has seen nothing yet. So this file commits the writes itself, holds
  * the result back until that has succeeded, and otherwise undoes the statement and runs it again:
