@@ -31,7 +31,7 @@ fi
 
 # PostgreSQL's headers include ICU's, but its packages do not depend on them.
 packages="build-essential pkg-config libuv1-dev liblmdb-dev libprotobuf-c-dev protobuf-c-compiler protobuf-compiler
-libxxhash-dev libssl-dev libfuse3-dev fuse3 libpq-dev libicu-dev libjansson-dev libnghttp2-dev libhttp-parser-dev
+libxxhash-dev libssl-dev libfuse3-dev fuse3 libpq-dev libicu-dev libjansson-dev libnghttp2-dev
 zlib1g-dev curl perl"
 for group; do
     case $group in
@@ -70,19 +70,23 @@ missing=
 for package in $packages; do
     is_installed "$package" || missing="$missing $package"
 done
-[ -n "$missing" ] || exit 0
 
-# Debian has llhttp since version 13. A new system may have no package lists yet, so this runs again
-# after they are updated. It succeeds if it adds the package.
-add_llhttp() {
-    case $missing in *libllhttp-dev*) return 1 ;; esac
-    ! is_installed libllhttp-dev && apt-cache show libllhttp-dev 2>/dev/null | grep -q . &&
-        missing="$missing libllhttp-dev"
+# Either HTTP parser will do. Debian has llhttp since version 13. A new system may have no package
+# lists yet, so this runs again after they are updated.
+missing_parser() {
+    if is_installed libllhttp-dev || is_installed libhttp-parser-dev; then
+        return
+    elif apt-cache show libllhttp-dev 2>/dev/null | grep -q .; then
+        echo ' libllhttp-dev'
+    else
+        echo ' libhttp-parser-dev'
+    fi
 }
-add_llhttp || true
+parser=$(missing_parser)
+[ -n "$missing$parser" ] || exit 0
 
 echo "some packages are missing; this command installs them:"
-echo "    apt-get update && apt-get install -y --no-install-recommends$missing"
+echo "    apt-get update && apt-get install -y --no-install-recommends$missing$parser"
 
 as_root=
 if [ "$(id -u)" != 0 ]; then
@@ -102,9 +106,9 @@ fi
 export DEBIAN_FRONTEND=noninteractive
 apt="$as_root env DEBIAN_FRONTEND=noninteractive DEBCONF_NOWARNINGS=yes RUNLEVEL=1 apt-get"
 $apt update -q >/dev/null
-if add_llhttp; then
-    echo "also installing libllhttp-dev"
-fi
+available=$(missing_parser)
+[ "$available" = "$parser" ] || echo "installing$available instead of$parser"
+missing=$missing$available
 
 # Debian makes and starts a cluster when the server is installed, unless this file says no; it is put back afterwards.
 config=/etc/postgresql-common/createcluster.conf

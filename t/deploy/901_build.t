@@ -89,6 +89,15 @@ subtest 'missing packages, for an ordinary user without a terminal' => sub {
     write_file('apt/sudo', "#!/bin/sh\n[ \"\$1\" != -n ] || shift\nAS=root exec \"\$@\"\n");
     is(($deps->('check'))[0], 0, 'otherwise sudo is used');
     like(read_page("$dir/calls"), qr/^root apt-get install .* libcmocka-dev$/m, 'to install the package');
+
+    write_file('apt/dpkg-query', "#!/bin/sh\ncase \$4 in *http-*dev) ;; *) echo installed ;; esac\n");
+    for my $case ([ '', 'libhttp-parser-dev' ], [ 'echo Package', 'libllhttp-dev' ]) {
+        write_file('apt/apt-cache', "#!/bin/sh\n$case->[0]\n");
+        $deps->();
+        like(read_page("$dir/calls"), qr/recommends $case->[1]\n\z/, "of the HTTP parsers, only $case->[1] is installed");
+    }
+    write_file('apt/dpkg-query', "#!/bin/sh\n[ \"\$4\" = libhttp-parser-dev ] || echo installed\n");
+    is(($deps->())[1], '', 'and llhttp is enough');
 };
 
 subtest 'make check builds no earlier release' => sub {
