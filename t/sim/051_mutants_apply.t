@@ -49,7 +49,7 @@ sub check_files {
 }
 
 my ($status, $output) = check_files(
-    'register.txt'  => "001 one\n002 two removed: f in\n    g.c\n003 three renamed: 001\n",
+    'register.txt'  => "001 one\n002 two removed: f in\n    g.c\n003 three renamed: 001\n004 four tested: t/cli/010_kv.t\n",
     'survivors.txt' => "001 no workload\n    reaches it\n");
 is $status, 0, 'retired bugs and survivors are accepted with their reasons' or diag $output;
 
@@ -63,6 +63,8 @@ for my $case (
     [ 'a removal without details',  qr/cannot parse "002/, 'register.txt' => "001 one\n002 two removed:\n" ],
     [ 'a retired survivor',         qr/cannot parse "002/, 'register.txt' => "001 one\n002 two survived: yes\n" ],
     [ 'a rename to nothing',        qr/renamed to 003/,    'register.txt' => "001 one\n002 two renamed: 003\n" ],
+    [ 'a test that is gone',        qr/no unit or system test/, 'register.txt' => "001 one\n002 two tested: t/cli/0_x.t\n" ],
+    [ 'a simulator as the test',    qr/no unit or system test/, 'register.txt' => "001 one\n002 two tested: t/sim/050_sim.t\n" ],
     [ 'a survivor without a patch', qr/survivors.txt lists 002/, 'survivors.txt' => "002 rare\n" ],
     [ 'a survivor without a reason', qr/cannot parse "001"/,     'survivors.txt' => "001\n" ],
     [ 'a malformed seed',           qr/cannot parse "001 5"/,    'seeds.txt' => "001 5\n" ],

@@ -398,7 +398,7 @@ sub list_read {
 
 # { number => [ name, why it has no patch, details ] }
 sub register_read {
-    return list_read('register.txt', qr/([a-z0-9-]+)(?: (removed|equivalent|renamed): (\S.*))?/);
+    return list_read('register.txt', qr/([a-z0-9-]+)(?: (removed|equivalent|renamed|tested): (\S.*))?/);
 }
 
 # { number => [ reason ] }
@@ -448,6 +448,8 @@ sub lists_compare {
           if !$retired;
         push @faults, "$number is renamed to $details, which is not in register.txt"
           if $retired && $retired eq 'renamed' && ($details eq $number || !$register->{$details});
+        push @faults, "$number is retired as tested by $details, which is no unit or system test"
+          if $retired && $retired eq 'tested' && !($details =~ m{^t/(?!sim/).*(\.t|/test_\w+\.c)$} && -f $details);
     }
     push @faults, map { "survivors.txt lists $_, which has no patch" } grep { !$planted{$_} } sort keys %$survivors;
     push @faults, map { "seeds.txt lists $_, which has no patch" } grep { !$planted{$_} } sort keys %$seeds;
