@@ -13,13 +13,13 @@ $(BUILD)/t/fuse/cairn-fuse-fake: $(FUSE_OBJECTS) $(BUILD)/obj/t/lib/fake_cairn.o
 	@echo "  LINK    $@"
 	@$(CC) $(ALL_LDFLAGS) -o $@ $^ $(FUSE_LIBS)
 
-# The checks of file ids, against the double instead of a cluster (t/mount/185_file_ids.t).
+# The checks of file ids, against the double instead of a cluster (t/mount/names/185_file_ids.t).
 $(BUILD)/t/file_ids_fake: t/lib/file_ids.c $(BUILD)/obj/t/lib/fake_cairn.o $(call links,base)
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
 	@$(CC) $(ALL_CPPFLAGS) -DFAKE $(ALL_CFLAGS) $(ALL_LDFLAGS) -o $@ $(filter %.c %.o %.a,$^) $(LIBS)
 
-# Preloaded into mounts by t/mount/517_mount_kernel_pages.t.
+# Preloaded into mounts by t/mount/files/517_mount_kernel_pages.t.
 $(BUILD)/t/kernel_shim.so: $(BUILD)/obj/t/lib/kernel_shim.o
 	@mkdir -p $(@D)
 	@$(CC) $(ALL_LDFLAGS) -shared -o $@ $<

@@ -1,8 +1,8 @@
 # The extension's own tests.
 .PHONY: regress
 regress: programs ## test: run the SQL regression tests against a temporary PostgreSQL and cairnd
-	@BUILD=$(abspath $(BUILD)) prove -v t/sql/610_regress.t
+	@BUILD=$(abspath $(BUILD)) prove -v t/sql/basics/610_regress.t
 
 .PHONY: migrations
 migrations: programs ## test: compare random SQL migrations with native tables (MIGRATIONS=5000, SEED, FAILURES, WITHOUT)
-	@BUILD=$(abspath $(BUILD)) MIGRATIONS=$(or $(MIGRATIONS),5000) perl -It/lib t/sql/695_random_migrations.t
+	@BUILD=$(abspath $(BUILD)) MIGRATIONS=$(or $(MIGRATIONS),5000) perl -It/lib t/sql/migrations/695_random_migrations.t

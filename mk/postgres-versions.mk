@@ -30,4 +30,4 @@ $(POSTGRES_VERSIONS:%=regress-postgres-%): regress-postgres-%: $(BINARIES) $(BUI
 	@ln -sfn ../bin $(call postgres_build,$*)/bin
 	@ln -sfn ../released $(call postgres_build,$*)/released
 	@$(call postgres_config,$*) --version
-	@BUILD=$(call postgres_build,$*) PG_CONFIG=$(call postgres_config,$*) prove t/sql/610_regress.t t/upgrade/913_released_regress.t t/sql/630_isolation.t
+	@BUILD=$(call postgres_build,$*) PG_CONFIG=$(call postgres_config,$*) prove t/sql/basics/610_regress.t t/upgrade/913_released_regress.t t/sql/transactions/630_isolation.t

@@ -1,7 +1,7 @@
 # The test targets. t/README.md says what belongs in each.
 
-SYSTEM_TESTS := $(sort $(wildcard t/*/[0-9]*.t))
-numbered = $(foreach number,$(1),$(wildcard t/*/$(number)_*.t))
+SYSTEM_TESTS := $(sort $(wildcard t/*/[0-9]*.t t/*/*/[0-9]*.t))
+numbered = $(foreach number,$(1),$(wildcard t/*/$(number)_*.t t/*/*/$(number)_*.t))
 
 # The system tests whose head has the word $(1) in its line "# Tier: …". t/source/004_tiers.t
 # checks that every test has such a line.

@@ -22,22 +22,22 @@
  *   catalog.c           recognizes Cairn tables; reads and sets options
  *   key_set.c           the keys or ranges that clauses select
  *
- * cluster/, tested by t/sql/600_fdw.t
+ * cluster/, tested by t/sql/basics/600_fdw.t
  *   connection.c        one handle per server and credentials; waiting on the latch; errors
  *   function.c          the privileges of SQL functions; those that show connections
  *   lookups.c           batches of single-key reads
  *   as_of.c             reading tables as they were: cairn.as_of and the option as_of
  *
- * query/, tested by t/sql/660_pushdown.t
+ * query/, tested by t/sql/queries/660_pushdown.t
  *   node_condition.c    expressions -> the fields and steps of the nodes' queries
  *   node_aggregate.c    the nodes' partial aggregates -> PostgreSQL's transition states
  *
- * index/, tested by t/sql/662_indexes.t and t/sql/663_random_indexes.t
+ * index/, tested by t/sql/indexes/662_indexes.t and t/sql/indexes/663_random_indexes.t
  *   index_cache.c       the cluster's definitions, and the columns that they stand for
  *   index_txn.c         the transaction's changes of them
  *   index_fit.c         asks src/query whether an index suits a query
  *
- * txn/, tested by t/sql/646_one_transaction.t and t/sql/625_bulk_load.t
+ * txn/, tested by t/sql/transactions/646_one_transaction.t and t/sql/transactions/625_bulk_load.t
  *   statement.c         whether one statement is the transaction's only use of Cairn
  *   reading.c           chooses the read snapshot of a statement or a transaction
  *   sharing.c           whether a statement may share the snapshot of its function's caller
@@ -48,14 +48,14 @@
  *   move.c              what a row takes along when its key changes
  *   load.c              sends the writes of bulk loads while they go on
  *
- * lock/, tested by t/sql/630_isolation.t and t/sql/631_row_locks.t
+ * lock/, tested by t/sql/transactions/630_isolation.t and t/sql/locks/631_row_locks.t
  *   key_lock.c          locks on keys, and waiting for them, in PostgreSQL's lock manager
  *   cluster_lock.c      the same locks in the cluster, which exclude other servers
  *   wait_graph.c        local waits, for the detector of deadlocks between servers
  *   view_lock.c         refuses LOCK on a view of a Cairn table
  *   index_lock.c        the lock under which a transaction changes the indexes of a prefix
  *
- * unique/, tested by t/sql/675_unique.t and t/sql/676_unique_servers.t
+ * unique/, tested by t/sql/indexes/675_unique.t and t/sql/indexes/676_unique_servers.t
  *   unique_check.c      enforces unique indexes for the writes of statements and commits
  *   unique_probe.c      finds the row that has a value, among own and stored rows
  *   unique_lock.c       locks values; unique_scan.c looks them up in the cluster
@@ -64,7 +64,7 @@
  *   unique_undo.c       finds the duplicates that an undo has left
  *   unique_error.c      the error for a duplicate key
  *
- * publish/, tested by t/sql/696_outdated_copies.t and t/sql/836_unpublished_changes.t
+ * publish/, tested by t/sql/migrations/696_outdated_copies.t and t/sql/migrations/836_unpublished_changes.t
  *   definition_write.c  a table -> JSON; definition_read.c makes SQL of it
  *   definition_form.c   the expressions that such a definition may use
  *   definition_type.c   what a user-defined type consists of
@@ -74,7 +74,7 @@
  *   copy_compare.c      whether a statement fits another definition
  *   copy_rows.c         checks written rows against that definition's constraints
  *
- * plan/, tested by t/sql/622_random_where.t and t/sql/660_pushdown.t
+ * plan/, tested by t/sql/queries/622_random_where.t and t/sql/queries/660_pushdown.t
  *   fdw_plan.c          the planner's callbacks
  *   pushdown.c          which clauses become keys or ranges
  *   node_plan.c         what the nodes filter, aggregate or rank
@@ -108,22 +108,22 @@
  *   truncate.c          TRUNCATE
  *   copy_freeze.c       accepts COPY … FREEZE
  *
- * commit/, tested by t/sql/621_conflict_retry.t and t/sql/624_atomic.t
+ * commit/, tested by t/sql/transactions/621_conflict_retry.t and t/sql/transactions/624_atomic.t
  *   fdw_commit.c        sends the buffer before the local commit; commit.h lists the files it uses
  *   repeat.c            retries an autocommit statement after a conflict
  *   attempt_view.c      hides those retries from other extensions
  *
- * files/, tested by t/sql/650_file_tables.t
+ * files/, tested by t/sql/formats/650_file_tables.t
  *   file_table.c        file tables (CSV, JSON lines, lines); README.md lists the other files
  *
  * import/, tested by sql/regress
  *   import.c            IMPORT FOREIGN SCHEMA; the other files guess the columns
  *
- * history/, tested by t/sql/670_sql_history.t
+ * history/, tested by t/sql/history/670_sql_history.t
  *   history_rows.c      cairn_log, cairn_history, cairn_diff; history_args.c has their arguments
  *   history_manage.c    rules, named snapshots and undo
  *
- * index_ddl/, tested by t/sql/662_indexes.t and t/sql/664_index_transactions.t
+ * index_ddl/, tested by t/sql/indexes/662_indexes.t and t/sql/indexes/664_index_transactions.t
  *   index_ddl.c         takes index DDL from PostgreSQL; index_create.c executes CREATE INDEX
  *   index_await.c       waits while the nodes build an index
  *   index_commit.c      makes the transaction's changes take effect, or undoes them
@@ -131,7 +131,7 @@
  *   index_tables.c      the tables to which an index belongs
  *   index_view.c        cairn_indexes
  *
- * schema/, tested by t/sql/692_alter.t and t/sql/695_random_migrations.t
+ * schema/, tested by t/sql/migrations/692_alter.t and t/sql/migrations/695_random_migrations.t
  *   alter_prepare.c     changes the subcommands of ALTER TABLE that PostgreSQL would refuse
  *   alter.c             the event triggers that migrate each table that a statement has changed
  *   migration.h         the steps of such a migration, which are in migrate_*.c

@@ -49,7 +49,7 @@ my %targets = (
     run          => sub { recipe('run') =~ m{\Amk/deps\.sh\ntrue.*\nmk/build\.sh .* programs\nmk/tour\.sh \Q$dir\E\n\z} },    # run by tour()
     stop         => sub { recipe('stop') =~ /dev down/ },                                            # run below
     check        => sub { recipe('check') =~ m{prove .* t/cli/010_kv\.t} },
-    'check-full' => sub { my $recipe = recipe('check-full'); !grep { index($recipe, $_) < 0 } glob 't/*/[0-9]*.t' },
+    'check-full' => sub { my $recipe = recipe('check-full'); !grep { index($recipe, $_) < 0 } glob 't/{*,*/*}/[0-9]*.t' },
     install      => sub { read_page('t/deploy/905_packages.t') =~ /\@make, .*'install'/ },                  # run there
 );
 

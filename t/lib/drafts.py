@@ -1,4 +1,4 @@
-"""The cases of t/mount/525_mount_drafts.t. usage: drafts.py CASE M N
+"""The cases of t/mount/files/525_mount_drafts.t. usage: drafts.py CASE M N
 
 M and N are one empty directory on two mounts. A case prints what it observed. A draft that this
 process must not see is opened by a child.

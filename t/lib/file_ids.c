@@ -1,4 +1,4 @@
-/* Checks what cairn.h says under "File identity", and prints TAP. t/mount/185_file_ids.t runs it against
+/* Checks what cairn.h says under "File identity", and prints TAP. t/mount/names/185_file_ids.t runs it against
  * a cluster, and as file_ids_fake against the test double, which must behave alike.
  *
  *   file_ids ENDPOINTS basic         ids, notes and directory renames
@@ -7,7 +7,7 @@
  *   file_ids ENDPOINTS restored      a restored copy of those records has no ids
  *   file_ids ENDPOINTS users A B     with the token files of a user who may write pub/ and one who
  *                                    may write pub/ and secret/
- *   file_ids ENDPOINTS row           stores "row" with an id, for t/sql/629_key_changes.t
+ *   file_ids ENDPOINTS row           stores "row" with an id, for t/sql/moves/629_key_changes.t
  *   file_ids ENDPOINTS row-moved     it is now "row2", and another row has its key
  *   file_ids ENDPOINTS old           the cluster is below feature level 13
  *

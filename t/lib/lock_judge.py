@@ -1,7 +1,7 @@
 """Judges what programs on several mounts were told. usage: lock_judge.py EVENTS...
 
 For each file it prints a line of JSON: `violations` has a list of sentences for each rule, and
-`counts` says how much the history exercised. t/mount/591_mount_judge.t has examples of each rule.
+`counts` says how much the history exercised. t/mount/models/591_mount_judge.t has examples of each rule.
 
     two_holders    Conflicting locks are held at once only if one holder's mount was killed, or
                    was cut off or paused for long. That one is then a *former holder*. An outage of

@@ -1,4 +1,4 @@
-"""The programs of t/mount/590_mount_checker.t, which use locks and files as scripts do.
+"""The programs of t/mount/models/590_mount_checker.t, which use locks and files as scripts do.
 
     lock_programs.py COMMAND SETTINGS
 

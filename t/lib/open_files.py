@@ -1,4 +1,4 @@
-"""The cases of t/mount/544_mount_open_files.t. usage: open_files.py CASE M N
+"""The cases of t/mount/files/544_mount_open_files.t. usage: open_files.py CASE M N
 
 M and N are one empty directory on two mounts. A case prints what it observed, and the test
 compares that with what a local disk would give.

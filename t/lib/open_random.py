@@ -1,4 +1,4 @@
-"""The rounds of t/mount/557_mount_open_random.t. usage: open_random.py FIRST COUNT DISK M N
+"""The rounds of t/mount/models/557_mount_open_random.t. usage: open_random.py FIRST COUNT DISK M N
 
 In a round, one descriptor on the mount M changes a file, while M and N rename and link the file,
 rename its directories and change its attributes. Each call is also made in the local directory

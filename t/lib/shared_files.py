@@ -1,4 +1,4 @@
-"""The cases of t/mount/524_mount_shared_files.t. usage: shared_files.py CASE M N
+"""The cases of t/mount/files/524_mount_shared_files.t. usage: shared_files.py CASE M N
 
 M and N are one empty directory on two mounts. A case prints what it observed.
 """

@@ -1,4 +1,4 @@
-"""The programs of t/mount/573_sqlite_failover.t, and the judge of their records.
+"""The programs of t/mount/databases/573_sqlite_failover.t, and the judge of their records.
 
     sqlite_service.py COMMAND RUN HOST SEED [ARGUMENT...]
 

@@ -2,7 +2,7 @@
 # Shows that a mount of 0.3.0 and a current one take turns with locks, in a cluster at the newest
 # feature level and in one that is held at level 14. It covers flock and ranges, tables with a
 # waiter's line, a shared counter, and living and dead holders on either side.
-# t/mount/551_mount_released.t covers older releases, renames and appends.
+# t/mount/basics/551_mount_released.t covers older releases, renames and appends.
 #
 # Tier: gate, long
 use strict;

@@ -1,6 +1,6 @@
 """Runs random migrations on a Cairn table and on a native one, and prints how they differ.
 
-t/sql/695_random_migrations.t starts the servers, and docs/internals/testing.md explains the rules.
+t/sql/migrations/695_random_migrations.t starts the servers, and docs/internals/testing.md explains the rules.
 The exit status is 1 if there was a difference.
 """
 import argparse

@@ -2,7 +2,7 @@
  *
  * Each rename holds its host's directory lock while the other host is recalled. A recall that
  * needed that lock would wait for the other rename, until a lease lapses. No fault strikes, so no
- * lease may lapse. t/mount/560_mount_cache_leases.t runs the same race on a real kernel, where a
+ * lease may lapse. t/mount/caching/560_mount_cache_leases.t runs the same race on a real kernel, where a
  * stall causes a lapse too. */
 #include <errno.h>
 #include <fcntl.h>

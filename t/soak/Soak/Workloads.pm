@@ -33,7 +33,7 @@ sub new {
     return $self;
 }
 
-# The service runs on two hosts by the recipe in the manual, as in t/mount/573_sqlite_failover.t.
+# The service runs on two hosts by the recipe in the manual, as in t/mount/databases/573_sqlite_failover.t.
 # Two mounts of 0.3.0 must not have the database open at once.
 sub add_sqlite {
     my ($self) = @_;

@@ -1,5 +1,5 @@
 /* Tests fuse/sys/rescuer.c without a mount: an ordinary user's default directory, and versions that
- * are sparse or too large to wait in memory. t/mount/596_mount_rescue.t has the rest. */
+ * are sparse or too large to wait in memory. t/mount/outages/596_mount_rescue.t has the rest. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

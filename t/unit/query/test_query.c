@@ -1,5 +1,5 @@
 /* Filters give the documented verdicts, bad filters and programs are refused, and nesting is
- * limited. t/sql/661_random_pushdown.t compares typed programs with PostgreSQL. */
+ * limited. t/sql/queries/661_random_pushdown.t compares typed programs with PostgreSQL. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

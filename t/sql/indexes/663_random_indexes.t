@@ -4,7 +4,7 @@
 # and indexes are dropped and created. Some files have members in forms that the nodes cannot convert,
 # or that their column rounds or trims. Four columns are widened after their indexes were created.
 #
-#   SEED=n STATEMENTS=10000 prove -v t/sql/663_random_indexes.t
+#   SEED=n STATEMENTS=10000 prove -v t/sql/indexes/663_random_indexes.t
 #
 # Tier: gate
 use strict;

@@ -4,7 +4,7 @@
 # The queries also run after writes in the same transaction, from generic plans, and as joins. A
 # failure prints its seed.
 #
-#   SEED=n ROUNDS=n prove -v t/sql/622_random_where.t
+#   SEED=n ROUNDS=n prove -v t/sql/queries/622_random_where.t
 #
 # Tier: gate
 use strict;

@@ -4,7 +4,7 @@
 # every error and warning. The records have duplicate members, escapes, nulls, huge numbers, values
 # of the wrong type, invalid JSON, odd keys and a large value. The default seed is fixed.
 #
-#   SEED=n QUERIES=20000 prove -v t/sql/661_random_pushdown.t
+#   SEED=n QUERIES=20000 prove -v t/sql/queries/661_random_pushdown.t
 #
 # Tier: gate
 use strict;

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that applications which expect to wait for rows run without retries: TPC-B, Django,
 # SQLAlchemy and a job queue. It also covers what local tables have no counterpart for: the bound on
-# a transaction's locks, and tables that share keys. t/sql/630_isolation.t compares the rest with local tables.
+# a transaction's locks, and tables that share keys. t/sql/transactions/630_isolation.t compares the rest with local tables.
 #
 # Tier: gate
 use strict;
