@@ -12,15 +12,15 @@ use File::Temp qw(tempdir);
 use JSON::PP qw(decode_json);
 use Cairn::Cluster qw(run_command bin wait_until);
 use Cairn::Seed;
+use Cairn::Short qw(try_cairn);
 
 my $folder  = tempdir(CLEANUP => 1);
 my $backups = "$folder/backups";
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
 
-sub cairn { return $cluster->cairn(@_) }
 sub local_cairn { return run_command([bin('cairn'), @_]) }    # needs no cluster
 sub backup {
-    my ($exit, $out, $err) = cairn('backup', $backups, '-o', 'jsonl', @_);
+    my ($exit, $out, $err) = try_cairn('backup', $backups, '-o', 'jsonl', @_);
     is($exit, 0, "backup @_") or diag $err;
     return $exit ? {} : decode_json($out);
 }
@@ -33,16 +33,16 @@ sub dump_of {
 
 # --- The test data: binary bytes, an empty value, a large value, a directory marker, and files with
 #     a mode and an owner
-cairn('mput', { input => join '', map { "k/$_\tvalue $_\n" } 1 .. 3000 });
-cairn('mput', '--format', 'jsonl', { input => qq({"key_b64":"/wA=","value_b64":"AP8N"}\n{"key":"empty","value":""}\n) });
-cairn('put', 'large', { input => join('', map { chr($_ * 7 % 256) } 1 .. 150_000) });
-is((cairn('import', '-', { input => <<'END' }))[0], 0, 'files with modes are there');
+try_cairn('mput', { input => join '', map { "k/$_\tvalue $_\n" } 1 .. 3000 });
+try_cairn('mput', '--format', 'jsonl', { input => qq({"key_b64":"/wA=","value_b64":"AP8N"}\n{"key":"empty","value":""}\n) });
+try_cairn('put', 'large', { input => join('', map { chr($_ * 7 % 256) } 1 .. 150_000) });
+is((try_cairn('import', '-', { input => <<'END' }))[0], 0, 'files with modes are there');
 {"key":"files/","value":"","mode":"0750","uid":7,"gid":8,"directory":true}
 {"key":"files/run","value":"#!/bin/sh","mode":"4755","uid":1000,"gid":100,"mtime":"1969-07-20T20:17:40.5Z"}
 {"key":"files/link","value":"run","mode":"0777","type":"symlink"}
 {"key":"session","value":"x","expires_at":"2100-01-01"}
 END
-my ($held) = (cairn('get', '--version', 'k/1'))[1] =~ /(\d+)/;
+my ($held) = (try_cairn('get', '--version', 'k/1'))[1] =~ /(\d+)/;
 
 my $first = backup();
 is($first->{keys}, $first->{changed}, 'the first one stores all');
@@ -50,18 +50,18 @@ my $bytes = bytes_of();
 my $second = backup();
 is("$second->{changed} $second->{gone} $second->{bytes_added}", '0 0 0', 'without changes nothing is stored');
 cmp_ok(bytes_of() - $bytes, '<', 500, 'but that it was looked at');
-cairn('put', 'k/2', 'two');
-cairn('del', 'k/3', 'k/4', 'empty');
+try_cairn('put', 'k/2', 'two');
+try_cairn('del', 'k/3', 'k/4', 'empty');
 my $before = dump_of($cluster);
 my $third = backup();
 is("$third->{changed} $third->{gone} $third->{bytes_added}", '1 3 3', 'then what has changed');
-cairn('put', 'k/1', 'of later');
+try_cairn('put', 'k/1', 'of later');
 
 # --- Two backups at once, and one that is killed
 {
     open my $lock, '<', "$backups/lock" or die;
     flock $lock, 2 or die;
-    my ($exit, undef, $err) = cairn('backup', $backups);
+    my ($exit, undef, $err) = try_cairn('backup', $backups);
     is($exit, 5, 'a second one at the same time is refused');
     like($err, qr/in progress.*ERR_BUSY/, 'which it says');
 }
@@ -120,11 +120,11 @@ like($err, qr/another cluster.*--full/, 'unless one wants it');
 
 # --- Users
 my $token = "$folder/root.token";
-cairn('user', 'add', 'root', '--admin', '--save', $token);
-is((cairn('--token-file', $token, 'user', 'add', 'alice', '--read', 'k/', '--save', "$folder/alice.token"))[0], 0, 'users are there');
-is((cairn('--token-file', "$folder/alice.token", 'backup', "$folder/hers"))[0], 1, 'who sees a part makes no backup');
-is((cairn('--token-file', $token, 'user', 'remove', 'anonymous'))[0], 0, 'nobody else is let in');
-is((cairn('--token-file', $token, 'backup', '--keep', 2, $backups))[0], 0, 'an administrator does');
+try_cairn('user', 'add', 'root', '--admin', '--save', $token);
+is((try_cairn('--token-file', $token, 'user', 'add', 'alice', '--read', 'k/', '--save', "$folder/alice.token"))[0], 0, 'users are there');
+is((try_cairn('--token-file', "$folder/alice.token", 'backup', "$folder/hers"))[0], 1, 'who sees a part makes no backup');
+is((try_cairn('--token-file', $token, 'user', 'remove', 'anonymous'))[0], 0, 'nobody else is let in');
+is((try_cairn('--token-file', $token, 'backup', '--keep', 2, $backups))[0], 0, 'an administrator does');
 my $third_cluster = Cairn::Cluster->new(nodes => 1, standalone => 1);
 is(($third_cluster->cairn('restore', $backups))[0], 0, 'restored');
 is(($third_cluster->cairn('get', 'k/1'))[0], 1, 'who shows nothing is refused there, too');

@@ -13,10 +13,10 @@ use Cairn::Cluster qw(wait_until);
 use Cairn::FileShim qw(start_held);
 use Cairn::Seed;
 use Cairn::Standby;
+use Cairn::Short qw(try_cairn);
 
 my $folder  = tempdir(CLEANUP => 1);
 my $cluster = Cairn::Cluster->new(nodes => 1, standalone => 1);
-sub cairn { return $cluster->cairn(@_) }
 sub content { open my $in, '<:raw', $_[0] or return; local $/; return scalar <$in> }
 
 # Imports the text below a prefix of its own. Returns (exit code, "key=value …", stderr).
@@ -27,8 +27,8 @@ sub import_text {
     open my $file, '>:raw', "$folder/in" or die;
     print $file $text;
     close $file;
-    my ($exit, undef, $err) = cairn('import', '--prefix', $prefix, @options, "$folder/in");
-    my (undef, $out) = cairn('scan', $prefix);
+    my ($exit, undef, $err) = try_cairn('import', '--prefix', $prefix, @options, "$folder/in");
+    my (undef, $out) = try_cairn('scan', $prefix);
     return ($exit, join(' ', map { s/^\Q$prefix\E//r =~ s/\t/=/r } split /\n/, $out), $err);
 }
 sub takes {
@@ -55,15 +55,15 @@ takes("key,value\nv,\n", 'v=', 'an empty value');
 takes("key,value\ra,1\rb,2\r", 'a=1 b=2', 'lines as old Macs end them');
 takes("key, value, mtime\na, 1, 2026-01-31T12:34:56+01:00\n  \nb, \" 2\", 2026-01-31\n", 'a=1 b= 2', 'spaces behind separators');
 takes(qq({"key":"a","value":"1"}\r\n\r\n{"key":"b","value":"\\u00e4"}), "a=1 b=\xc3\xa4", 'JSON lines');
-cairn(qw(put renewed new));
-like(join(' ', cairn(qw(import --format csv -), { input => "key,value,expires_at\nrenewed,old,2001-01-01\n" })),
+try_cairn(qw(put renewed new));
+like(join(' ', try_cairn(qw(import --format csv -), { input => "key,value,expires_at\nrenewed,old,2001-01-01\n" })),
     qr/^0 0\n.*1 row is left out/s, 'a row that has expired is reported');
-is((cairn(qw(get renewed)))[1], 'new', 'and does not delete its key');
+is((try_cairn(qw(get renewed)))[1], 'new', 'and does not delete its key');
 takes("key,value,mode\na,1,755\n", 'a=1', 'a mode that lost its 0');
 takes(qq({"key":"a","value":"1","mode":null,"mtime":null,"expires_at":null}\n), 'a=1', 'null for what is not set');
 for my $time ('2026-12-24 03:00:00+00', '2026-12-24 03:00:00.25+00', '2026-12-24 08:30:00+0530', '20261224T030000Z') {
     takes("key,value,mtime\na,1,$time\n", 'a=1', "the time $time");
-    my $found = decode_json((cairn('get', '-o', 'json', "import/$number/a"))[1])->{mtime};
+    my $found = decode_json((try_cairn('get', '-o', 'json', "import/$number/a"))[1])->{mtime};
     is($found, $time =~ /25/ ? '2026-12-24T03:00:00.250000Z' : '2026-12-24T03:00:00.000000Z', 'is kept');
 }
 refuses("key,value\na,1\nb,caf\xe9\n", qr/line 3 .*--encoding windows-1252/, 'Latin-1');
@@ -107,42 +107,42 @@ is("$exit $out", '0 ', '--check stores nothing');
 
 # --- Round trips
 my $prefix = 'there/';
-cairn('mput', '--format', 'jsonl', { input => join '', map { "$_\n" } (
+try_cairn('mput', '--format', 'jsonl', { input => join '', map { "$_\n" } (
     qq({"key":"there/plain","value":"text"}), qq({"key":"there/a\\tb, \\"c\\"","value":" \\"quoted\\", with\\r\\nlines;\\n"}),
     qq({"key_b64":"dGhlcmUv/wA=","value_b64":"AP8N"}), qq({"key":"there/empty","value":""}), qq({"key":"there/nul","value":"a\\u0000b"})) });
-cairn('import', '-', { input => qq({"key":"there/run","value":"x","mode":"0755","uid":5,"gid":6,"mtime":"2001-02-03T04:05:06.789Z"}\n{"key":"there/link","value":"run","mode":"0777","type":"symlink"}\n) });
+try_cairn('import', '-', { input => qq({"key":"there/run","value":"x","mode":"0755","uid":5,"gid":6,"mtime":"2001-02-03T04:05:06.789Z"}\n{"key":"there/link","value":"run","mode":"0777","type":"symlink"}\n) });
 sub state_of {
-    return join "\n", map { my $one = decode_json($_); delete @$one{qw(version modified_at)}; JSON::PP->new->canonical->encode($one) } split /\n/, (cairn('scan', '-o', 'jsonl', $prefix))[1];
+    return join "\n", map { my $one = decode_json($_); delete @$one{qw(version modified_at)}; JSON::PP->new->canonical->encode($one) } split /\n/, (try_cairn('scan', '-o', 'jsonl', $prefix))[1];
 }
 for my $format (qw(jsonl csv)) {
-    is((cairn('export', "$folder/out.$format", $prefix))[1], "7\n", "exported as $format");
+    is((try_cairn('export', "$folder/out.$format", $prefix))[1], "7\n", "exported as $format");
     is(join(' ', glob "$folder/out.$format.*"), '', 'whole, with nothing left beside it');
     my $before = state_of();
-    cairn('del', '--prefix', $prefix);
-    is((cairn('import', "$folder/out.$format"))[1], "7\n", 'imported again');
+    try_cairn('del', '--prefix', $prefix);
+    is((try_cairn('import', "$folder/out.$format"))[1], "7\n", 'imported again');
     my $after = state_of();
     $after =~ s/"mtime":"[^"]*",//g for 1 .. 2;
     $before =~ s/"mtime":"[^"]*",//g;
     is($after, $before, 'with values, modes and owners');
-    is(decode_json((cairn('get', '-o', 'json', "${prefix}run"))[1])->{mtime}, '2001-02-03T04:05:06.789000Z', 'and times');
+    is(decode_json((try_cairn('get', '-o', 'json', "${prefix}run"))[1])->{mtime}, '2001-02-03T04:05:06.789000Z', 'and times');
 }
-like((cairn('export', '-', $prefix))[1], qr/^\{"key":"there\/a/, 'to stdout');
-is((cairn('export', '--format', 'xml', "$folder/x"))[0], 2, 'no such format');
+like((try_cairn('export', '-', $prefix))[1], qr/^\{"key":"there\/a/, 'to stdout');
+is((try_cairn('export', '--format', 'xml', "$folder/x"))[0], 2, 'no such format');
 {
     symlink "$folder/out.csv", "$folder/link" or die;
     unlink "$folder/out.csv";
     open my $old, '>', "$folder/out.csv" or die;
     close $old;
-    cairn('export', '--format', 'csv', "$folder/link", $prefix);
+    try_cairn('export', '--format', 'csv', "$folder/link", $prefix);
     ok(-l "$folder/link" && -s "$folder/out.csv", "a link's target is replaced");
     is(system('mkfifo', "$folder/fifo"), 0, 'a fifo');
     open my $reader, '-|', 'cat', "$folder/fifo" or die;
-    is((cairn('export', "$folder/fifo", $prefix))[0], 0, 'is written to');
+    is((try_cairn('export', "$folder/fifo", $prefix))[0], 0, 'is written to');
     is(scalar(() = <$reader>), 7, 'and read');
     ok(-p "$folder/fifo", 'and stays one');
 }
 
-like(join(' ', (cairn('export', '/dev/full', $prefix))[0, 2]), qr/^1 .*local disk is full/, 'a full disk is no outage');
+like(join(' ', (try_cairn('export', '/dev/full', $prefix))[0, 2]), qr/^1 .*local disk is full/, 'a full disk is no outage');
 
 # --- Formulas
 {
@@ -164,7 +164,7 @@ like(join(' ', (cairn('export', '/dev/full', $prefix))[0, 2]), qr/^1 .*local dis
 
 # --- Interrupted runs
 my $many = 60_000;
-cairn('mput', { input => join '', map { sprintf "many/%06d\tvalue, \\n%d\n", $_, $_ } 1 .. $many });
+try_cairn('mput', { input => join '', map { sprintf "many/%06d\tvalue, \\n%d\n", $_, $_ } 1 .. $many });
 for my $format (qw(jsonl csv)) {
     my $path = "$folder/many.$format";
     my $export = start_held($cluster, '*.part', 100_000, 'export', $path, 'many/');
@@ -174,37 +174,37 @@ for my $format (qw(jsonl csv)) {
     truncate "$path.part", (-s "$path.part") - 5;    # as after a full disk or a crash
     my $part = content("$path.part");
     for my $other (['there/'], ['m'], ['many/', '--format', $format eq 'csv' ? 'jsonl' : 'csv']) {
-        like(join(' ', (cairn('export', '--resume', $path, @$other))[0, 2]), qr{^2 .*started as $format with the prefix "many/"}, "not with @$other");
+        like(join(' ', (try_cairn('export', '--resume', $path, @$other))[0, 2]), qr{^2 .*started as $format with the prefix "many/"}, "not with @$other");
     }
     ok(content("$path.part") eq $part, 'which leaves the part alone');
-    my ($status, undef, $said) = cairn('export', '--resume', $path, 'many/');
+    my ($status, undef, $said) = try_cairn('export', '--resume', $path, 'many/');
     is($status, 0, "$format goes on");
     like($said, qr/later snapshot/, 'and says what that means');
-    cairn('export', "$folder/whole.$format", 'many/');
+    try_cairn('export', "$folder/whole.$format", 'many/');
     ok(content($path) eq content("$folder/whole.$format"), 'the file is as if nothing had been');
 }
-cairn('del', '--prefix', 'many/');
+try_cairn('del', '--prefix', 'many/');
 my $import = start_held($cluster, '*/many.csv', (-s "$folder/many.csv") / 2, 'import', "$folder/many.csv");
 $import->signal('INT');
 is($import->stop('CONT'), 1, 'an interrupted import fails');
 my ($line) = $import->output =~ /--from-line (\d+)/;
 ok($line && $line < $many, 'and says where to continue') or diag $import->output;
-is((cairn('import', '--from-line', $line, "$folder/many.csv"))[0], 0, 'an import goes on');
-is((cairn('export', '-', 'many/'))[1] =~ tr/\n//, $many, 'all keys are there');
+is((try_cairn('import', '--from-line', $line, "$folder/many.csv"))[0], 0, 'an import goes on');
+is((try_cairn('export', '-', 'many/'))[1] =~ tr/\n//, $many, 'all keys are there');
 
 # --- Two exports into one file. The first has opened it, and waits for the paused node.
 {
     my $path = "$folder/twice.jsonl";
-    cairn('put', "twice/$_", 'v') for 1, 2;
+    try_cairn('put', "twice/$_", 'v') for 1, 2;
     $cluster->pause(1);
     my $first = Cairn::Standby->start($cluster, qw(--timeout 120s export), $path, 'twice/');
     wait_until('the first export', sub { -s "$path.part.of" });
     for my $options ([], ['--resume']) {
-        like(join(' ', (cairn(qw(--timeout 1s export), @$options, $path, 'twice/'))[0, 2]),
+        like(join(' ', (try_cairn(qw(--timeout 1s export), @$options, $path, 'twice/'))[0, 2]),
             qr/^5 .*another export into .* is in progress/, "a second export is refused (@$options)");
     }
     $cluster->resume(1);
     is($first->stop, 0, 'the first one finishes');
-    is(content($path), (cairn(qw(export - twice/)))[1], 'with its rows');
+    is(content($path), (try_cairn(qw(export - twice/)))[1], 'with its rows');
 }
 done_testing;

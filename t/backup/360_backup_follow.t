@@ -15,6 +15,7 @@ use Cairn::Follow qw(one_cycle state_under);
 use Cairn::Mount qw(write_bytes);
 use Cairn::Seed;
 use Cairn::Standby qw(must);
+use Cairn::Short qw(pick);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -25,7 +26,6 @@ my $target    = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16
 my $root      = Cairn::Mount->new(source => $source->endpoints, options => 'timeout=60s')->root . '/d';
 my @names     = map { ("f$_", "f$_.o") } 1 .. 6;
 
-sub pick { return $_[ rand @_ ] }
 sub bytes { return substr pack('N*', map { rand 2**32 } 0 .. 1008) x (1 + $_[0] / 4036), 0, $_[0] }
 sub write_at {
     my ($path, $offset, $bytes) = @_;

@@ -28,6 +28,7 @@ use Cairn::Postgres;
 use Cairn::Seed;
 use Cairn::Standby qw(must state_of);
 use Cairn::Timing qw(timing_ok);
+use Cairn::Short qw(pick);
 
 my $rounds   = $ENV{STANDBY_ROUNDS} // 1;
 my $restores = $ENV{STANDBY_RESTORES} // ($ENV{STANDBY_ROUNDS} ? 20 : 3);
@@ -35,8 +36,6 @@ my $calm     = $ENV{STANDBY_CALM} // 0;
 my @every    = $calm ? () : qw(--every 1s);
 my ($accounts, $coins, $kills) = (20, 10, 8);
 my $postgres = Cairn::Postgres->new(endpoints => '127.0.0.1:1', options => "timeout '5s'");
-
-sub pick { return $_[ rand @_ ] }
 
 sub seconds_of {
     my ($year, $month, $day, $hour, $minute, $second) = $_[0] =~ /^(\d+)-(\d+)-(\d+)T(\d+):(\d+):([\d.]+)Z$/ or die "not a time: $_[0]";

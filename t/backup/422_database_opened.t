@@ -7,11 +7,12 @@ use strict;
 use warnings;
 use Test::More;
 use File::Temp qw(tempdir);
-use Cairn::Cluster qw(run_command wait_until);
+use Cairn::Cluster qw(wait_until);
 use Cairn::FileShim qw(start_held_sending);
 use Cairn::Mount;
 use Cairn::Past;
 use Cairn::Sqlite;
+use Cairn::Short qw(must_run);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -26,8 +27,7 @@ my ($count, $top, $point, $db);
 my @as_ann = ('--token-file', "$folder/ann");
 
 sub shell {
-    my ($exit, undef, $err) = run_command([ qw(sh -ec), "mkdir -p \"\$0\"; cd \"\$0\"; $_[0]", $mount->path($top) ]);
-    die "$_[0]: $err" if $exit ne '0';
+    return must_run([ qw(sh -ec), "mkdir -p \"\$0\"; cd \"\$0\"; $_[0]", $mount->path($top) ]);
 }
 
 sub open_database { $db = Cairn::Sqlite->new($mount->path("$top$_[0]"), timeout => 30); }

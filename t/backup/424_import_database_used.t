@@ -12,6 +12,7 @@ use Cairn::FileShim qw(start_held_sending);
 use Cairn::Mount;
 use Cairn::Past;
 use Cairn::Sqlite;
+use Cairn::Short qw(must_run);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -19,10 +20,7 @@ my $cluster = start_cluster(nodes => 1);
 my $mount   = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=30s');
 my $folder  = tempdir(CLEANUP => 1);
 
-sub shell {
-    my ($exit, undef, $err) = run_command([ qw(sh -ec), "cd \"\$0\"; $_[0]", $folder ]);
-    die "$_[0]: $err" if $exit ne '0';
-}
+sub shell { return must_run([ qw(sh -ec), "cd \"\$0\"; $_[0]", $folder ]) }
 
 # The file keeps its size.
 sub add_row {

@@ -14,17 +14,17 @@ use MIME::Base64 qw(decode_base64 encode_base64);
 use Cairn::Cluster qw(bin free_ports run_command);
 use Cairn::Mount qw(write_bytes);
 use Cairn::Pages qw(read_page);
+use Cairn::Short qw(try_cairn);
 
 my $keys    = do './t/backup/exports/keys.pl' or die;
 my %export  = map { $_ => read_page("t/backup/exports/$_.json") } qw(consul etcd etcd-lease etcd-limit);
 my %wanted  = (consul => $keys->{common}, etcd => { %{ $keys->{common} }, %{ $keys->{etcd_only} } });
 my $cluster = Cairn::Cluster->new(standalone => 1, timeout => '60s', args => [qw(--partitions 4 --value-bytes 8MiB)]);
-sub cairn { return $cluster->cairn(@_) }
 
 sub rows {
     my ($prefix) = @_;
     my %rows;
-    my ($exit, $out, $err) = cairn('export', '-', $prefix);
+    my ($exit, $out, $err) = try_cairn('export', '-', $prefix);
     die "export $prefix: $exit $err" if $exit ne '0';
     for my $row (map { decode_json($_) } split /\n/, $out) {
         $row->{$_} = exists $row->{$_} ? encode('UTF-8', $row->{$_}) : decode_base64($row->{"${_}_b64"}) for qw(key value);
@@ -38,7 +38,7 @@ my $number = 0;
 sub import_text {
     my ($text, @options) = @_;
     my $prefix = ++$number . '/';
-    my ($exit, $out, $err) = cairn('import', '--prefix', $prefix, @options, '-', { input => $text });
+    my ($exit, $out, $err) = try_cairn('import', '--prefix', $prefix, @options, '-', { input => $text });
     my $rows = rows($prefix);
     return ($exit, { map { $_ => $rows->{$_}{value} } keys %$rows }, $err, $out);
 }
@@ -86,10 +86,10 @@ for my $format (qw(consul etcd)) {
 refuses($export{consul} =~ s/\xc3\xa9/\xe9/r, 'line \d+ is not UTF-8', 'Latin-1');
 
 # --- Consul's flags
-cairn(qw(import --prefix flags/ -), { input => $export{consul} });
+try_cairn(qw(import --prefix flags/ -), { input => $export{consul} });
 sub flags { my $rows = rows('flags/'); return { map { $_ => $rows->{$_}{xattrs}{'user.consul.flags'} } grep { $rows->{$_}{xattrs} } keys %$rows } }
 is_deeply(flags(), $keys->{consul_flags}, 'flags become an extended attribute, with all 64 bits');
-cairn(qw(import --prefix flags/ -), { input => $export{consul} =~ s/"flags": 42/"flags": 0/r });
+try_cairn(qw(import --prefix flags/ -), { input => $export{consul} =~ s/"flags": 42/"flags": 0/r });
 is(join(',', keys %{ flags() }), 'shop/bytes', 'a later import removes flags that are gone');
 
 # --- Entries without their document, as `jq -c` prints them
@@ -102,10 +102,10 @@ for my $format (qw(consul etcd)) {
     like(typed($export{$format}, qw(mput --format json)), qr/^2 .*--format $format/s, "$format: mput refuses the export");
 }
 like(typed(consul(pool => 5), qw(mput --format json)), qr/^2 .*base64/, 'also if all numbers are small');
-is((cairn('get', 'pool'))[0], 3, '... and stores nothing');
+is((try_cairn('get', 'pool'))[0], 3, '... and stores nothing');
 my $decoded = qq({"key":"a","flags":0,"value":"true"}\n{"key":"shop/db1","create_revision":2,"mod_revision":2,"value":"5432"}\n);
 takes($decoded, { a => 'true', 'shop/db1' => 5432 }, 'a script may have decoded the entries');
-like(join(' ', (cairn(qw(mput --format jsonl), { input => $decoded }))[0, 2]), qr/^0 .*warning: .*base64/, '... and gets a warning');
+like(join(' ', (try_cairn(qw(mput --format jsonl), { input => $decoded }))[0, 2]), qr/^0 .*warning: .*base64/, '... and gets a warning');
 takes(qq({"key":"a","flags":1,"value":"not base64"}\n{"header":{},"key":"b","value":"2"}\n), { a => 'not base64', b => 2 }, 'rows that only resemble an entry');
 
 # --- etcd's leases, pages and leading slash
@@ -126,13 +126,13 @@ like($err, qr{outside: shop/pool}, '... and names the keys that lack it');
 
 # --- What does not fit
 my $misfits = consul('k' x 512 => 1, '.cairn-links/1' => 1, huge => 'x' x (8 << 20 | 1), fits => 'y' x (8 << 20));
-($exit, $out) = cairn(qw(import --check -), { input => $misfits });
+($exit, $out) = try_cairn(qw(import --check -), { input => $misfits });
 is("$exit " . join(' ', $out =~ /^(\S+\t\S{1,6})/mg), "1 reserved\t.cairn too-large\thuge long-path\tkkkkkk", '--check lists the misfits');
-($exit, $out) = cairn(qw(import --check -o json -), { input => $misfits });
+($exit, $out) = try_cairn(qw(import --check -o json -), { input => $misfits });
 is(join(' ', map { $_->{kind} } @{ decode_json($out)->{problems} }), 'reserved too-large long-path', '... also as JSON');
-($exit, $out, $err) = cairn(qw(import -), { input => $misfits });
+($exit, $out, $err) = try_cairn(qw(import -), { input => $misfits });
 is("$exit $out" . join(' ', $err =~ /^cairn: (\S+): /mg), "1 1\nreserved too-large long-path", 'the import names the same ones');
-ok((cairn(qw(get fits)))[1] eq 'y' x (8 << 20), '... and stores the rest');
+ok((try_cairn(qw(get fits)))[1] eq 'y' x (8 << 20), '... and stores the rest');
 like(join(' ', (import_text('[{"key":"a\ufffd","flags":0,"value":""}]'))[0, 2]), qr/^1 .*garbled/, 'a key that Consul could not export');
 refuses($export{consul}, '--from-line does not apply', 'an option of tables', qw(--from-line 2));
 refuses($export{consul}, 'not one of long-path', 'an unknown kind', qw(--accept all));

@@ -14,6 +14,7 @@ use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::FileShim qw(start_held);
 use Cairn::Mount qw(read_bytes write_bytes names);
 use Cairn::Tenants;
+use Cairn::Short qw(try_cairn);
 
 plan skip_all => 'needs /dev/fuse and root' unless -e '/dev/fuse' && $> == 0;
 
@@ -21,7 +22,6 @@ my $work    = tempdir(CLEANUP => 1);
 my $cluster = Cairn::Cluster->new(standalone => 1, timeout => '60s', args => [qw(--partitions 4 --value-bytes 32MiB)]);
 my $mount   = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=60s');
 chmod 0755, $work;
-sub cairn { return $cluster->cairn(@_) }
 
 sub must_run {
     my ($exit, $out, $err) = run_command([@_], timeout => 120);
@@ -29,7 +29,7 @@ sub must_run {
 }
 sub make_tree { must_run('sh', '-ec', "mkdir -p $work/$_[0]; cd $work/$_[0]; $_[1]"); return "$work/$_[0]" }
 sub state_of  { return [ split /\n/, must_run(qw(python3 t/lib/tree_state.py), $_[0]) ] }
-sub version   { return decode_json((cairn(qw(get --meta -o json), $_[0]))[1])->{version} }
+sub version   { return decode_json((try_cairn(qw(get --meta -o json), $_[0]))[1])->{version} }
 sub kinds     { return join ' ', sort map { s/\Q$work\E\/\w+\///r =~ s/(\w)\1{9,}/$1…/gr =~ s/:? ?\t|: /=/r } @_ }
 
 # --- All that a file system can hold
@@ -49,10 +49,10 @@ chmod 4751 a/tool; chmod 700 private; chmod 3775 shared; chmod 0 nothing; chmod 
 touch -d @0 nothing; touch -d '1960-01-01 00:00:00.25' a/b/c/file; touch -h -d '2001-02-03 04:05:06.789' link empty . large
 END
 my $wanted = state_of($source);
-my ($exit, $out, $err) = cairn(qw(import --check --prefix app), $source);
-is("$exit $out" . (cairn('ls'))[1], '0 ', '--check finds nothing, and stores nothing') or diag $err;
+my ($exit, $out, $err) = try_cairn(qw(import --check --prefix app), $source);
+is("$exit $out" . (try_cairn('ls'))[1], '0 ', '--check finds nothing, and stores nothing') or diag $err;
 like($err, qr/would store ${\ scalar @$wanted} keys/, '... and counts the names');
-is(join(' ', cairn(qw(import --prefix app), $source)), '0 ' . @$wanted . "\n ", 'the import stores as many');
+is(join(' ', try_cairn(qw(import --prefix app), $source)), '0 ' . @$wanted . "\n ", 'the import stores as many');
 is_deeply(state_of($mount->path('app')), $wanted, 'the mount shows the source');
 
 # --- Again, after the source has changed
@@ -62,7 +62,7 @@ cp -p sparse ../times; printf X | dd of=sparse conv=notrunc status=none; touch -
 setfattr -x user.colour a/b/c/file; rm link tool; echo file >link; echo alone >tool; ln nothing a/nothing
 END
 $wanted = state_of($source);
-is((cairn(qw(import --prefix app/), "$source/"))[0], 0, 'a second import');
+is((try_cairn(qw(import --prefix app/), "$source/"))[0], 0, 'a second import');
 is_deeply(state_of($mount->path('app')), $wanted, '... brings all changes, also one that keeps size and time');
 is(version('app/large'), $version, '... and does not store an equal large file again');
 
@@ -74,9 +74,9 @@ for my $case ([ KILL => 'signal 9', 'large' ], [ INT => 1, 'linked-large' ]) {
     is($import->stop('CONT'), $result, "SIG$signal cuts an import");
     like($import->output, qr/interrupted.*safe to repeat/s, '... which says so') if $signal eq 'INT';
 }
-is((cairn(qw(import --prefix cut), $source))[0], 0, 'it is repeated');
+is((try_cairn(qw(import --prefix cut), $source))[0], 0, 'it is repeated');
 is_deeply(state_of($mount->path('cut')), $wanted, '... and equals the source');
-is((cairn('check'))[0], 0, '... with sound links');
+is((try_cairn('check'))[0], 0, '... with sound links');
 
 my $private = make_tree('hidden', 'mkdir -m 700 in; head -c 100000 /dev/zero >in/file');
 my $import  = start_held($cluster, "$private/in/file", 1, qw(import --prefix hidden), $private);
@@ -98,15 +98,15 @@ setfattr -n system.posix_acl_access -v 0x0200000001000600ffffffff02000600e803000
 setfattr -n trusted.a -v 1 trusted; setfattr -n user.kept -v 1 trusted
 END
 my $misfits = 'acl=acl attribute=trusted long-path=0…/0…/abcdef reserved=%E reserved=%V reserved=.cairn-snap/ reserved=a%+ too-large=huge';
-($exit, $out) = cairn(qw(import --check --prefix odd), $odd);
+($exit, $out) = try_cairn(qw(import --check --prefix odd), $odd);
 is("$exit " . kinds($out =~ /^(\S+\t\S+)\t/mg), "1 $misfits", '--check lists the misfits');
-($exit, undef, $err) = cairn(qw(import --prefix odd), $odd);
+($exit, undef, $err) = try_cairn(qw(import --prefix odd), $odd);
 is("$exit " . kinds($err =~ /^cairn: (\S+: \S+): /mg), "1 $misfits", 'the import names the same ones, and fails');
 is(join(' ', names($mount->path('odd'))), '0' x 250 . ' acl trusted', '... after storing the rest');
 is(sprintf('%o %o', map { (stat "$_/acl")[2] & 0777 } $odd, $mount->path('odd')), '660 600', 'the group does not gain what the ACL gave a user');
-is((cairn(qw(import --prefix odd --accept), 'acl,reserved', qw(--accept attribute --exclude hu* --exclude /0*/*/*f), $odd))[0], 0, '--accept and --exclude');
+is((try_cairn(qw(import --prefix odd --accept), 'acl,reserved', qw(--accept attribute --exclude hu* --exclude /0*/*/*f), $odd))[0], 0, '--accept and --exclude');
 my $top = make_tree('top', 'mkdir .cairn-links; echo >.cairn-links/1; echo 1 >at-the-top');
-like(join(' ', (cairn('import', $top))[0, 2]), qr{^1 cairn: reserved: \S+/\.cairn-links/: }, 'without a prefix, internal keys are reserved');
+like(join(' ', (try_cairn('import', $top))[0, 2]), qr{^1 cairn: reserved: \S+/\.cairn-links/: }, 'without a prefix, internal keys are reserved');
 is(read_bytes($mount->path('at-the-top')), "1\n", '... and the rest goes to the top');
 
 my $locked = make_tree('locked', "mkdir -m 700 closed; echo >mine; chmod 600 mine; echo >open; cp ${\ bin('cairn')} ..");
@@ -116,16 +116,16 @@ is("$exit " . kinds($err =~ /^cairn: (\S+: \S+): /mg), '1 unreadable=closed/ unr
 
 # --- What the cluster has already
 my $moved = make_tree('moved', 'mkdir was-directory gone; echo >was-directory/in; echo >was-file; echo >gone/in');
-cairn(qw(import --prefix moved), $moved);
+try_cairn(qw(import --prefix moved), $moved);
 make_tree('moved', 'rm -r was-* gone; mkdir was-file; echo >was-file/in; echo >was-directory');
-($exit, undef, $err) = cairn(qw(import --prefix moved), $moved);
+($exit, undef, $err) = try_cairn(qw(import --prefix moved), $moved);
 is("$exit " . kinds($err =~ /^cairn: ((?!warning)\S+: \S+): /mg), '1 conflict=was-directory conflict=was-file/', 'a name does not become both file and directory');
 is(join(' ', $err =~ /warning: (\S+) is in the cluster but not/g), 'moved/gone/', 'a name that the source has lost gets a warning');
-is((cairn(qw(import --prefix moved/was-file), $moved))[0], 4, 'the prefix cannot be a file');
-like(join(' ', (cairn(qw(import --prefix app/a/copy), $mount->path('app')))[0, 2]), qr/^2 .*into itself/, 'a tree is not imported into itself');
-is((cairn(qw(import --prefix), $_, $moved))[0], 2, 'a path as the prefix is refused') for $mount->path('new'), './new';
+is((try_cairn(qw(import --prefix moved/was-file), $moved))[0], 4, 'the prefix cannot be a file');
+like(join(' ', (try_cairn(qw(import --prefix app/a/copy), $mount->path('app')))[0, 2]), qr/^2 .*into itself/, 'a tree is not imported into itself');
+is((try_cairn(qw(import --prefix), $_, $moved))[0], 2, 'a path as the prefix is refused') for $mount->path('new'), './new';
 my $brick = make_tree('brick', 'mkdir -p .glusterfs/00/00');
-like(join(' ', (cairn('import', $brick))[0, 2]), qr/^2 .*GlusterFS brick/, 'so is a brick');
+like(join(' ', (try_cairn('import', $brick))[0, 2]), qr/^2 .*GlusterFS brick/, 'so is a brick');
 $mount->unmount;
 
 # --- A user with one prefix, and a quota

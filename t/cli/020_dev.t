@@ -8,6 +8,7 @@ use lib 't/lib';
 use Test::More;
 use Cairn::Cluster qw(run_command free_ports bin wait_until);
 use Cairn::Timing qw(timing_ok);
+use Cairn::Short qw(slurp_or_empty);
 use File::Temp qw(tempdir);
 
 my $temp   = tempdir(CLEANUP => 1);
@@ -19,12 +20,6 @@ my @made = ($dir);
 sub dev {
     my @words = @_;
     return run_command([ bin('cairn'), 'dev', @words, '--dir', $dir ], timeout => 120);
-}
-
-sub slurp {
-    open my $file, '<', $_[0] or return '';
-    local $/;
-    return scalar <$file>;
 }
 
 END {
@@ -39,23 +34,23 @@ like($err, qr/`cairn dev up` creates/, 'and it says what to do');
 
 ($exit, $out, $err) = dev('up', '--port-base', $base);
 is($exit, 0, 'a cluster of three starts') or diag($out, $err);
-my ($first) = slurp("$dir/state") =~ /^port-base = (\d+)/m;
+my ($first) = slurp_or_empty("$dir/state") =~ /^port-base = (\d+)/m;
 like($out, qr/n3 +127\.0\.0\.1:@{[$first + 2]} +running/, 'it says what runs');
-my ($endpoints) = slurp("$dir/env") =~ /CAIRN_ENDPOINTS='([^']*)'/;
+my ($endpoints) = slurp_or_empty("$dir/env") =~ /CAIRN_ENDPOINTS='([^']*)'/;
 is($endpoints, join(',', map { '127.0.0.1:' . ($first + $_) } 0 .. 2), 'the environment names all nodes');
 
-my ($url) = slurp("$dir/env") =~ /CAIRN_URL='([^']*)'/;
+my ($url) = slurp_or_empty("$dir/env") =~ /CAIRN_URL='([^']*)'/;
 is((run_command([ 'curl', '-sS', '-T', 't/cli/020_dev.t', "$url/v1/kv/dev/file", '-w', '%{http_code}' ]))[1], '204', 'and its HTTP port');
 
 sub cairn { return run_command([ bin('cairn'), '--endpoints', $endpoints, @_ ], timeout => 30); }
 ($exit) = cairn('put', 'dev/key', 'value');
 is($exit, 0, 'it takes a key');
 
-my ($pid) = slurp("$dir/run/n1.pid") =~ /^(\d+)/;
+my ($pid) = slurp_or_empty("$dir/run/n1.pid") =~ /^(\d+)/;
 ($exit) = dev('up');
 is($exit, 0, 'up again does no harm');
-like(slurp("$dir/run/n1.pid"), qr/^$pid /, 'and restarts nothing');
-unlike(slurp("$dir/run/n1.pid"), qr/\s\d+\b/, '`kill $(cat n1.pid)` signals nobody else');
+like(slurp_or_empty("$dir/run/n1.pid"), qr/^$pid /, 'and restarts nothing');
+unlike(slurp_or_empty("$dir/run/n1.pid"), qr/\s\d+\b/, '`kill $(cat n1.pid)` signals nobody else');
 ($exit, $out, $err) = dev('up', '--nodes', 5);
 is($exit, 2, 'another number of nodes is refused');
 
@@ -85,7 +80,7 @@ timing_ok(time - $began, '<', 30, 'soon');
 is((dev('start', $_))[0], 0, "n$_ starts") for 1, 3;
 
 # Pid files that name a process which is not ours: this test itself, with another start time.
-my $saved = slurp("$dir/run/n3.pid");
+my $saved = slurp_or_empty("$dir/run/n3.pid");
 for my $foreign ("$$ 1\n", "1 1\n", "garbage\n", "999999999 5\n", '') {
     open my $file, '>', "$dir/run/n3.pid" or die;
     print $file $foreign;
@@ -104,7 +99,7 @@ close $file;
     ($exit, $out, $err) = run_command([ bin('cairn'), 'dev', 'up', '--in-process', '--port-base', $first, '--dir', $dir ], timeout => 120);
     is($exit, 0, 'a second cluster starts, in one process') or diag($out, $err);
     like($out, qr/ports from $first are taken; using \d+/, 'its ports moved on, and it says so');
-    my ($second) = slurp("$dir/env") =~ /CAIRN_ENDPOINTS='([^']*)'/;
+    my ($second) = slurp_or_empty("$dir/env") =~ /CAIRN_ENDPOINTS='([^']*)'/;
     ($exit) = run_command([ bin('cairn'), '--endpoints', $second, 'put', 'a', 'b' ]);
     is($exit, 0, 'it takes a key');
     ($exit, $out, $err) = run_command([ bin('cairn'), 'dev', 'kill', 'n1', '--dir', $dir ]);

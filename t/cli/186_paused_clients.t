@@ -11,6 +11,7 @@ use Test::More;
 use Digest::MD5 qw(md5_hex);
 use IO::Handle;
 use Cairn::Cluster qw(run_command free_ports bin);
+use Cairn::Short qw(must_run);
 
 my ($port) = free_ports(1);
 my $cluster = Cairn::Cluster->new(standalone => 1, args => [ '--partitions', 16, '--http', "127.0.0.1:$port" ]);
@@ -20,9 +21,7 @@ local $SIG{PIPE} = 'IGNORE';
 
 sub cairn {
     my ($input, @arguments) = @_;
-    my ($exit, $out, $err) = run_command([ @cairn, '--timeout', '30s', @arguments ], input => $input);
-    die "cairn @arguments: $err" if $exit ne '0';
-    return $out;
+    return must_run([ @cairn, '--timeout', '30s', @arguments ], input => $input);
 }
 
 my $large = join '', map { pack('N', $_) x 1024 } 1 .. 6 << 10;

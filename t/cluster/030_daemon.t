@@ -7,6 +7,7 @@ use warnings;
 use lib 't/lib';
 use Test::More;
 use Cairn::Cluster qw(run_command wait_until free_ports bin);
+use Cairn::Short qw(slurp_or_empty);
 use Fcntl qw(O_RDWR O_NONBLOCK);
 use File::Temp qw(tempdir);
 use IO::Select;
@@ -24,12 +25,6 @@ END {
     my $status = $?;
     for my $pid (keys %running) { kill 'KILL', $pid; waitpid $pid, 0; }
     $? = $status;
-}
-
-sub slurp {
-    open my $file, '<', $_[0] or return '';
-    local $/;
-    return scalar(<$file>) // '';
 }
 
 # Starts a daemon; its output goes to a file.
@@ -62,10 +57,10 @@ sub logged {
     my ($log, $pattern) = @_;
     my $deadline = time + 60;
     while (time < $deadline) {
-        return 1 if slurp($log) =~ $pattern;
+        return 1 if slurp_or_empty($log) =~ $pattern;
         sleep 0.01;
     }
-    diag(substr slurp($log), -1000);
+    diag(substr slurp_or_empty($log), -1000);
     return 0;
 }
 
@@ -139,7 +134,7 @@ print $config "log-level = info\n";
 close $config;
 my @one = (@standalone, '--listen', "127.0.0.1:$port", '--config', "$temp/live.conf");
 my $pid = start($log, { NOTIFY_SOCKET => "$temp/notify" }, @one);
-ok(IO::Select->new($socket)->can_read(60), 'the service manager hears') or diag(slurp($log));
+ok(IO::Select->new($socket)->can_read(60), 'the service manager hears') or diag(slurp_or_empty($log));
 $socket->recv(my $said, 100);
 is($said, 'READY=1', 'that it is ready');
 ($exit) = run_command([ bin('cairn'), '--endpoints', "127.0.0.1:$port", 'put', 'k', 'v' ]);
@@ -148,7 +143,7 @@ is($exit, 0, 'and it is');
 my $second = start("$temp/second.log", {}, @one);
 my $status = ends($second);
 is($status, 1 << 8, 'a second daemon on the folder ends with 1');
-like(slurp("$temp/second.log"), qr/in use by another process/, 'and says why');
+like(slurp_or_empty("$temp/second.log"), qr/in use by another process/, 'and says why');
 
 kill 'USR1', $pid;
 ok(logged($log, qr/^node n1 .*\n.*group 0: leader/ms), 'SIGUSR1 prints the state as a tree');
@@ -165,7 +160,7 @@ kill 'HUP', $pid;
 ok(logged($log, qr/reload: .*loud.*nothing was changed/), 'a wrong file changes nothing');
 kill 'TERM', $pid;
 is(ends($pid), 0, 'SIGTERM: exit 0');
-like(slurp($log), qr/signal 15: stopping/, 'with a line about it');
+like(slurp_or_empty($log), qr/signal 15: stopping/, 'with a line about it');
 
 # --- A log that nobody reads
 POSIX::mkfifo("$temp/pipe", 0600) or die "mkfifo: $!";
@@ -213,12 +208,12 @@ ok(logged("$temp/n$_.log", qr/ ready nodes=3/), "n$_ is ready") for 1 .. 3;
 is($exit, 0, 'they take a key');
 kill 'INT', @pids;
 for my $n (1 .. 3) {
-    is(ends($pids[$n - 1]), 0, "SIGINT: n$n exits with 0") or diag(substr slurp("$temp/n$n.log"), -3000);
+    is(ends($pids[$n - 1]), 0, "SIGINT: n$n exits with 0") or diag(substr slurp_or_empty("$temp/n$n.log"), -3000);
 }
 
 # --- Data of another cluster
 my $stranger = start("$temp/stranger.log", {}, '--name', 'n1', '--data', "$temp/a", '--listen', "127.0.0.1:$port", '--bootstrap',
     "n1=127.0.0.1:$port,n9=127.0.0.1:1");
 is(ends($stranger), 1 << 8, 'another cluster\'s data: exit 1');
-like(slurp("$temp/stranger.log"), qr/ERR_CLUSTER_MISMATCH/, 'named as such');
+like(slurp_or_empty("$temp/stranger.log"), qr/ERR_CLUSTER_MISMATCH/, 'named as such');
 done_testing();

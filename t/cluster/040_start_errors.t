@@ -8,6 +8,7 @@ use warnings;
 use lib 't/lib';
 use Test::More;
 use Cairn::Cluster qw(run_command free_ports bin data_root);
+use Cairn::Short qw(slurp_or_empty);
 use File::Temp qw(tempdir);
 use IO::Socket::INET;
 use POSIX qw(:sys_wait_h);
@@ -22,12 +23,6 @@ END {
     my $status = $?;
     for my $pid (keys %running) { kill 'KILL', $pid; waitpid $pid, 0; }
     $? = $status;
-}
-
-sub slurp {
-    open my $file, '<', $_[0] or return '';
-    local $/;
-    return scalar(<$file>) // '';
 }
 
 sub start {
@@ -61,8 +56,8 @@ sub ends {
 
 sub logged {
     my ($log, $pattern) = @_;
-    return 1 if within(sub { slurp($log) =~ $pattern });
-    diag(substr slurp($log), -1000);
+    return 1 if within(sub { slurp_or_empty($log) =~ $pattern });
+    diag(substr slurp_or_empty($log), -1000);
     return 0;
 }
 
@@ -75,7 +70,7 @@ sub stop {
 my $taken = IO::Socket::INET->new(Listen => 1, LocalAddr => '127.0.0.1:0') or die;
 my $port  = $taken->sockport;
 is(ends(start("$temp/log", $cairnd, '--standalone', '--data', "$temp/none", '--listen', "127.0.0.1:$port")), 1 << 8, 'a taken port: exit 1');
-like(slurp("$temp/log"), qr/127\.0\.0\.1:$port: the port is in use/, 'that is what it says');
+like(slurp_or_empty("$temp/log"), qr/127\.0\.0\.1:$port: the port is in use/, 'that is what it says');
 ok(!-e "$temp/none", 'and nothing was made');
 close $taken;
 
@@ -86,7 +81,7 @@ my @arguments = map { [ $cairnd, '--name', "n$_", '--data', "$temp/n$_", '--list
 my @pids = map { start("$temp/n$_.log", @{ $arguments[ $_ - 1 ] }, '--partitions', $_ == 3 ? 64 : 16) } 1 .. 3;
 ok(logged("$temp/n$_.log", qr/ ready nodes=3/), "n$_ is ready") for 1 .. 3;
 ok(logged("$temp/n3.log", qr/--partitions 64 is ignored: .* formed with 16/), 'the node that wanted other partitions says that it has not got them');
-unlike(slurp("$temp/n1.log"), qr/ignored/, 'the others have no reason to');
+unlike(slurp_or_empty("$temp/n1.log"), qr/ignored/, 'the others have no reason to');
 stop(@pids);
 
 for my $case (
@@ -96,12 +91,12 @@ for my $case (
 {
     my ($pattern, @options) = @$case;
     is(ends(start("$temp/log", $cairnd, @options, '--listen', "127.0.0.1:$ports[1]")), 1 << 8, "refused: @options[0, 1]");
-    like(slurp("$temp/log"), $pattern, 'with the reason');
+    like(slurp_or_empty("$temp/log"), $pattern, 'with the reason');
     my ($exit, $out, $err) = run_command([ $cairnd, @options, '--check-config' ]);
     is($exit, 2, '--check-config refuses it, too');
     like($err, $pattern, 'for the same reason');
 }
-like(slurp("$temp/log"), qr/can't start/, 'in the log');
+like(slurp_or_empty("$temp/log"), qr/can't start/, 'in the log');
 my ($exit, $out, $err) = run_command([ $cairnd, '--standalone', '--data', "$temp/n2", '--check-config' ]);
 like($err, qr/--name n2 --bootstrap \Q$bootstrap\E/, 'and how that folder\'s node starts');
 
@@ -110,8 +105,8 @@ like($err, qr/--name n2 --bootstrap \Q$bootstrap\E/, 'and how that folder\'s nod
 my @one = ('--standalone', '--data', "$temp/one", '--listen', "localhost:$port");
 my $pid = start("$temp/log", $cairnd, @one, '--name', 'single', '--partitions', 16);
 ok(logged("$temp/log", qr/ ready/), 'one node is ready');
-unlike(slurp("$temp/log"), qr/ warn (?!.*event=stalled)/, 'without a warning');
-is(join('', grep { !/^\S+ \w+ node=single / } slurp("$temp/log") =~ /(.*\n)/g), '', 'every line of the log names the node');
+unlike(slurp_or_empty("$temp/log"), qr/ warn (?!.*event=stalled)/, 'without a warning');
+is(join('', grep { !/^\S+ \w+ node=single / } slurp_or_empty("$temp/log") =~ /(.*\n)/g), '', 'every line of the log names the node');
 stop($pid);
 {
     local $ENV{CAIRN_LOG_LVL}   = 'debug';
@@ -119,7 +114,7 @@ stop($pid);
     $pid = start("$temp/log", $cairnd, @one, qw(--partitions 32 --replicas 1 --cluster-name other));
 }
 ok(logged("$temp/log", qr/ready/), 'it starts again without its name');
-my $log = slurp("$temp/log");
+my $log = slurp_or_empty("$temp/log");
 like($log, qr/ warn .*$_/, "told: $_") for 'CAIRN_LOG_LVL: no such option; did you mean CAIRN_LOG_LEVEL', '--partitions 32 is ignored', '--replicas 1 is ignored',
   '--cluster-name other is ignored';
 unlike($log, qr/ENDPOINTS/, 'the client\'s variable is fine');
@@ -136,12 +131,12 @@ $pid = start("$temp/log", 'sh', '-c', 'ulimit -n 72; exec "$@"', 'sh', $cairnd, 
 ok(logged("$temp/log", qr/ready/), 'with 72 descriptors');
 my @health;
 ok(within(sub { @health = run_command([ bin('cairn'), '--endpoints', "127.0.0.1:$port", 'health' ]); $health[0] == 0 }), 'which is no trouble while they are free') or diag "@health";
-like(slurp("$temp/log"), qr/ warn .*only 72 descriptors/, 'it warns');
+like(slurp_or_empty("$temp/log"), qr/ warn .*only 72 descriptors/, 'it warns');
 my @crowd = map { IO::Socket::INET->new("127.0.0.1:$port") } 1 .. 70;
 ok(logged("$temp/log", qr/error .*out of descriptors: connections are refused used=\d+ limit=72/), 'clients are turned away, and the log says so');
 sleep 1.2;
-is(() = slurp("$temp/log") =~ /connections are refused/g, 1, 'once');
-unlike(slurp("$temp/log"), qr/Too many open files/, 'the node has what it needs');
+is(() = slurp_or_empty("$temp/log") =~ /connections are refused/g, 1, 'once');
+unlike(slurp_or_empty("$temp/log"), qr/Too many open files/, 'the node has what it needs');
 @crowd = ();
 ok(within(sub { (run_command([ bin('cairn'), '--endpoints', "127.0.0.1:$port", 'put', 'k', 'w' ]))[0] == 0 }), 'when they have left it serves again');
 stop($pid);

@@ -12,6 +12,7 @@ use File::Temp qw(tempdir);
 use IO::Socket::INET;
 use JSON::PP;
 use Cairn::Cluster qw(run_command wait_until free_ports bin data_root);
+use Cairn::Short qw(slurp_or_empty);
 
 # Standalone: the same code with one node.
 my $one = Cairn::Cluster->new(standalone => 1, timeout => '30s');
@@ -49,7 +50,6 @@ sub start_by_environment {
     }
     return $pid;
 }
-sub slurp { open my $in, '<', $_[0] or return ''; local $/; return scalar <$in> // '' }
 my $endpoints = join ',', map { "127.0.0.1:$_" } @ports;
 sub cairn { return run_command([bin('cairn'), qw(--timeout 30s --endpoints), $endpoints, @_]) }
 END { kill 'KILL', values %pids if %pids; }
@@ -90,7 +90,7 @@ $pids{3} = start_by_environment(3);
 waitpid $pids{3}, 0;
 is($? >> 8, 1, 'a node whose data is gone stops: exit 1');
 delete $pids{3};
-like(slurp("$folder/n3.log"), qr/formed with another node named n3/, 'and says why');
+like(slurp_or_empty("$folder/n3.log"), qr/formed with another node named n3/, 'and says why');
 ($exit, $out) = cairn('get', 'while/n2/is/down');
 is("$exit $out", '0 x', 'the others go on');
 

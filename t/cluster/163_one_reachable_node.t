@@ -14,6 +14,7 @@ use POSIX ();
 use Cairn::Cluster qw(run_command wait_until bin free_ports);
 use Cairn::Mount qw(read_bytes write_bytes names);
 use Cairn::Postgres;
+use Cairn::Short qw(slurp_or_empty);
 
 delete @ENV{ grep { /^CAIRN_(TOKEN|USER)/ } keys %ENV };
 my $folder = tempdir(CLEANUP => 1);
@@ -25,7 +26,6 @@ $cluster->start($_, '--advertise', "127.0.0.1:$wrong[$_ - 1]", $_ == 1 ? ('--htt
 $cluster->wait_ready;
 
 my @cairn = (bin('cairn'), '--endpoints', $cluster->address(1), '--timeout', '20s');
-sub slurp { open my $in, '<', $_[0] or return ''; local $/; return readline($in) // '' }
 
 # Returns the output of a command that must succeed.
 sub cairn {
@@ -52,11 +52,11 @@ sub watch {
         POSIX::_exit(127);
     }
     $running{$pid} = 1;
-    wait_until('a watch to be ready', sub { slurp($file) =~ /"ready"/ }, 30);
+    wait_until('a watch to be ready', sub { slurp_or_empty($file) =~ /"ready"/ }, 30);
     return $file;
 }
 sub cairn_watch { return watch(@cairn, 'watch', '-o', 'jsonl', @_) }
-sub events { return map { decode_json($_) } slurp($_[0]) =~ /^(?:data: )?(\{.*\})\n/mg }
+sub events { return map { decode_json($_) } slurp_or_empty($_[0]) =~ /^(?:data: )?(\{.*\})\n/mg }
 
 # Checks that a watch reports exactly these changes, given as KEY=VALUE, in order for each key.
 sub reports {
@@ -93,7 +93,7 @@ subtest 'watches' => sub {
     put_all('three', @keys);
     reports($resumed, 'and survives the death of a node behind the relay', with('two'), with('three'));
     cairn('sync', '--once', 'a/', "$folder/copy");
-    is(scalar(grep { slurp("$folder/copy/$_") eq 'three' } 1 .. 100), 100, 'sync copies all keys');
+    is(scalar(grep { slurp_or_empty("$folder/copy/$_") eq 'three' } 1 .. 100), 100, 'sync copies all keys');
     $cluster->start(5, '--advertise', "127.0.0.1:$wrong[4]");
     $cluster->wait_back(5);
     end_watches();

@@ -12,14 +12,13 @@ use File::Temp qw(tempdir);
 use JSON::PP qw(decode_json);
 use POSIX ();
 use Cairn::Cluster qw(bin wait_until);
+use Cairn::Short qw(slurp_or_empty);
 
 delete @ENV{ grep { /^CAIRN_(TOKEN|USER)/ } keys %ENV };
 my $folder = tempdir('cairn-meet-XXXXXX', DIR => '/tmp', CLEANUP => 1);
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
 my $first = $cluster->endpoints;
 my ($accounts, $each, $seconds) = (50, 100, 25);
-
-sub slurp { open my $in, '<', $_[0] or return ''; local $/; return readline($in) // '' }
 
 # Starts a command in the background, with its output in a file.
 sub run_beside {
@@ -50,7 +49,7 @@ $cluster->cairn('txn', { input => join '', map { "put account/$_ $each\n" } 0 ..
 my $watch = run_beside('watch', bin('cairn'), '--endpoints', $first, 'watch', 'told/', '-o', 'jsonl');
 my $owner = $$;
 END { local $?; kill 'KILL', $watch if $watch && $$ == $owner }
-wait_until('the watch to be ready', sub { slurp("$folder/watch") =~ /"ready"/ });
+wait_until('the watch to be ready', sub { slurp_or_empty("$folder/watch") =~ /"ready"/ });
 my $bank = run_beside('bank', program('bank', $accounts, $seconds, 1));
 my %readers = map { ($_ => run_beside("snapshots$_", program('snapshots', $accounts, $accounts * $each, $seconds, 10))) } 1, 2;
 
@@ -69,11 +68,11 @@ is($cluster->reap(2), 1, 'n2 ends');
 put_more();
 
 waitpid $bank, 0;
-is($?, 0, 'transfers end well') or diag slurp("$folder/bank.err");
+is($?, 0, 'transfers end well') or diag slurp_or_empty("$folder/bank.err");
 for my $reader (sort keys %readers) {
     waitpid $readers{$reader}, 0;
-    is($?, 0, 'so does who reads snapshots') or diag slurp("$folder/snapshots$reader.err");
-    my %got = slurp("$folder/snapshots$reader") =~ /(\w+) (\d+)/g;
+    is($?, 0, 'so does who reads snapshots') or diag slurp_or_empty("$folder/snapshots$reader.err");
+    my %got = slurp_or_empty("$folder/snapshots$reader") =~ /(\w+) (\d+)/g;
     is($got{wrong}, 0, "all $got{seen} sums were right");
     cmp_ok($got{seen}, '>', 20, 'and there were some');
 }
@@ -81,8 +80,8 @@ wait_until('the last change to be told', sub { my %last; $last{ $_->{key} } = $_
 kill 'INT', $watch;
 waitpid $watch, 0;
 $watch = 0;
-is($? >> 8, 0, 'the watch went on all the time') or diag slurp("$folder/watch.err");
-sub events { return grep { defined $_->{key} } map { eval { decode_json($_) } // {} } split /\n/, slurp("$folder/watch") }
+is($? >> 8, 0, 'the watch went on all the time') or diag slurp_or_empty("$folder/watch.err");
+sub events { return grep { defined $_->{key} } map { eval { decode_json($_) } // {} } split /\n/, slurp_or_empty("$folder/watch") }
 my %values;
 push @{ $values{ $_->{key} } }, $_->{value} for events();
 is_deeply(\%values, { map { my $key = $_; ("told/$key" => [ map { "$_" } grep { $_ % 40 == $key } 1 .. $told ]) } 0 .. 39 },

@@ -10,6 +10,7 @@ use lib 't/lib';
 use Cairn::Cluster qw(bin wait_until);
 use Cairn::Postgres;
 use Cairn::Timing qw(timing_ok);
+use Cairn::Short qw(slurp_or_empty);
 use File::Temp qw(tempdir);
 use POSIX ();
 use Test::More;
@@ -21,8 +22,6 @@ my $first    = $cluster->endpoints;
 my $postgres = Cairn::Postgres->new(endpoints => $first);
 my ($accounts, $each, $beside) = (1000, 100, 12);
 my $sum = $accounts * $each;
-
-sub slurp { open my $in, '<', $_[0] or return ''; local $/; return readline($in) // '' }
 
 # Starts a command in the background, with its output in a file.
 sub beside {
@@ -83,12 +82,12 @@ close $end;
 for my $reader (sort keys %readers) {
     waitpid $readers{$reader}, 0;
     my %got;
-    $got{$_}++ for split /\n/, slurp("$folder/$reader");
+    $got{$_}++ for split /\n/, slurp_or_empty("$folder/$reader");
     cmp_ok($got{$sum} // 0, '>', 2, "$reader: some had read all");
-    is_deeply([ keys %got ], [$sum], 'and nobody saw anything else') or diag slurp("$folder/$reader");
+    is_deeply([ keys %got ], [$sum], 'and nobody saw anything else') or diag slurp_or_empty("$folder/$reader");
 }
 waitpid $bank, 0;
-like(slurp("$folder/bank"), qr/^done [1-9]/, 'while money was moved');
+like(slurp_or_empty("$folder/bank"), qr/^done [1-9]/, 'while money was moved');
 
 # --- An abandoned snapshot
 

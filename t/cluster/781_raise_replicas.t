@@ -11,15 +11,15 @@ use List::Util qw(uniq);
 use POSIX ();
 use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::HistoryAdmin qw(must fails json_of total);
+use Cairn::Short qw(slurp_or_empty);
 
 my $cluster = Cairn::Cluster->new(nodes => 5, timeout => '30s',
     args => [qw(--partitions 16 --replicas 3 --reserve-bytes 1MiB)]);
 my $folder = $cluster->folder;
 my $build  = $ENV{BUILD} // 'build';
 
-sub slurp { open my $in, '<', $_[0] or return ''; local $/; return readline($in) // '' }
 sub sizes { return uniq map { scalar @{ $_->{members} // [] } } @{ json_of($_[0], qw(partition list)) } }
-sub saved_size { return length slurp($cluster->folder($_[0]) . '/topology') }
+sub saved_size { return length slurp_or_empty($cluster->folder($_[0]) . '/topology') }
 sub count_keys { return scalar(() = must($_[0], 'ls', 'load/') =~ /\n/g) }
 
 # Runs the code again and again in a child process, until the file `stop` exists. The code gets the
@@ -59,8 +59,8 @@ my @loads = (
     }),
 );
 sub wait_for_load {
-    my %before = map { $_ => length slurp("$folder/$_") } qw(writes others);
-    wait_until('more load', sub { !grep { length slurp("$folder/$_") == $before{$_} } keys %before }, 120);
+    my %before = map { $_ => length slurp_or_empty("$folder/$_") } qw(writes others);
+    wait_until('more load', sub { !grep { length slurp_or_empty("$folder/$_") == $before{$_} } keys %before }, 120);
 }
 wait_for_load();
 
@@ -75,9 +75,9 @@ like($out, qr/^each partition has 5 replicas/m, 'as it says');
 wait_for_load();
 open my $stop, '>', "$folder/stop" or die "stop: $!";
 waitpid $_, 0 for @loads;
-is_deeply([ map { slurp("$folder/$_") =~ /^((?:failed|unknown).*)/mg } qw(writes others) ], [],
+is_deeply([ map { slurp_or_empty("$folder/$_") =~ /^((?:failed|unknown).*)/mg } qw(writes others) ], [],
     'no request has failed');
-my $written = () = slurp("$folder/writes") =~ /^ok /mg;
+my $written = () = slurp_or_empty("$folder/writes") =~ /^ok /mg;
 
 like($cluster->wait_healthy, qr/can lose any 2 nodes/, 'health promises two nodes');
 is(total($cluster, 'partitions_under_replicated'), 0, 'no node misses a replica');

@@ -11,9 +11,8 @@ use Test::More;
 use JSON::PP qw(decode_json);
 use List::Util qw(first);
 use POSIX qw(WNOHANG);
-use Cairn::Cluster qw(run_command wait_until bin);
-
-sub slurp { my ($path) = @_; open my $f, '<:raw', $path or return ''; local $/; return scalar <$f>; }
+use Cairn::Cluster qw(wait_until bin);
+use Cairn::Short qw(slurp_or_empty);
 
 sub overwrite {
     my ($path, $offset, $bytes) = @_;
@@ -26,7 +25,7 @@ sub overwrite {
 # Flips a bit wherever the text stands in a node's store.
 sub damage_text {
     my ($path, $text) = @_;
-    my ($content, $at, $count) = (slurp($path), -1, 0);
+    my ($content, $at, $count) = (slurp_or_empty($path), -1, 0);
     while (($at = index $content, $text, $at + 1) >= 0) {
         overwrite($path, $at + 3, chr(ord(substr $content, $at + 3, 1) ^ 1));
         $count++;
@@ -51,7 +50,7 @@ my ($exit, $version) = $cluster->cairn('put', 'victim', $rotten);
 is($exit, 0, 'written');
 chomp $version;
 my $store = $cluster->folder(3) . '/store/data.mdb';
-wait_until('the value to be flushed', sub { index(slurp($store), $rotten) >= 0 });
+wait_until('the value to be flushed', sub { index(slurp_or_empty($store), $rotten) >= 0 });
 
 # --- One record
 is($cluster->stop(3), 0, 'n3 stops');
@@ -68,7 +67,7 @@ like($cluster->log_text(3), qr/warn.*the store is damaged.*\n(.*\n)*.*warn.*dama
 # --- One record that nobody looks at
 my $forgotten = 'a value that nobody reads, so that only the scrub finds it rotten';
 $cluster->cairn('put', 'forgotten', $forgotten);
-wait_until('the value to be flushed', sub { index(slurp($store), $forgotten) >= 0 });
+wait_until('the value to be flushed', sub { index(slurp_or_empty($store), $forgotten) >= 0 });
 is($cluster->stop(3), 0, 'n3 stops');
 cmp_ok(damage_text($store, $forgotten), '>=', 1, 'another record rots');
 $cluster->start(3, '--scrub-interval-ms', '1000');
@@ -96,7 +95,7 @@ for my $attempt (1 .. 5) {
     $led = first { ($cluster->cairn('locate', $_))[1] eq "n3\n" } map { "snapshot$attempt-$_" } 1 .. 200;
     $seen = "value $attempt that a snapshot reads when it is rotten";
     $cluster->cairn('put', $led, $seen);
-    wait_until('the value to be flushed', sub { index(slurp($store), $seen) >= 0 });
+    wait_until('the value to be flushed', sub { index(slurp_or_empty($store), $seen) >= 0 });
     is($cluster->stop(3), 0, 'n3 stops');
     cmp_ok(damage_text($store, $seen), '>=', 1, 'one more record rots');
     $cluster->start(3);
@@ -136,7 +135,7 @@ is($cluster->stop($_), 0, "n$_ stops") for 2, 3;
 # --- What one replica alone has lost, with its checksums, count and digest in order, under a load that never ends
 my $busy = Cairn::Cluster->new(nodes => 3, args => [@args[0 .. 5], '--flush-idle-ms', '200', '--scrub-interval-ms', '1000']);
 $busy->cairn('put', 'lost', 'on n3 alone');
-wait_until('the value to be flushed', sub { index(slurp($busy->folder(3) . '/store/data.mdb'), 'on n3 alone') >= 0 });
+wait_until('the value to be flushed', sub { index(slurp_or_empty($busy->folder(3) . '/store/data.mdb'), 'on n3 alone') >= 0 });
 is($busy->stop(3), 0, 'n3 stops');
 is(system(($ENV{BUILD} // 'build') . '/t/forget', $busy->folder(3) . '/store', 'lost'), 0, 'and forgets a record');
 my $writer = fork // die;
@@ -164,7 +163,7 @@ my $alone = Cairn::Cluster->new(standalone => 1, args => \@args);
 chomp $version;
 $alone->cairn('put', "other$_", 'whole') for 1 .. 20;
 $store = $alone->folder(1) . '/store/data.mdb';
-wait_until('the value to be flushed', sub { index(slurp($store), $rotten) >= 0 });
+wait_until('the value to be flushed', sub { index(slurp_or_empty($store), $rotten) >= 0 });
 is($alone->stop(1), 0, 'a node without others stops');
 damage_text($store, $rotten);
 $alone->start(1);

@@ -6,9 +6,10 @@
 use strict;
 use warnings;
 use Test::More;
-use Cairn::Cluster qw(run_command);
+use Cairn::Cluster;
 use Cairn::Mount;
 use Cairn::Past;
+use Cairn::Short qw(must_run);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -19,8 +20,7 @@ my ($count, $top);
 
 sub shell {
     my ($mount, $script) = @_;
-    my ($exit, undef, $err) = run_command([ qw(sh -ec), "mkdir -p \"\$0\"; cd \"\$0\"; $script", $mount->path($top) ]);
-    die "$script: $err" if $exit ne '0';
+    return must_run([ qw(sh -ec), "mkdir -p \"\$0\"; cd \"\$0\"; $script", $mount->path($top) ]);
 }
 
 sub short { return join ' ', map { s/^\Q$top\E//r } @_; }

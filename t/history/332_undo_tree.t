@@ -12,6 +12,7 @@ use File::Temp qw(tempdir);
 use Cairn::Cluster qw(run_command);
 use Cairn::Mount qw(names xattr);
 use Cairn::Past;
+use Cairn::Short qw(must_run);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 plan skip_all => 'needs git and setfattr' if (run_command([qw(which git setfattr)]))[0] ne '0';
@@ -31,11 +32,7 @@ $ENV{CAIRN_TOKEN_FILE} = "$folder/ann";
 @ENV{qw(A B)} = map { $mounts{$_}->root } qw(ann bob);
 @ENV{qw(HOME GIT_CONFIG_NOSYSTEM)} = ($folder, 1);
 
-sub shell {
-    my ($exit, $out, $err) = run_command([ qw(bash -ec), "cd \$A; $_[0]" ], timeout => 200);
-    die "$_[0]: exit $exit: $out$err" if $exit ne '0';
-    return $out;
-}
+sub shell { return must_run([ qw(bash -ec), "cd \$A; $_[0]" ], timeout => 200) }
 
 # Everything but the times of directories, which a mount stores up to a second late.
 sub describe {

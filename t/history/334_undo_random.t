@@ -14,6 +14,7 @@ use File::Temp qw(tempdir);
 use Cairn::Mount qw(read_bytes write_bytes xattr);
 use Cairn::Past;
 use Cairn::Seed;
+use Cairn::Short qw(pick);
 use Fcntl qw(O_WRONLY O_APPEND);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
@@ -35,7 +36,6 @@ sub mount_both {
 }
 my @mounts = mount_both('p');
 
-sub pick { return $_[ rand @_ ]; }
 sub directory { return pick('d', 'e', 'd/d', 'e/d'); }
 sub file { return (rand() < 0.5 ? '' : directory() . '/') . pick(qw(a b c)); }
 

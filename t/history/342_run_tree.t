@@ -12,9 +12,10 @@ use warnings;
 use Test::More;
 use Cwd qw(abs_path);
 use File::Temp qw(tempdir);
-use Cairn::Cluster qw(bin run_command);
+use Cairn::Cluster qw(bin);
 use Cairn::Mount qw(read_bytes write_bytes);
 use Cairn::Past;
+use Cairn::Short qw(must_run);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -27,11 +28,7 @@ my $temp = tempdir(CLEANUP => 1);
 @ENV{ map { ("GIT_${_}_NAME", "GIT_${_}_EMAIL") } qw(AUTHOR COMMITTER) } = ('ann') x 4;
 $ENV{PATH} = abs_path(bin('cairn')) =~ s{/[^/]*$}{}r . ":$ENV{PATH}";
 
-sub shell {
-    my ($exit, $out, $err) = run_command([ qw(bash -ec), $_[0] ], timeout => 200 + $files);
-    die "$_[0]: exit $exit: $out$err" if $exit ne '0';
-    return $out;
-}
+sub shell { return must_run([ qw(bash -ec), $_[0] ], timeout => 200 + $files) }
 
 sub describe {
     return [ split /\n/, shell(qq{cd $_[0]; find . -printf '%p %y %m %l\\n' | sort; find . -type f | sort | xargs md5sum}) ];

@@ -8,6 +8,7 @@ use Test::More;
 use Cairn::Cluster qw(bin run_command);
 use Cairn::Mount;
 use Cairn::Past;
+use Cairn::Short qw(must_run);
 
 plan skip_all => 'needs /dev/fuse and root' unless -e '/dev/fuse' && $> == 0;
 
@@ -16,11 +17,7 @@ my $mount   = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeo
 cairn(qw(history keep p/ --for 1d));
 mkdir $mount->path($_) for qw(p outside);
 
-sub sh {
-    my ($exit, $out, $err) = run_command(['sh', '-ec', 'cd ' . $mount->path('p') . "; $_[0]"]);
-    die "$_[0]: $err" if $exit ne '0';
-    return $out;
-}
+sub sh { return must_run(['sh', '-ec', 'cd ' . $mount->path('p') . "; $_[0]"]) }
 
 # The log without its headings, which have dates and ids.
 sub changes { return cairn('log', @_) =~ s/^\d{4}-.*\n//mgr; }

@@ -11,18 +11,13 @@ use Fcntl qw(:flock);
 use File::Temp qw(tempdir);
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Mount qw(read_bytes write_bytes);
+use Cairn::Short qw(cairn must_run);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
 my $directory = tempdir(CLEANUP => 1);
 my $cluster = Cairn::Cluster->new(nodes => 1, standalone => 1, timeout => '30s');
 my ($m, $n) = map { Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=30s') } 1, 2;
-
-sub cairn {
-    my ($exit, $out, $err) = $cluster->cairn(@_);
-    die "cairn @_: exit $exit: $out$err" if $exit ne '0';
-    return $out;
-}
 
 sub put_as_job {
     local $ENV{CAIRN_LABEL} = 'job';
@@ -31,9 +26,7 @@ sub put_as_job {
 
 sub python {
     my ($code, $path) = @_;
-    my ($exit, $out, $err) = run_command([ 'python3', '-c', "import os, sys; f = sys.argv[1]; $code", $path ]);
-    die "$code: $err" if $exit ne '0';
-    return $out;
+    return must_run([ 'python3', '-c', "import os, sys; f = sys.argv[1]; $code", $path ]);
 }
 
 sub hold {

@@ -20,6 +20,7 @@ use Time::HiRes ();
 use Cairn::Mount qw(read_bytes write_bytes xattr);
 use Cairn::Past;
 use Cairn::Seed;
+use Cairn::Short qw(pick);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -35,7 +36,6 @@ my @undoer = $seed % 2 ? ('--token-file', "$folder/ann") : ();
 my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => "timeout=30s,credentials=$folder/root");
 my ($top, $count);
 
-sub pick { return $_[ rand @_ ]; }
 sub side { return $mount->path("$top/" . pick(qw(in out))); }
 sub directory { return side() . pick(qw(/d /e /d/d)); }
 sub file { return (rand() < 0.6 ? side() : directory()) . '/' . pick(qw(a b c)); }

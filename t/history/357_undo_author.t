@@ -15,6 +15,7 @@ use Fcntl qw(O_WRONLY O_APPEND O_CREAT);
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Mount qw(read_bytes write_bytes);
 use Cairn::Past;
+use Cairn::Short qw(must_run);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 plan skip_all => 'needs git' if (run_command([qw(which git)]))[0] ne '0';
@@ -32,9 +33,7 @@ my ($script, $bob) = map {
 @ENV{qw(HOME GIT_CONFIG_NOSYSTEM GIT_DIR)} = ($folder, 1, "$folder/git");
 
 sub git {
-    my ($exit, $out, $err) = run_command([ qw(git -c user.name=bob -c user.email=bob@example.org -C), $bob->root, '--work-tree=.', @_ ], timeout => 600);
-    die "git @_: exit $exit: $out$err" if $exit ne '0';
-    return $out;
+    return must_run([ qw(git -c user.name=bob -c user.email=bob@example.org -C), $bob->root, '--work-tree=.', @_ ], timeout => 600);
 }
 
 for my $directory (1 .. $directories) {

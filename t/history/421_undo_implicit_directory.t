@@ -7,10 +7,11 @@ use strict;
 use warnings;
 use Test::More;
 use File::Temp;
-use Cairn::Cluster qw(run_command);
+use Cairn::Cluster;
 use Cairn::FileShim qw(start_held_sending);
 use Cairn::Mount;
 use Cairn::Past;
+use Cairn::Short qw(must_run);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -22,10 +23,7 @@ my ($count, $top, %undo);
 my $swap = q{swap() { python3 -S -c 'import ctypes, sys
 sys.exit(ctypes.CDLL(None).renameat2(-100, b"d", -100, b"x", 2))'; }};
 
-sub shell {
-    my ($exit, undef, $err) = run_command([ qw(sh -ec), "$swap; cd \"\$0\"; $_[0]", $mount->path($top) ]);
-    die "$_[0]: $err" if $exit ne '0';
-}
+sub shell { return must_run([ qw(sh -ec), "$swap; cd \"\$0\"; $_[0]", $mount->path($top) ]) }
 
 # Creates the keys. Then Ann deletes those that begin with d/s/f.
 sub begin_story {

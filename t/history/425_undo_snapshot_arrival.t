@@ -6,9 +6,10 @@
 use strict;
 use warnings;
 use Test::More;
-use Cairn::Cluster qw(run_command);
+use Cairn::Cluster;
 use Cairn::Mount;
 use Cairn::Past;
+use Cairn::Short qw(must_run);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -17,9 +18,7 @@ my $mount   = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeo
 my $top     = 0;
 
 sub shell {
-    my ($exit, $out, $err) = run_command([ qw(sh -ec), "mkdir -p \"\$0\"; cd \"\$0\"; $_[0]", $mount->path($top) ]);
-    die "$_[0]: $err" if $exit ne '0';
-    return $out;
+    return must_run([ qw(sh -ec), "mkdir -p \"\$0\"; cd \"\$0\"; $_[0]", $mount->path($top) ]);
 }
 
 sub begin_story {

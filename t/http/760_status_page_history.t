@@ -9,6 +9,7 @@ use warnings;
 use Test::More;
 use Cairn::Browser;
 use Cairn::Cluster qw(free_ports);
+use Cairn::Short qw(cairn);
 
 my $browser = Cairn::Browser->new or plan skip_all => 'chromium is not installed (make deps-doors)';
 
@@ -17,7 +18,6 @@ my $cluster = Cairn::Cluster->new(nodes => 1, start => 0);
 $cluster->start(1, '--http', "127.0.0.1:$port");
 $cluster->wait_ready;
 
-sub cairn { my ($exit, undef, $err) = $cluster->cairn(@_); die "cairn @_: $err" if $exit ne '0'; return; }
 sub texts { return $browser->texts(@_); }
 sub wait_rows { my ($count) = @_; return $browser->wait_for("$count changes", "document.querySelectorAll('#changes details').length === $count"); }
 

@@ -9,6 +9,7 @@ use lib 't/lib';
 use Cairn::Cluster qw(free_ports run_command wait_until);
 use Cairn::Postgres;
 use Cairn::Upgrade qw(counters_of);
+use Cairn::Short qw(sql);
 use List::Util qw(sum);
 use Test::More;
 
@@ -19,7 +20,6 @@ $cluster->start($_, '--advertise', "127.0.0.1:$wrong[$_ - 1]", $_ == 1 ? ('--htt
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->address(1), options => "timeout '30s', row_locks 'local'");
 $cluster->wait_ready;
 
-sub sql { return $postgres->value(join ";\n", @_) }
 sub cairn { return (run_command([ Cairn::Cluster::bin('cairn'), '--endpoints', $cluster->address(1), '--timeout', '30s', @_ ]))[1] }
 
 # Returns a counter of the nodes that clients cannot reach.

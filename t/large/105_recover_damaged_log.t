@@ -10,19 +10,13 @@ use Digest::MD5 qw(md5_hex);
 use Test::More;
 use Cairn::Cluster qw(bin run_command);
 use Cairn::HistoryAdmin qw(must);
+use Cairn::Short qw(slurp);
 
 my $VALUE  = join '', map { chr($_) x (1 << 20) } 1 .. 9;
 my $MARKER = 'a payload in a segment';
 my $ENTRY  = qr/log entry \d+ of partition \d+ is damaged/;
 my $cluster = Cairn::Cluster->new(nodes => 5,
     args => [qw(--partitions 2 --replicas 5 --flush-bytes 512MiB --flush-idle-ms 3600000)]);
-
-sub slurp {
-    my ($path) = @_;
-    open my $file, '<:raw', $path or die "$path: $!";
-    local $/;
-    return scalar <$file>;
-}
 
 sub overwrite {
     my ($path, $offset, $bytes) = @_;

@@ -16,13 +16,13 @@ use POSIX ();
 use Time::HiRes qw(time);
 use Cairn::Cluster qw(bin wait_until);
 use Cairn::Timing qw(timing_ok);
+use Cairn::Short qw(try_cairn);
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => ['--partitions', '16'], timeout => '30s');
 $cluster->wait_settled;
 my $folder = tempdir(CLEANUP => 1);
 $ENV{CAIRN_ENDPOINTS} = $cluster->endpoints;
 $ENV{PATH} = bin('cairn') =~ s{/[^/]*$}{}r . ":$ENV{PATH}";
-sub cairn { return $cluster->cairn(@_) }
 sub slurp { open my $in, '<', "$folder/$_[0]" or return ''; local $/; return readline($in) // '' }
 
 # Starts `cairn lock` with a shell command, in the background and in its own process group.
@@ -43,7 +43,7 @@ sub is_running { open my $stat, '<', "/proc/$_[0]/stat" or return 0; return (rea
 # --- Exit statuses and signals
 
 is(status_of(lock('a', 'exit 7')), 7, "the command's status");
-is((cairn('get', 'a'))[0], 3, 'the lock is given back');
+is((try_cairn('get', 'a'))[0], 3, 'the lock is given back');
 my $first = lock('a', 'echo $$ > first; exec sleep 100');
 wait_until('the first has it', sub { slurp('first') });
 is(status_of(lock('a', 'true', '--wait', '0s')), 125, 'others hold it: 125');
@@ -62,7 +62,7 @@ kill 'KILL', $first;
 status_of($first);
 wait_until('the command ends with its guard', sub { !is_running(slurp('orphan') =~ s/\n//r) });
 my $heir = lock('orphan', 'true', '--wait', '60s');    # waits beside the following steps
-is((cairn('put', 'data', 'x'))[0], 0, 'a key that is no lock');
+is((try_cairn('put', 'data', 'x'))[0], 0, 'a key that is no lock');
 is(status_of(lock('data', 'true')), 125, '... can not be locked');
 is(status_of(lock('a', 'cairn lock --shared b -- cairn lock --shared b -- true')), 0, 'a shared lock is shared');
 
@@ -81,15 +81,15 @@ for my $signal ('TERM', 'INT') {
     kill $signal, $pid;
     status_of($pid);
     is(parts_left(), 0, "SIG$signal ends all parts of a pipeline before the lock is given back");
-    is((cairn('get', 'parts'))[0], 3, '... and then it is');
+    is((try_cairn('get', 'parts'))[0], 3, '... and then it is');
 }
 my $killed = pipeline();
 kill 'KILL', $killed;
 status_of($killed);
 wait_until('they end with `cairn lock`', sub { !parts_left() });
-cairn('del', 'parts');    # instead of waiting for its TTL
+try_cairn('del', 'parts');    # instead of waiting for its TTL
 $killed = pipeline();
-cairn('del', 'parts');
+try_cairn('del', 'parts');
 is(status_of($killed), 125, 'a lock that is lost');
 is(parts_left(), 0, 'ends them, too');
 is(status_of(lock('parts', '(sleep 0.5; cairn get parts > later) & exit 6')), 6, "what runs in the background doesn't change the status");
@@ -106,7 +106,7 @@ cairn put result early --fence $CAIRN_FENCE && echo > early
 exec sleep 100
 SH
 wait_until('it has written', sub { slurp('early') && slurp('left-group') });
-is((cairn('get', 'result'))[1], 'early', 'a holder writes with its fence');
+is((try_cairn('get', 'result'))[1], 'early', 'a holder writes with its fence');
 kill 'STOP', $stopped;
 my $began = time;
 is(status_of(lock('job', 'echo $CAIRN_FENCE > fence2; cairn put result second --fence $CAIRN_FENCE && cairn del result')), 0, 'the next one gets the lock');
@@ -121,30 +121,30 @@ is(status_of($stopped), 125, 'who was stopped has lost it');
 wait_until('what had left the command tried to write', sub { slurp('late-del') });
 is(slurp('late'), "4\n", 'its late write is refused, though the key was deleted meanwhile');
 is(slurp('late-del'), "4\n", 'and a delete');
-my (undef, undef, $refusal) = cairn('put', 'result', 'late', '--fence', slurp('fence1') =~ s/\n//r);
+my (undef, undef, $refusal) = try_cairn('put', 'result', 'late', '--fence', slurp('fence1') =~ s/\n//r);
 like($refusal, qr/ERR_FENCED/, 'a fence that is too old');
-is((cairn('get', 'result'))[0], 3, 'nothing came of it');
+is((try_cairn('get', 'result'))[0], 3, 'nothing came of it');
 is(status_of($heir), 0, 'a lock whose holder is gone ends by itself');
 
 # --- In a transaction
 
 my $late = slurp('fence1') =~ s/\n//r;
-cairn('put', 'result', 'fenced', '--fence', $late + 1000);
+try_cairn('put', 'result', 'fenced', '--fence', $late + 1000);
 for my $other (map { "with/$_" } 1 .. 4) {    # keys in the same partition and in others
-    my ($exit, undef, $said) = cairn('txn', '--fence', $late, { input => "put\t$other\tx\nput\tresult\tlate\n" });
-    is("$exit " . (cairn('get', $other))[0], '4 3', "nothing of a transaction that comes too late ($other)");
+    my ($exit, undef, $said) = try_cairn('txn', '--fence', $late, { input => "put\t$other\tx\nput\tresult\tlate\n" });
+    is("$exit " . (try_cairn('get', $other))[0], '4 3', "nothing of a transaction that comes too late ($other)");
     like($said, qr/: result \(ERR_FENCED\)/, '... and it says which key');
-    is((cairn('txn', '--fence', $late + 1000, { input => "put\t$other\tx\nttl\t$other\t1h\nput\tresult\tin time\n" }))[0], 0, 'one in time');
-    unlike((cairn('ttl', $other))[1], qr/never/, '... may say when a key ends');
-    is((cairn('put', $other, 'x', '--fence', $late))[0], 4, '... and is remembered by all of its keys');
+    is((try_cairn('txn', '--fence', $late + 1000, { input => "put\t$other\tx\nttl\t$other\t1h\nput\tresult\tin time\n" }))[0], 0, 'one in time');
+    unlike((try_cairn('ttl', $other))[1], qr/never/, '... may say when a key ends');
+    is((try_cairn('put', $other, 'x', '--fence', $late))[0], 4, '... and is remembered by all of its keys');
 }
-is((cairn('txn', { input => '{"then": [{"key": "json", "value": "x", "ttl": "1h"}]}' }))[0], 0, 'the same as JSON');
-unlike((cairn('ttl', 'json'))[1], qr/never/, 'with a time to live');
+is((try_cairn('txn', { input => '{"then": [{"key": "json", "value": "x", "ttl": "1h"}]}' }))[0], 0, 'the same as JSON');
+unlike((try_cairn('ttl', 'json'))[1], qr/never/, 'with a time to live');
 
 # --- Mutual exclusion while a primary is killed
 
 my ($workers, $rounds) = (4, 6);
-cairn('put', 'count', '0');
+try_cairn('put', 'count', '0');
 my $primary = $cluster->primary_of('counter');
 # Without the killed node, a stall stops all writes, and is followed by another election.
 my @workers = map { my $number = $_; lock("worker/$number", <<"SH", '--ttl', '30s') } 1 .. $workers;
@@ -153,9 +153,9 @@ for i in \$(seq $rounds); do
         cairn put --timeout 30s count \$((n + 1)) --fence \$CAIRN_FENCE > /dev/null' || echo failed >> failures
 done
 SH
-wait_until('the first increment', sub { (cairn('get', 'count'))[1] });
+wait_until('the first increment', sub { (try_cairn('get', 'count'))[1] });
 $cluster->kill9($primary);
 is(status_of($_), 0, 'a worker has ended') for @workers;
-is((cairn('get', 'count'))[1], $workers * $rounds, 'no increment is lost') or diag slurp('failures'), slurp('errors');
+is((try_cairn('get', 'count'))[1], $workers * $rounds, 'no increment is lost') or diag slurp('failures'), slurp('errors');
 $cluster->start($primary);
 done_testing;

@@ -14,10 +14,9 @@ use Cairn::Mount qw(can_mount read_bytes write_bytes);
 use Cairn::Pki qw(cert files make_old);
 use Cairn::Postgres;
 use Cairn::Seed;
+use Cairn::Short qw(slurp);
 
 my $pki = Cairn::Pki::directory();
-
-sub slurp { my ($path) = @_; open my $file, '<:raw', $path or die "$path: $!"; local $/; return scalar <$file>; }
 
 subtest 'an authority' => sub {
     is((cert('ca', '--dir', $pki))[0], 0, 'is made');

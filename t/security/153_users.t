@@ -12,12 +12,11 @@ use lib 't/lib';
 use Cairn::Cluster qw(run_command bin wait_until free_ports);
 use Cairn::Mount qw(read_bytes write_bytes);
 use Cairn::Postgres;
+use Cairn::Short qw(slurp);
 
 delete @ENV{ grep { /^CAIRN_(TOKEN|USER)/ } keys %ENV };
 my $folder = tempdir('cairn-users-XXXXXX', DIR => '/tmp', CLEANUP => 1);
 my %token;
-
-sub slurp { my ($path) = @_; open my $file, '<:raw', $path or die "$path: $!"; local $/; return scalar <$file>; }
 
 # With four nodes and three replicas, one node has no replica of the user list.
 my $cluster = Cairn::Cluster->new(nodes => 4, start => 0);

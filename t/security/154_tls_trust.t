@@ -13,17 +13,13 @@ use JSON::PP qw(decode_json);
 use POSIX qw(strftime WNOHANG);
 use lib 't/lib';
 use Cairn::Cluster qw(run_command bin wait_until free_ports);
+use Cairn::Short qw(must_run slurp_or_empty);
 
 delete @ENV{ grep { /^CAIRN_TLS_/ } keys %ENV };
 my $pki = tempdir('cairn-trust-XXXXXX', DIR => '/tmp', CLEANUP => 1);
 
-sub must {
-    my ($exit, $out, $err) = run_command([@_]);
-    die "@_: $err" if $exit ne '0';
-    return $out;
-}
+sub must { return must_run([@_]) }
 sub cert { return must(bin('cairn'), 'cert', @_, '--dir', $pki); }
-sub slurp { open my $file, '<', $_[0] or return ''; local $/; return scalar(<$file>) // ''; }
 
 sub spew {
     my ($path, $text) = @_;
@@ -84,7 +80,7 @@ cert('node', 'moved', '127.0.0.2');
 cert('client', $_) for qw(root alice bob);
 must(bin('cairn'), qw(cert ca second --dir), "$pki/second");
 must(bin('cairn'), qw(cert client carol --dir), "$pki/second");
-spew("$pki/trusted.crt", slurp("$pki/ca.crt") . slurp("$pki/second/ca.crt"));
+spew("$pki/trusted.crt", slurp_or_empty("$pki/ca.crt") . slurp_or_empty("$pki/second/ca.crt"));
 
 my $cluster = Cairn::Cluster->new(nodes => 3, start => 0, args => [qw(--partitions 16)]);
 my ($http) = free_ports(1);
@@ -118,7 +114,7 @@ sub states {
 sub follow {
     my ($out, @command) = @_;
     my $pid = spawn("$pki/$out", @command);
-    wait_until("$out to print a change", sub { root(qw(put open/key 1)); slurp("$pki/$out") =~ m{open/key} });
+    wait_until("$out to print a change", sub { root(qw(put open/key 1)); slurp_or_empty("$pki/$out") =~ m{open/key} });
     return $pid;
 }
 sub follow_http { return follow('http.out', curl($_[0], '/v1/watch?prefix=open/')); }
@@ -171,7 +167,7 @@ subtest 'a revocation' => sub {
     like((root(qw(cert revoke --force), "$pki/shared.crt"))[2], qr/of n1, n2 would leave the cluster without a majority/,
         'nor a majority, even by force');
     like((root(qw(cert revoke), "$pki/root.crt"))[2], qr/that this command connects with/, 'nor the caller');
-    spew("$pki/both.crt", slurp("$pki/alice.crt") . slurp("$pki/bob.crt"));
+    spew("$pki/both.crt", slurp_or_empty("$pki/alice.crt") . slurp_or_empty("$pki/bob.crt"));
     like((root(qw(cert revoke), "$pki/both.crt"))[2], qr/contains 2 certificates/, 'skips no part of a file');
     like((root(qw(cert revoke), "$pki/ca.crt"))[2], qr/remove it from the --tls-ca file/, 'is not for a CA');
     like((root(qw(cert revoke 12ab)))[2], qr/64 hexadecimal digits/, 'needs a file or a fingerprint');
@@ -196,11 +192,11 @@ subtest 'a revocation' => sub {
     like((root(qw(cert revoke --undo), "$pki/bob.crt"))[2], qr/is not revoked/, 'but not twice');
     like(join('', map { $cluster->log_text($_) } 1 .. 4), qr/event=audit action=$_->[0] user=root .*result=ok .*$_->[1]"/, "$_->[0] is audited")
         for [qw(cert_revoke alice)], [qw(cert_unrevoke bob)];
-    ok(wait_until('the watch to report', sub { slurp("$pki/watch.out") =~ /cluster is unreachable.*certificate: revoked/ }),
+    ok(wait_until('the watch to report', sub { slurp_or_empty("$pki/watch.out") =~ /cluster is unreachable.*certificate: revoked/ }),
         'the watch names the cause');
-    unlike(slurp("$pki/watch.out"), qr/late/, 'and has not seen a change made after the revocation');
+    unlike(slurp_or_empty("$pki/watch.out"), qr/late/, 'and has not seen a change made after the revocation');
     is((root(qw(cert revoke --undo), "$pki/alice.crt"))[0], 0, 'until that is undone');
-    ok(wait_until('the watch to resume', sub { slurp("$pki/watch.out") =~ /is back/ && slurp("$pki/watch.out") =~ /late/ }),
+    ok(wait_until('the watch to resume', sub { slurp_or_empty("$pki/watch.out") =~ /is back/ && slurp_or_empty("$pki/watch.out") =~ /late/ }),
         'then it catches up');
 };
 
@@ -249,7 +245,7 @@ subtest 'a node moves to another host' => sub {
 
 subtest 'connections end with their trust' => sub {
     my $stream = follow_http('second/carol');
-    spew("$pki/trusted.crt", slurp("$pki/ca.crt"));
+    spew("$pki/trusted.crt", slurp_or_empty("$pki/ca.crt"));
     $cluster->signal(1, 'HUP');
     ok(logs(1, qr/tls certificates reloaded authorities=1/), 'a CA is removed');
     ok(ends($stream), 'its stream ends');
@@ -270,12 +266,12 @@ subtest 'a reload keeps the certificate that works' => sub {
         outsider         => 'is revoked',
     );
     for my $name (sort keys %why) {
-        spew("$pki/shared.$_", slurp("$pki/$name.$_")) for qw(crt key);
+        spew("$pki/shared.$_", slurp_or_empty("$pki/$name.$_")) for qw(crt key);
         $cluster->signal(1, 'HUP');
         ok(logs(1, qr/the certificate \Q$why{$name}\E.*stays in use/), "$name: the log says why");
         is((root(qw(get secret)))[1], 1, 'and clients connect');
     }
-    spew("$pki/shared.$_", slurp("$pki/web.$_")) for qw(crt key);
+    spew("$pki/shared.$_", slurp_or_empty("$pki/web.$_")) for qw(crt key);
     sign('newcomer');
     root(qw(user add newcomer --read secret --no-token));
     ok(wait_until('HTTP to serve', sub { http_status('newcomer') == 200 }),

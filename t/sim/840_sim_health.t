@@ -8,13 +8,7 @@ use strict;
 use warnings;
 use Test::More;
 use Cairn::Sim qw(sim_passes);
-
-sub slurp {
-    my ($path) = @_;
-    open my $in, '<', $path or die "$path: $!";
-    local $/;
-    return <$in>;
-}
+use Cairn::Short qw(slurp);
 
 my $out = sim_passes('sim', 'seeds run without a violation', qw(--bias health --first 1 --seeds 12));
 my %count = reverse(($out =~ /^health checked: (.*)/m)[0] =~ /(\d+) (\w+)/g);

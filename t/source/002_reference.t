@@ -7,15 +7,10 @@ use strict;
 use warnings;
 use File::Temp qw(tempdir);
 use Test::More;
+use Cairn::Short qw(slurp);
 
 my $bin = ($ENV{BUILD} // 'build') . '/bin';
 my $dir = tempdir(CLEANUP => 1);
-
-sub slurp {
-    open my $in, '<', $_[0] or die "$_[0]: $!";
-    local $/;
-    return <$in>;
-}
 
 is(system('mk/reference', $bin, $dir), 0, 'the reference is generated');
 for my $page (qw(options commands errors metrics)) {

@@ -63,7 +63,7 @@ $ENV{SEED} = 987654321;
 is(output_of("use Cairn::Seed; $draw"), output_of("srand 987654321; $draw"), 'SEED selects another');
 
 # The lint's test has samples of C that call rand.
-my @unseeded = grep { my $text = read_page($_); $text =~ /^[^#\n]*\brand\b/m && $text !~ /use Cairn::Seed/ }
+my @unseeded = grep { my $text = read_page($_); $text =~ /^[^#\n]*\b(rand\b|pick\()/m && $text !~ /use Cairn::Seed/ }
     grep { !m{^t/source/} } glob 't/*/*.t t/*/*/*.t';
 is("@unseeded", '', 'every test that calls rand uses Cairn::Seed');
 

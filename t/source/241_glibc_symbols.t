@@ -11,17 +11,14 @@ use strict;
 use warnings;
 use Test::More;
 use List::Util qw(min uniq);
-use Cairn::Cluster qw(run_command);
+use Cairn::Cluster;
+use Cairn::Short qw(must_run);
 
 use constant OLDEST_MINOR => 34;
 
 my $build = $ENV{BUILD} // 'build';
 
-sub output_of {
-    my ($exit, $out, $err) = run_command([@_]);
-    die "@_: $err" if $exit ne '0';
-    return $out;
-}
+sub output_of { return must_run([@_]) }
 
 # Maps each name in the output of `nm -D` to N of its oldest version GLIBC_2.N.
 sub first_versions {

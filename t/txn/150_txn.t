@@ -10,13 +10,13 @@ use lib 't/lib';
 use JSON::PP qw(decode_json encode_json);
 use Test::More;
 use Time::HiRes qw(sleep time);
-use Cairn::Cluster qw(run_command wait_until bin);
+use Cairn::Cluster qw(wait_until bin);
 use Cairn::Timing qw(timing_ok);
+use Cairn::Short qw(try_cairn);
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
-sub cairn { return $cluster->cairn(@_) }
-sub txn { my ($text, @options) = @_; return cairn('txn', @options, { input => $text }) }
-sub value { my ($exit, $value) = cairn('get', $_[0]); return $exit eq '0' ? $value : undef }
+sub txn { my ($text, @options) = @_; return try_cairn('txn', @options, { input => $text }) }
+sub value { my ($exit, $value) = try_cairn('get', $_[0]); return $exit eq '0' ? $value : undef }
 
 # --- Syntax
 
@@ -37,7 +37,7 @@ is((txn(''))[0], 2, 'an empty transaction is a mistake');
 is((txn("move a b\n"))[0], 2, 'so is an unknown word');
 like((txn("put a C:\\data\n"))[2], qr/line 1: invalid escape; a backslash must be followed by/, 'and a backslash that is no escape, by name');
 
-my (undef, $version) = cairn('get', '--version', 'e');
+my (undef, $version) = try_cairn('get', '--version', 'e');
 my $document = encode_json({ if => [ { key => 'e', version => 0 + $version } ], then => [ { key => 'e', value => "6\n" }, { key => 'b', delete => JSON::PP::true } ], else => ['e'] });
 ($exit, $out) = txn($document, '-o', 'json');
 ok($exit eq '0' && decode_json($out)->{committed}, 'the same as JSON') or diag $out;
@@ -45,27 +45,27 @@ ok($exit eq '0' && decode_json($out)->{committed}, 'the same as JSON') or diag $
 is($exit, 4, 'the version is another now');
 is_deeply([ @{ decode_json($out) }{qw(committed)}, $out =~ /"value": "6\\n"/ ? 1 : 0 ], [ JSON::PP::false, 1 ], 'and what is there is told');
 
-is((cairn('cas', 'e', "6\n", '7'))[0], 0, 'cas');
-is((cairn('cas', 'e', '6', '8'))[0], 4, 'cas with another value');
-is((cairn('cas', 'none', '6', '8'))[0], 3, 'cas of nothing');
-is((cairn('incr', 'e'))[1],       "8\n",  'incr');
-is((cairn('incr', 'e', '12'))[1], "20\n", 'incr by more');
-is((cairn('incr', '--', 'e', '-30'))[1], "-10\n", 'and by less');
-is((cairn('incr', 'new'))[1], "1\n", 'incr of nothing');
-is((cairn('incr', 'c d'))[0], 2, 'incr of no number');
-is((cairn('txn', '--outcome', 'nonsense'))[0], 2, 'no id');
+is((try_cairn('cas', 'e', "6\n", '7'))[0], 0, 'cas');
+is((try_cairn('cas', 'e', '6', '8'))[0], 4, 'cas with another value');
+is((try_cairn('cas', 'none', '6', '8'))[0], 3, 'cas of nothing');
+is((try_cairn('incr', 'e'))[1],       "8\n",  'incr');
+is((try_cairn('incr', 'e', '12'))[1], "20\n", 'incr by more');
+is((try_cairn('incr', '--', 'e', '-30'))[1], "-10\n", 'and by less');
+is((try_cairn('incr', 'new'))[1], "1\n", 'incr of nothing');
+is((try_cairn('incr', 'c d'))[0], 2, 'incr of no number');
+is((try_cairn('txn', '--outcome', 'nonsense'))[0], 2, 'no id');
 
-is((cairn('mput', '--atomic', { input => join '', map { "many/$_\t$_\n" } 1 .. 5000 }))[1], "5000\n", 'mput --atomic');
-is(scalar(() = (cairn('ls', '-R', 'many/'))[1] =~ /\n/g), 5000, 'all are there');
+is((try_cairn('mput', '--atomic', { input => join '', map { "many/$_\t$_\n" } 1 .. 5000 }))[1], "5000\n", 'mput --atomic');
+is(scalar(() = (try_cairn('ls', '-R', 'many/'))[1] =~ /\n/g), 5000, 'all are there');
 
 # A transaction that is larger than a log entry or a frame.
 my $large = join '', map { "large/$_\t" . ($_ x (6000 / length)) . "\n" } 1 .. 2000;
-is((cairn('mput', '--atomic', { input => $large }))[1], "2000\n", 'a transaction of 12 MB');
+is((try_cairn('mput', '--atomic', { input => $large }))[1], "2000\n", 'a transaction of 12 MB');
 my $wrong_ones = grep { value("large/$_") ne $_ x (6000 / length) } 1, 77, 1024, 2000;
 is($wrong_ones, 0, 'its values are right');
-is(scalar(() = (cairn('ls', '-R', 'large/'))[1] =~ /\n/g), 2000, 'and all are there');
+is(scalar(() = (try_cairn('ls', '-R', 'large/'))[1] =~ /\n/g), 2000, 'and all are there');
 is((txn("if large/1 absent\n" . join '', map { "put larger/$_ " . ('x' x 6000) . "\n" } 1 .. 1000))[0], 4, 'a condition stops it');
-is((cairn('ls', '-R', 'larger/'))[1], '', 'and nothing is written');
+is((try_cairn('ls', '-R', 'larger/'))[1], '', 'and nothing is written');
 
 # Anything that a put accepts also fits in a transaction: the largest values with the longest keys.
 my ($most, $first, $second) = (8 << 20, map { $_ x 511 } 'y', 'z');
@@ -127,7 +127,7 @@ is(sum(), $accounts * $each, 'the sum in the end');
 my ($failed, $longest) = (0, 0);
 for (0 .. $accounts - 1) {
     my $began = time;
-    $failed += (cairn('put', "account/$_", 0))[0] ne '0';
+    $failed += (try_cairn('put', "account/$_", 0))[0] ne '0';
     $longest = time - $began if time - $began > $longest;
 }
 is($failed, 0, 'no lock is left');

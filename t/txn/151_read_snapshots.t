@@ -11,25 +11,25 @@ use Test::More;
 use Time::HiRes qw(sleep time);
 use Cairn::Cluster qw(wait_until);
 use Cairn::Timing qw(timing_ok);
+use Cairn::Short qw(try_cairn);
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
-sub cairn { return $cluster->cairn(@_) }
 
 # --- The command line
 
-cairn('mput', { input => join '', map { "folder/$_\t$_\n" } 1 .. 300 });
-is((cairn('scan', '--snapshot', 'folder/', '--limit', 2))[1], "folder/1\t1\nfolder/10\t10\n", 'scan --snapshot');
-is(scalar(() = (cairn('scan', '--snapshot', '--reverse', 'folder/'))[1] =~ /\n/g), 300, 'all pages of it');
-is((cairn('ls', '--snapshot'))[1], "folder/\n", 'ls --snapshot');
-is((cairn('mget', '--snapshot', 'folder/1', 'folder/2'))[1], "folder/1\t1\nfolder/2\t2\n", 'mget --snapshot');
-my ($exit, undef, $err) = cairn('scan', '--snapshot', '--consistency', 'stale');
+try_cairn('mput', { input => join '', map { "folder/$_\t$_\n" } 1 .. 300 });
+is((try_cairn('scan', '--snapshot', 'folder/', '--limit', 2))[1], "folder/1\t1\nfolder/10\t10\n", 'scan --snapshot');
+is(scalar(() = (try_cairn('scan', '--snapshot', '--reverse', 'folder/'))[1] =~ /\n/g), 300, 'all pages of it');
+is((try_cairn('ls', '--snapshot'))[1], "folder/\n", 'ls --snapshot');
+is((try_cairn('mget', '--snapshot', 'folder/1', 'folder/2'))[1], "folder/1\t1\nfolder/2\t2\n", 'mget --snapshot');
+my ($exit, undef, $err) = try_cairn('scan', '--snapshot', '--consistency', 'stale');
 is($exit, 2, 'a snapshot is not stale');
 like($err, qr/--snapshot/, 'and that is said');
 
 # --- Sums
 
 my ($accounts, $each, $seconds) = (50, 100, 16);
-cairn('txn', { input => join '', map { "put account/$_ $each\n" } 0 .. $accounts - 1 });
+try_cairn('txn', { input => join '', map { "put account/$_ $each\n" } 0 .. $accounts - 1 });
 
 sub run_beside {
     my ($name, @arguments) = @_;
@@ -82,10 +82,10 @@ for my $name (sort keys %reader) {
 
 # --- After the snapshots have been released
 
-my ($status) = (cairn('status', 'n1', '-o', 'json'))[1];
+my ($status) = (try_cairn('status', 'n1', '-o', 'json'))[1];
 like($status, qr/"snapshots"/, 'they are counted');
 my $begin = time;
-is((cairn('scan', '--snapshot', 'folder/', '--limit', 1))[0], 0, 'one more, all nodes being there');
+is((try_cairn('scan', '--snapshot', 'folder/', '--limit', 1))[0], 0, 'one more, all nodes being there');
 timing_ok(time - $begin, '<', 3, 'is there soon');
 
 done_testing;

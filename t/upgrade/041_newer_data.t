@@ -10,6 +10,7 @@ use warnings;
 use lib 't/lib';
 use Test::More;
 use Cairn::Cluster qw(run_command free_ports bin known_level);
+use Cairn::Short qw(slurp_or_empty);
 use Digest::SHA;
 use File::Find;
 use File::Temp qw(tempdir);
@@ -29,12 +30,6 @@ END {
     my $status = $?;
     for my $pid (keys %running) { kill 'KILL', $pid; waitpid $pid, 0; }
     $? = $status;
-}
-
-sub slurp {
-    open my $file, '<', $_[0] or return '';
-    local $/;
-    return scalar(<$file>) // '';
 }
 
 sub within {
@@ -73,7 +68,7 @@ sub start_all {
     my ($program) = @_;
     my @pids = map { start($program, $_) } 1 .. 3;
     for my $n (1 .. 3) {
-        ok(within(sub { slurp("$temp/n$n.log") =~ / ready nodes=3/ }), "n$n is ready") or diag(substr slurp("$temp/n$n.log"), -1000);
+        ok(within(sub { slurp_or_empty("$temp/n$n.log") =~ / ready nodes=3/ }), "n$n is ready") or diag(substr slurp_or_empty("$temp/n$n.log"), -1000);
     }
     return @pids;
 }
@@ -98,7 +93,7 @@ sub refuses {
     for my $n (1 .. 3) {
         my $before = sums("$temp/n$n");
         is(ends(start($program, $n)), 1 << 8, "the older build doesn't start n$n");
-        like(slurp("$temp/n$n.log"), $why, 'and says why');
+        like(slurp_or_empty("$temp/n$n.log"), $why, 'and says why');
         is_deeply(sums("$temp/n$n"), $before, 'no byte has changed');
     }
 }
@@ -114,7 +109,7 @@ SKIP: {
 
 @pids = start_all($next);
 is(cairn('get', 'old/7'), 'before 7', 'the newer build reads what the older one wrote');
-ok(within(sub { 3 == grep { slurp("$temp/n$_.log") =~ /event=feature_level now=$coming before=$known/ } 1 .. 3 }), 'all know the newer formats, and use them');
+ok(within(sub { 3 == grep { slurp_or_empty("$temp/n$_.log") =~ /event=feature_level now=$coming before=$known/ } 1 .. 3 }), 'all know the newer formats, and use them');
 cairn('put', "new/$_", "after $_") for 1 .. 20;
 sleep 0.5;    # wait for the idle flush, so that the store has newer records too
 kill 'TERM', $pids[0];

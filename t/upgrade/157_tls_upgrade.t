@@ -11,6 +11,7 @@ use Cwd qw(abs_path);
 use File::Temp qw(tempdir);
 use lib 't/lib';
 use Cairn::Cluster qw(run_command bin wait_until);
+use Cairn::Short qw(must_run);
 
 my $released = abs_path($ENV{BUILD} // 'build') . '/released/c341629/build/bin/cairnd';
 plan skip_all => 'c341629 is not built, because the git history is missing' if !-x $released;
@@ -24,10 +25,7 @@ package NamedCluster {
     sub address { my ($self, $n) = @_; return $self->SUPER::address($n) =~ s/^127\.0\.0\.1/localhost/r; }
 }
 
-sub must {
-    my ($exit, undef, $err) = run_command([@_]);
-    die "@_: $err" if $exit ne '0';
-}
+sub must { return must_run([@_]) }
 sub files { return ('--tls-ca', "$pki/ca.crt", '--tls-cert', "$pki/$_[0].crt", '--tls-key', "$pki/$_[0].key"); }
 
 must(bin('cairn'), 'cert', @$_, '--dir', $pki) for ['ca'], [qw(node shared localhost)], [qw(client root)];

@@ -11,7 +11,8 @@ use File::Temp qw(tempdir);
 use POSIX ();
 use JSON::PP qw(decode_json);
 use Time::HiRes qw(sleep time);
-use Cairn::Cluster qw(run_command wait_until bin free_ports);
+use Cairn::Cluster qw(wait_until bin free_ports);
+use Cairn::Short qw(slurp_or_empty try_cairn);
 
 my @ports = free_ports(3);
 my $folder = tempdir(CLEANUP => 1);
@@ -19,7 +20,6 @@ my $cluster = Cairn::Cluster->new(start => 0);
 $cluster->start($_, '--http', "127.0.0.1:$ports[$_ - 1]") for $cluster->nodes;
 $cluster->wait_ready;
 $cluster->wait_settled;
-sub cairn { return $cluster->cairn(@_) }
 
 # Starts a watch in the background, with its output in a file.
 my (@running, %ended);
@@ -38,10 +38,9 @@ sub watch {
     return { pid => $pid, file => $file };
 }
 
-sub slurp { open my $in, '<', $_[0] or return ''; local $/; return readline($in) // '' }
-sub lines { return split /\n/, slurp($_[0]{file}) }
+sub lines { return split /\n/, slurp_or_empty($_[0]{file}) }
 sub events { return map { decode_json($_) } lines($_[0]) }
-sub ready { my ($watch) = @_; wait_until('a watch is ready', sub { slurp($watch->{file}) =~ /"ready"/ }) }
+sub ready { my ($watch) = @_; wait_until('a watch is ready', sub { slurp_or_empty($watch->{file}) =~ /"ready"/ }) }
 sub end {
     my ($watch) = @_;
     kill 'INT', $watch->{pid};
@@ -52,20 +51,20 @@ sub end {
 
 # --- What a watch reports
 
-cairn('put', 'a/1', 'before');
+try_cairn('put', 'a/1', 'before');
 my $all = watch('a/', '-o', 'jsonl');
 my $first = watch('--initial', 'a/', '-o', 'jsonl');
 my $key = watch('--key', 'a/2', '-o', 'jsonl');
 ready($_) for $all, $first, $key;
-my (undef, $version) = cairn('put', 'a/1', 'one');
-cairn('put', 'b/1', 'elsewhere');
-cairn('put', 'a/2', "two\n");
-cairn('put', 'a/1', '-', { input => "\xff\0" });
-cairn('del', 'a/1');
-cairn('del', 'a/none');
-cairn('txn', { input => "put\ta/3\tx\nput\ta/4\ty\ndelete\ta/2\n" });
-cairn('put', 'a/1', 'end');
-wait_until('all is told', sub { slurp($all->{file}) =~ /"end"/ && slurp($first->{file}) =~ /"end"/ && slurp($key->{file}) =~ /"delete"/ });
+my (undef, $version) = try_cairn('put', 'a/1', 'one');
+try_cairn('put', 'b/1', 'elsewhere');
+try_cairn('put', 'a/2', "two\n");
+try_cairn('put', 'a/1', '-', { input => "\xff\0" });
+try_cairn('del', 'a/1');
+try_cairn('del', 'a/none');
+try_cairn('txn', { input => "put\ta/3\tx\nput\ta/4\ty\ndelete\ta/2\n" });
+try_cairn('put', 'a/1', 'end');
+wait_until('all is told', sub { slurp_or_empty($all->{file}) =~ /"end"/ && slurp_or_empty($first->{file}) =~ /"end"/ && slurp_or_empty($key->{file}) =~ /"delete"/ });
 
 sub of_key { my ($key, @events) = @_; return [ map { [ $_->{kind}, $_->{value} // $_->{value_b64} ] } grep { ($_->{key} // '') eq $key } @events ] }
 my @events = events($all);
@@ -80,12 +79,12 @@ is(end($key), 0, 'Ctrl-C ends it with exit 0');
 # --- Tokens
 
 my ($token) = map { $_->{since} } grep { ($_->{value} // '') eq 'one' } @events;
-my ($exit, $out) = cairn('watch', 'a/', '--since', $token, '--limit', '7');
+my ($exit, $out) = try_cairn('watch', 'a/', '--since', $token, '--limit', '7');
 is($exit, 0, 'a token resumes');
 is_deeply([ grep { m{^\w+\ta/1} } split /\n/, $out ], [ "put\ta/1\t\\xff\\x00", "delete\ta/1", "put\ta/1\tend" ], 'behind the change that it came with');
-is((cairn('watch', 'a/', '--since', 'AbC'))[0], 2, 'something else is refused');
-is((cairn('watch'))[0], 2, 'so is a watch of nothing');
-($exit, $out) = cairn('watch', '--initial', 'a/', '--limit', '2', '--exec', 'echo "$CAIRN_KIND $CAIRN_KEY: $(cat)"');
+is((try_cairn('watch', 'a/', '--since', 'AbC'))[0], 2, 'something else is refused');
+is((try_cairn('watch'))[0], 2, 'so is a watch of nothing');
+($exit, $out) = try_cairn('watch', '--initial', 'a/', '--limit', '2', '--exec', 'echo "$CAIRN_KIND $CAIRN_KEY: $(cat)"');
 is_deeply([ $exit, $out ], [ 0, "present a/1: end\npresent a/3: x\n" ], 'a command gets key, kind and value');
 
 # --- HTTP
@@ -105,7 +104,7 @@ ready($_) for @many;
 my $writer = fork // die;
 if ($writer == 0) {
     for my $i (1 .. 400) {
-        my ($status, undef, $err) = cairn('put', 'load/' . $i % 5, $i);
+        my ($status, undef, $err) = try_cairn('put', 'load/' . $i % 5, $i);
         print STDERR "put $i: exit $status $err" if $status;
         sleep 0.01;
     }
@@ -122,11 +121,11 @@ $cluster->pause(2);
 sleep 2;
 $cluster->resume(2);
 waitpid $writer, 0;
-cairn('put', "load/$_", 'end') for 0 .. 4;
+try_cairn('put', "load/$_", 'end') for 0 .. 4;
 kill 'CONT', $stopped->{pid};
 my $wrong = 0;
 for my $watch (@many, $stopped) {
-    wait_until('all is told', sub { (() = slurp($watch->{file}) =~ /"end"/g) == 5 });
+    wait_until('all is told', sub { (() = slurp_or_empty($watch->{file}) =~ /"end"/g) == 5 });
     my @told = events($watch);
     for my $k (0 .. 4) {
         my @values = grep { $_ ne 'end' } map { $_->[1] } @{ of_key("load/$k", @told) };
@@ -141,19 +140,19 @@ end($_) for @many, $stopped, $all, $first;
 
 my $survivor = watch('c/', '-o', 'jsonl');
 ready($survivor);
-cairn('put', 'c/1', 1);
+try_cairn('put', 'c/1', 1);
 $cluster->kill9($_) for $cluster->nodes;
-wait_until('it says that the cluster is gone', sub { slurp("$survivor->{file}.err") =~ /cluster is unreachable/ });
+wait_until('it says that the cluster is gone', sub { slurp_or_empty("$survivor->{file}.err") =~ /cluster is unreachable/ });
 $cluster->start($_, '--watch-bytes', '64KiB') for $cluster->nodes;
 $cluster->wait_ready;
-cairn('put', 'c/1', 2);
-wait_until('it goes on', sub { (() = slurp($survivor->{file}) =~ /"put"/g) == 2 });
+try_cairn('put', 'c/1', 2);
+wait_until('it goes on', sub { (() = slurp_or_empty($survivor->{file}) =~ /"put"/g) == 2 });
 is_deeply([ map { $_->[1] } @{ of_key('c/1', events($survivor)) } ], [ 1, 2 ], 'a watch outlives all nodes');
 ($token) = map { $_->{since} } (events($survivor))[-1];
 is(end($survivor), 0, 'and ends in order');
-cairn('mput', { input => join '', map { "d/$_\t" . 'x' x 100 . "\n" } 1 .. 3000 });
+try_cairn('mput', { input => join '', map { "d/$_\t" . 'x' x 100 . "\n" } 1 .. 3000 });
 my $err;
-($exit, undef, $err) = cairn('watch', 'c/', '--since', $token);
+($exit, undef, $err) = try_cairn('watch', 'c/', '--since', $token);
 is($exit, 7, 'nobody remembers so much: an exit code of its own') or diag $err;
 like($err, qr/ERR_TOO_OLD/, 'and its name');
 done_testing;

@@ -12,12 +12,12 @@ use File::Find qw(find);
 use File::Temp qw(tempdir);
 use POSIX ();
 use Time::HiRes qw(sleep time);
-use Cairn::Cluster qw(run_command wait_until bin);
+use Cairn::Cluster qw(wait_until bin);
+use Cairn::Short qw(try_cairn);
 
 my $folder = tempdir(CLEANUP => 1);
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
 $cluster->wait_settled;
-sub cairn { return $cluster->cairn(@_) }
 
 my ($owner, $running) = ($$);
 END { kill 'KILL', $running if $running && $$ == $owner }
@@ -57,13 +57,13 @@ sub becomes {
 # --- The initial copy
 
 my $m = "$folder/m";
-cairn('put', 'cfg/a', 'one');
-cairn('put', 'cfg/d/b', 'two');
-cairn('put', 'cfg/d', 'both');
-cairn('put', 'cfg/x/../../out', 'dots');
-cairn('put', 'cfg/link/passwd', 'evil');
-cairn('put', 'cfg/mine', 'theirs');
-cairn('put', 'other', 'no');
+try_cairn('put', 'cfg/a', 'one');
+try_cairn('put', 'cfg/d/b', 'two');
+try_cairn('put', 'cfg/d', 'both');
+try_cairn('put', 'cfg/x/../../out', 'dots');
+try_cairn('put', 'cfg/link/passwd', 'evil');
+try_cairn('put', 'cfg/mine', 'theirs');
+try_cairn('put', 'other', 'no');
 mkdir $m;
 mkdir "$folder/outside";
 symlink "$folder/outside", "$m/link";
@@ -71,7 +71,7 @@ open my $mine, '>', "$m/mine" or die;
 print $mine 'mine';
 close $mine;
 
-is((cairn('sync', '--once', 'cfg', $m))[0], 0, 'once: ends when all is there');
+is((try_cairn('sync', '--once', 'cfg', $m))[0], 0, 'once: ends when all is there');
 my %expected = ('/a' => 'one', '/d' => undef, '/d/b' => 'two', '/d/%V' => 'both', '/link' => 'link', '/mine' => 'mine',
     '/x' => undef, '/x/%2E%2E' => undef, '/x/%2E%2E/%2E%2E' => undef, '/x/%2E%2E/%2E%2E/out' => 'dots');
 is_deeply(tree($m), \%expected, 'names as in a mount; what others put there stays');
@@ -80,17 +80,17 @@ is_deeply([ glob "$folder/outside/*" ], [], 'no link leads out');
 # --- Later changes
 
 my $pid = start('cfg', $m, '--exec', 'echo "changed $CAIRN_CHANGES"');
-cairn('put', 'cfg/a', 'new');
-cairn('put', 'cfg/deep/er/key', 'x');
+try_cairn('put', 'cfg/a', 'new');
+try_cairn('put', 'cfg/deep/er/key', 'x');
 $expected{'/a'} = 'new';
 @expected{qw(/deep /deep/er /deep/er/key)} = (undef, undef, 'x');
 becomes($m, \%expected, 'changes come');
 wait_until('the command', sub { (slurp("$folder/out") // '') =~ /changed \d/ });
-cairn('del', 'cfg/deep/er/key', 'cfg/d/b', 'cfg/x/../../out');
+try_cairn('del', 'cfg/deep/er/key', 'cfg/d/b', 'cfg/x/../../out');
 delete @expected{ grep { m{^/(deep|x|d/)} } keys %expected };
 $expected{'/d'} = 'both';
 becomes($m, \%expected, 'folders go with their last key, and one that was a key is a file again');
-isnt((cairn('sync', '--once', 'cfg', $m))[0], 0, 'two at once are refused');
+isnt((try_cairn('sync', '--once', 'cfg', $m))[0], 0, 'two at once are refused');
 
 # A reader sees the old or the new contents, never a partial file.
 my $large = 'x' x 3_000_000;
@@ -104,7 +104,7 @@ if ($reader == 0) {
     POSIX::_exit($torn ? 1 : 0);
 }
 for my $value (($large, 'new') x 3) {
-    cairn('put', 'cfg/a', '-', { input => $value });
+    try_cairn('put', 'cfg/a', '-', { input => $value });
     wait_until('the file to change', sub { (-s "$m/a" // 0) == length $value });
 }
 mkdir "$folder/written" or die "written: $!";
@@ -115,17 +115,17 @@ becomes($m, \%expected, 'and the last one stays');
 # --- Hard links, whose writes the watch does not report
 
 my $links = join '', map {qq({"key":"$_","value":"one","link":"00000000000000aa"}\n)} qw(cfg/linked outside);
-is((cairn('import', '-', { input => $links }))[0], 0, 'a file with a second name outside the prefix');
+is((try_cairn('import', '-', { input => $links }))[0], 0, 'a file with a second name outside the prefix');
 $expected{'/linked'} = 'one';
 becomes($m, \%expected, 'it is mirrored');
 for my $write ([ 'cfg/linked', 'two' ], [ 'outside', 'three' ]) {
-    cairn('put', @$write);
+    try_cairn('put', @$write);
     $expected{'/linked'} = $write->[1];
     becomes($m, \%expected, "and so is a write through $write->[0]");
 }
-like((cairn(qw(watch --initial --limit 1 --key cfg/linked)))[2], qr{cfg/linked is a hard link}, '`cairn watch` warns that it misses them');
-cairn('del', 'cfg/linked');
-cairn('put', 'outside', 'four');
+like((try_cairn(qw(watch --initial --limit 1 --key cfg/linked)))[2], qr{cfg/linked is a hard link}, '`cairn watch` warns that it misses them');
+try_cairn('del', 'cfg/linked');
+try_cairn('put', 'outside', 'four');
 delete $expected{'/linked'};
 becomes($m, \%expected, 'the deleted link goes');
 
@@ -136,13 +136,13 @@ wait_until('it says so', sub { (slurp("$folder/err") // '') =~ /cluster is unrea
 is_deeply(tree($m), \%expected, 'without the cluster the last state stays');
 $cluster->start($_) for $cluster->nodes;
 $cluster->wait_ready;
-cairn('put', 'cfg/after', 'y');
+try_cairn('put', 'cfg/after', 'y');
 $expected{'/after'} = 'y';
 becomes($m, \%expected, 'and it goes on');
 kill 'KILL', $pid;
 waitpid $pid, 0;
-cairn('del', 'cfg/after');
-cairn('put', 'cfg/a', 'last');
+try_cairn('del', 'cfg/after');
+try_cairn('put', 'cfg/a', 'last');
 unlink "$m/d";
 delete $expected{'/after'};
 $expected{'/a'} = 'last';
@@ -153,8 +153,8 @@ waitpid $pid, 0;
 is($?, 0, 'SIGTERM ends it with exit 0');
 $running = 0;
 
-is((cairn('sync', '--once', '--take-over', 'cfg', $m))[0], 0, 'what is in the way is replaced if that is wanted');
+is((try_cairn('sync', '--once', '--take-over', 'cfg', $m))[0], 0, 'what is in the way is replaced if that is wanted');
 is(slurp("$m/mine"), 'theirs', 'and only then');
-is((cairn('sync', 'cfg', '/dev/null'))[0], 1, 'a file is no folder');
+is((try_cairn('sync', 'cfg', '/dev/null'))[0], 1, 'a file is no folder');
 
 done_testing;

@@ -166,6 +166,9 @@ sub new {
     return $self;
 }
 
+# The first cluster that this test has made.
+sub first { return $clusters[0] }
+
 # Puts bench/relay.c in front of every node. The nodes' addresses are then the relay's.
 sub start_relay {
     my ($self, $ms, $program) = @_;

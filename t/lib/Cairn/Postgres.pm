@@ -39,6 +39,9 @@ SQL
     return $self;
 }
 
+# The first server that this test has started.
+sub first { return $started[0] }
+
 # Makes this the server that all methods and PostgreSQL's programs connect to, and returns it.
 sub select {
     my ($self) = @_;
@@ -114,6 +117,9 @@ sub new {
 
 # The answer to one statement: rows, notices and errors. `send` and `receive` are its halves, for what takes place meanwhile.
 sub ask { my ($self, $sql) = @_; return $self->send($sql)->receive; }
+
+# The answer to several statements, without its last line feed.
+sub value { my ($self, @sql) = @_; return $self->ask(join ";\n", @sql) =~ s/\n\z//r }
 
 sub send {
     my ($self, $sql) = @_;

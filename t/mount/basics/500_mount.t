@@ -11,6 +11,7 @@ use IO::Handle;
 use POSIX ();
 use Cairn::Cluster qw(run_command bin wait_until);
 use Cairn::Mount qw(can_mount read_bytes write_bytes names error_of xattr);
+use Cairn::Short qw(transcript);
 
 umask 022;
 plan skip_all => 'no /dev/fuse here' unless can_mount();
@@ -25,8 +26,7 @@ my $owner = $> == 0 ? '12:34' : "$>:" . ($) + 0);
 # A shell command in the mount: its output and what it said, "exit N" behind when it failed.
 sub sh {
     my ($command) = @_;
-    my ($exit, $out, $err) = run_command(['sh', '-c', "cd $root && $command"]);
-    return $out . $err . ($exit eq '0' ? '' : "exit $exit");
+    return transcript(['sh', '-c', "cd $root && $command"]);
 }
 
 sub get { my ($exit, $out) = $cluster->cairn('get', @_); return $exit eq '0' ? $out : "exit $exit"; }

@@ -13,9 +13,10 @@ use IO::Handle;
 use IO::Select;
 use POSIX ();
 use Time::HiRes qw(time sleep);
-use Cairn::Cluster qw(run_command wait_until);
+use Cairn::Cluster qw(wait_until);
 use Cairn::Mount qw(read_bytes write_bytes names error_of);
 use Cairn::Timing qw(timing_ok);
+use Cairn::Short qw(opened transcript);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -39,17 +40,10 @@ END
 # Runs a shell command. Returns its stdout and stderr, followed by "exit N" if it failed.
 sub sh {
     my ($command) = @_;
-    my ($exit, $out, $err) = run_command(['bash', '-c', $functions . $command]);
-    return $out . $err . ($exit eq '0' ? '' : "exit $exit");
+    return transcript(['bash', '-c', $functions . $command]);
 }
 
 sub stored { my ($exit, $out) = $cluster->cairn('get', @_); return $exit eq '0' ? $out : "exit $exit"; }
-
-sub opened {
-    my ($path, $flags) = @_;
-    sysopen my $file, $path, $flags, 0666 or die "$path: $!";
-    return $file;
-}
 
 sub next_bytes {
     my ($file) = @_;

@@ -11,6 +11,7 @@ use Time::HiRes qw(time);
 use Cairn::Cluster qw(run_command bin wait_until);
 use Cairn::Mount qw(can_mount read_bytes write_bytes names error_of);
 use Cairn::Timing qw(timing_ok);
+use Cairn::Short qw(transcript);
 
 plan skip_all => 'no /dev/fuse here' unless can_mount();
 
@@ -21,8 +22,7 @@ my $root = $mount->root;
 # The output of a shell command in the mount, followed by "exit N" if it fails.
 sub sh {
     my ($command) = @_;
-    my ($exit, $out, $err) = run_command(['sh', '-c', "cd $root && $command"], timeout => 120);
-    return $out . $err . ($exit eq '0' ? '' : "exit $exit");
+    return transcript(['sh', '-c', "cd $root && $command"], timeout => 120);
 }
 
 is(write_bytes("$root/f", "newer\n"), 1, 'a file is stored');

@@ -14,6 +14,7 @@ use Fcntl;
 use File::Temp qw(tempdir);
 use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Mount qw(error_of names read_bytes write_bytes);
+use Cairn::Short qw(must_run);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -66,11 +67,7 @@ sub costs_at_most {
     ($passed ? \&note : \&diag)->("over the budget: $_") for @over;
 }
 
-sub run {
-    my ($exit, $out, $err) = run_command([@_]);
-    die "@_: $err" if $exit ne '0';
-    return $out;
-}
+sub run { return must_run([@_]) }
 
 # Stores keys without the mount, in one transaction.
 sub put_all {

@@ -10,9 +10,10 @@ use List::Util qw(sum0);
 use POSIX ();
 use Test::More;
 use Time::HiRes qw(time sleep);
-use Cairn::Cluster qw(run_command wait_until);
+use Cairn::Cluster qw(wait_until);
 use Cairn::Mount qw(read_bytes write_bytes names error_of);
 use Cairn::Timing qw(timing_ok);
+use Cairn::Short qw(cairn);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -20,8 +21,6 @@ my $cluster = Cairn::Cluster->new(nodes => 3, timeout => '30s');
 my ($m, $n) = map { Cairn::Mount->new(source => $cluster->endpoints, options => 'ac,timeout=30s') } 1, 2;
 my @readers;
 END { kill 'KILL', @readers if @readers }
-
-sub cairn { my ($exit, $out, $err) = $cluster->cairn(@_); die "cairn @_: $err" if $exit ne '0'; return $out; }
 
 # Starts processes that stat a path in a loop, so that the kernel keeps caching it again.
 sub look_at {

@@ -30,6 +30,7 @@ use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Mount qw(read_bytes write_bytes);
 use Cairn::Seed;
 use Cairn::Timing qw(timing_ok);
+use Cairn::Short qw(pick);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -43,8 +44,6 @@ my $json   = JSON::PP->new->canonical;
 my ($run, $cluster, $backup_start, %mounts);
 my %groups;    # "HOST serve", "HOST read", "backup" or "snapshots" => a process group
 my %result = (violations => { steady => [] }, takeovers => []);
-
-sub pick { return $_[ rand @_ ] }
 
 sub shuffled {
     my @items = @_;

@@ -12,6 +12,7 @@ use Cairn::Cluster;
 use Cairn::Mapped qw(answer finish start);
 use Cairn::Mount qw(can_mount read_bytes);
 use Cairn::Sqlite;
+use Cairn::Short qw(cairn);
 
 plan skip_all => 'no /dev/fuse here' unless can_mount();
 
@@ -21,8 +22,6 @@ my ($insert, $count) = ('insert into t values (1)', 'select count(*) from t');
 
 # SQLite reports the last of these for EIO from a read.
 my $fails = qr{^(disk I/O error|database is locked|database disk image is malformed)$};
-
-sub cairn { ($cluster->cairn(@_))[0] eq '0' or die "cairn @_ fails"; return }
 
 my $serial = 0;
 

@@ -13,6 +13,7 @@ use IO::Handle;
 use POSIX qw(WNOHANG);
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Mount qw(read_bytes write_bytes);
+use Cairn::Short qw(opened);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -24,8 +25,6 @@ sub mount_with {
     return Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=100s' . ($> == 0 ? ',allow_other' : ''),
         launcher => [ 'env', "LD_PRELOAD=$shim", @_ ]);
 }
-
-sub opened { my ($path, $flags) = @_; sysopen my $file, $path, $flags or die "$path: $!"; return $file }
 
 # A reader uses the kernel's pages only under a cache lease, which a few reads acquire.
 sub cached_reader {

@@ -10,8 +10,9 @@ use Test::More;
 use Fcntl qw(:DEFAULT :seek);
 use IO::Handle;
 use POSIX ();
-use Cairn::Cluster qw(run_command wait_until);
+use Cairn::Cluster qw(wait_until);
 use Cairn::Mount qw(read_bytes write_bytes xattr);
+use Cairn::Short qw(opened);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -19,7 +20,6 @@ my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
 my @mounts = map { Cairn::Mount->new(source => $cluster->endpoints) } 1, 2;
 my ($m, $n) = map { $_->root } @mounts;
 
-sub opened { my ($path, $flags) = @_; sysopen my $file, $path, $flags or die "$path: $!"; return $file }
 sub append { return write_bytes($_[0], $_[1], O_WRONLY | O_APPEND) }
 
 # Reads to the end of the file, as tail does, but at most 100 bytes.

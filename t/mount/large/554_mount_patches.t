@@ -12,6 +12,7 @@ use IPC::Open2 qw(open2);
 use List::Util qw(min);
 use Cairn::Cluster qw(run_command);
 use Cairn::Mount qw(error_of read_bytes write_bytes);
+use Cairn::Short qw(opened);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -24,7 +25,6 @@ my $SIZE = 1_500_000;
 my %text;    # what each file should have
 
 sub counter { return ($cluster->node_status(1) =~ /"$_[0]":\s*(\d+)/)[0] // die "no $_[0]" }
-sub opened { sysopen my $file, $_[0], $_[1] or die "$_[0]: $!"; return $file }
 sub stored { return ($cluster->cairn('get', $_[0]))[1] }
 
 # The least of several runs, because the node also logs entries of its own, and a lease can lapse.

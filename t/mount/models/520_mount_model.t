@@ -12,6 +12,7 @@ use File::Path qw(remove_tree);
 use Cairn::Cluster;
 use Cairn::Mount;
 use Cairn::Seed;
+use Cairn::Short qw(pick);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -25,7 +26,6 @@ my $shadow = tempdir('cairn-shadow-XXXXXX', DIR => '/tmp', CLEANUP => 1);
 umask 022;
 
 my @names = ('a', 'b', 'c', 'd', 'e%', 'x y', 'one', 'two', '.h');
-sub pick { return $_[rand @_] }
 sub random_path { return join '/', map { pick(@names) } 0 .. int rand 3 }
 sub random_bytes { return join '', map { chr int rand 256 } 1 .. int rand 3000 }
 

@@ -19,6 +19,7 @@ use Time::HiRes qw(clock_gettime CLOCK_MONOTONIC sleep);
 use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Mount qw(write_bytes);
 use Cairn::Seed;
+use Cairn::Short qw(pick);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -30,8 +31,6 @@ my @python = qw(python3 -BSE);
 my $has_options = (run_command([ bin('cairn-fuse'), '--help' ]))[1] =~ /\brescue=/;
 
 my ($seed, $run, $cluster, %mounts, %links, %running);
-
-sub pick { return $_[ rand @_ ] }
 
 sub shuffled {
     my @items = @_;

@@ -14,6 +14,7 @@ use Cairn::Cluster qw(run_command bin wait_until);
 use Cairn::Mount qw(read_bytes write_bytes names error_of xattr);
 use Cairn::Seed;
 use Cairn::Timing qw(timing_ok);
+use Cairn::Short qw(transcript);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -25,8 +26,7 @@ my ($root, $there) = ($mount->root, $other->root);
 # by "exit N" if it failed.
 sub sh {
     my ($command) = @_;
-    my ($exit, $out, $err) = run_command(['sh', '-c', "M=$root; N=$there; cd \$M; $command"], timeout => 60);
-    return $out . $err . ($exit eq '0' ? '' : "exit $exit");
+    return transcript(['sh', '-c', "M=$root; N=$there; cd \$M; $command"], timeout => 60);
 }
 
 # Runs the code in a child process, which exits with its result. Returns the pid.

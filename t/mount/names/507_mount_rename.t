@@ -13,6 +13,7 @@ use Cwd qw(abs_path);
 use Time::HiRes qw(time sleep);
 use Cairn::Cluster qw(run_command bin wait_until);
 use Cairn::Mount qw(read_bytes write_bytes names error_of);
+use Cairn::Short qw(transcript);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -25,8 +26,7 @@ use constant { NOREPLACE => 1, EXCHANGE => 2 };
 # by "exit N" if it failed.
 sub sh {
     my ($command) = @_;
-    my ($exit, $out, $err) = run_command(['sh', '-c', "M=$root; N=$there; cd \$M; $command"], timeout => 60);
-    return $out . $err . ($exit eq '0' ? '' : "exit $exit");
+    return transcript(['sh', '-c', "M=$root; N=$there; cd \$M; $command"], timeout => 60);
 }
 
 sub in_child {

@@ -12,13 +12,12 @@ use IO::Handle;
 use POSIX ();
 use Cairn::Cluster qw(run_command);
 use Cairn::Mount qw(read_bytes write_bytes);
+use Cairn::Short qw(opened);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
 my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 16)]);
 my ($m, $n) = map { Cairn::Mount->new(source => $cluster->endpoints, options => 'ac,timeout=100s') } 1, 2;
-
-sub opened { my ($path, $flags) = @_; sysopen my $file, $path, $flags or die "$path: $!"; return $file }
 
 # A reader that comes first uses the kernel's pages, and a later one bypasses them.
 for my $first (qw(reader writer)) {

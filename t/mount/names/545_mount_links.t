@@ -10,6 +10,7 @@ use warnings;
 use Test::More;
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Mount qw(read_bytes write_bytes names);
+use Cairn::Short qw(transcript);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -18,10 +19,7 @@ my @mounts = map { Cairn::Mount->new(source => $cluster->endpoints) } 1, 2;
 my ($m, $n) = map { $_->root } @mounts;
 
 # Runs a shell command in the first mount's directory; n is the other mount.
-sub sh {
-    my ($exit, $out, $err) = run_command(['sh', '-c', "n=$n; cd $m && $_[0]"]);
-    return $out . $err . ($exit eq '0' ? '' : "exit $exit");
-}
+sub sh { return transcript(['sh', '-c', "n=$n; cd $m && $_[0]"]) }
 sub py {
     my ($exit, $out, $err) = run_command(['python3', '-c', "import os, sys; m, n = sys.argv[1:]\n$_[0]", $m, $n]);
     return $exit eq '0' ? $out : (split /\n/, $err)[-1];

@@ -13,6 +13,7 @@ use JSON::PP qw(decode_json);
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Mount qw(error_of read_bytes write_bytes xattr);
 use Cairn::Upgrade qw(released_build);
+use Cairn::Short qw(opened);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 my $released = released_build('c341629') . '/bin';    # 0.1.0
@@ -31,12 +32,6 @@ sub mount_as {
     my ($user, @more) = @_;
     return Cairn::Mount->new(source => $cluster->endpoints . '/ann',
         options => "timeout=60s,credentials=$token{$user}", @more);
-}
-
-sub opened {
-    my ($path, $flags) = @_;
-    sysopen my $file, $path, $flags or die "$path: $!";
-    return $file;
 }
 
 sub write_at {

@@ -8,6 +8,7 @@ use lib 't/lib';
 use Cairn::Cluster qw(bin free_ports run_command wait_until);
 use Cairn::Inotify;
 use Cairn::Mount qw(read_bytes write_bytes);
+use Cairn::Short qw(cairn);
 use Cwd qw(abs_path getcwd);
 use Fcntl;
 use File::Temp qw(tempdir);
@@ -19,7 +20,6 @@ plan skip_all => 'needs /dev/fuse and root' unless -e '/dev/fuse' && $> == 0;
 $ENV{BUILD} = abs_path($ENV{BUILD} // 'build');    # the test changes its directory
 my ($port)  = free_ports(1);
 my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 16 --http), "127.0.0.1:$port"]);
-sub cairn { my ($exit, $out, $err) = $cluster->cairn(@_); $exit eq '0' or die "cairn @_: $err"; return $out }
 sub mount { return Cairn::Mount->new(source => $cluster->endpoints . '/app', options => "timeout=30s,$_[0]") }
 
 my $there = mount('notify');

@@ -9,13 +9,13 @@ use lib 't/lib';
 use Cairn::Cluster qw(wait_until);
 use Cairn::Inotify;
 use Cairn::Mount qw(read_bytes write_bytes names);
+use Cairn::Short qw(cairn);
 use File::Temp qw(tempdir);
 use Test::More;
 
 plan skip_all => 'needs /dev/fuse and root' unless -e '/dev/fuse' && $> == 0;
 
 my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 16 --watch-bytes 64KiB)]);
-sub cairn { my ($exit, $out, $err) = $cluster->cairn(@_); $exit eq '0' or die "cairn @_: $err"; return $out }
 sub flood { my ($format, $count) = @_; cairn('mput', { input => join '', map { sprintf "$format\t%s\n", $_, 'x' x 100 } 1 .. $count }) }
 
 cairn('put', "d/$_", 'old') for qw(same changed gone sub/gone);

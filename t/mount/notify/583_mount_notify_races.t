@@ -8,6 +8,7 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster;
 use Cairn::Mount qw(read_bytes write_bytes);
+use Cairn::Short qw(opened);
 use Cwd ();
 use Fcntl qw(:DEFAULT :seek);
 use IO::Handle;
@@ -19,7 +20,6 @@ my $rounds  = $ENV{NOTIFY_ROUNDS} // 60;
 my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 16)]);
 my ($here, $there) = map { Cairn::Mount->new(source => $cluster->endpoints, options => "timeout=100s,$_") } 'ac,notify', 'noac';
 
-sub opened { my ($path, $flags) = @_; sysopen my $file, $path, $flags or die "$path: $!"; return $file }
 sub put { my ($name, @rest) = @_; my $result = write_bytes($there->path($name), @rest); $result eq 1 or die "$name: $result" }
 
 # Each round meets the child at another point of its call.

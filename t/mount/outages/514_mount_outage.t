@@ -11,17 +11,12 @@ use IO::Handle;
 use Time::HiRes ();
 use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Mount qw(read_bytes write_bytes names error_of);
+use Cairn::Short qw(cairn);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
 my $cluster = Cairn::Cluster->new(nodes => 3, timeout => '30s', args => [qw(--map-bytes 1GiB)]);
 my $tokens = tempdir(CLEANUP => 1);
-
-sub cairn {
-    my ($exit, $out, $err) = $cluster->cairn(@_);
-    die "cairn @_: $err" if $exit ne '0';
-    return $out;
-}
 
 cairn(qw(user add root --admin --save), "$tokens/root");
 $ENV{CAIRN_TOKEN_FILE} = "$tokens/root";

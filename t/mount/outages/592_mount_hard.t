@@ -15,8 +15,9 @@ use File::Temp qw(tempdir);
 use List::Util qw(max);
 use POSIX qw(WNOHANG);
 use Time::HiRes qw(sleep time);
-use Cairn::Cluster qw(bin run_command wait_until);
+use Cairn::Cluster qw(bin wait_until);
 use Cairn::Mount qw(read_bytes write_bytes);
+use Cairn::Short qw(transcript);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -64,8 +65,7 @@ sub status {
 
 sub shell {
     my ($mount, $script) = @_;
-    my ($exit, $out, $err) = run_command([ 'sh', '-ec', "cd \"\$0\"; $script", $mount->root ], timeout => 120);
-    return $out . $err . ($exit eq '0' ? '' : "exit $exit");
+    return transcript([ 'sh', '-ec', "cd \"\$0\"; $script", $mount->root ], timeout => 120);
 }
 
 # --- The loops. Each prints the number of every round that it has finished, and nothing else.

@@ -10,6 +10,7 @@ use lib 't/lib';
 use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Mount qw(read_bytes write_bytes names error_of xattr);
 use Cairn::Timing qw(timing_ok);
+use Cairn::Short qw(cairn transcript);
 use Fcntl;
 use File::Temp qw(tempdir);
 use POSIX ();
@@ -24,16 +25,7 @@ my $root    = $mount->root;
 my $local   = tempdir(CLEANUP => 1);
 
 # Returns what a script prints, and its exit code unless that is 0.
-sub sh {
-    my ($exit, $out, $err) = run_command(['sh', '-ec', $_[0]], timeout => 120);
-    return $out . $err . ($exit eq '0' ? '' : "exit $exit");
-}
-
-sub cairn {
-    my ($exit, $out, $err) = $cluster->cairn(@_);
-    die "cairn @_: $err" if $exit ne '0';
-    return $out;
-}
+sub sh { return transcript(['sh', '-ec', $_[0]], timeout => 120) }
 
 sub describe {
     return sh("cd '$_[0]'; find . ! -type d -printf '%p %y %m %U %G %n %s %T@ %l\\n' | sort; "

@@ -8,12 +8,11 @@ use strict;
 use warnings;
 use Cairn::Cluster;
 use Cairn::Postgres;
+use Cairn::Short qw(sql);
 use Test::More;
 
 my $cluster  = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '60s', commit_timeout '60s'");
-
-sub sql { return $postgres->value(join ";\n", @_) }
 
 sub table {
     my ($name, $columns, $options) = @_;

@@ -8,13 +8,13 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster;
 use Cairn::Postgres;
+use Cairn::Short qw(sql);
 use Digest::MD5 qw(md5_hex);
 use JSON::PP qw(decode_json);
 use Test::More;
 
 my $cluster = Cairn::Cluster->new(nodes => 1, standalone => 1, args => [qw(--partitions 16)]);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "write_bytes_max '12582912'");
-sub sql { return $postgres->value($_[0]) }
 sub ends { return sql("SELECT string_agg(key || ' ' || coalesce(to_char(expires_at AT TIME ZONE 'UTC', 'YYYY'), '-'), ', ' ORDER BY key) FROM t") }
 
 my $large = join('', map { chr(97 + $_ % 23) } 1 .. 1000) x 9000;    # 9 MB

@@ -11,6 +11,7 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster qw(free_ports run_command wait_until);
 use Cairn::Postgres;
+use Cairn::Short qw(sql);
 use File::Copy qw(copy);
 use Test::More;
 
@@ -19,7 +20,6 @@ my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
 my $upsert   = "INSERT INTO kv (key, value) VALUES ('a', '1') ON CONFLICT (key) DO UPDATE SET value = '2'";
 my ($lib)    = glob "$postgres->{folder}/usr/lib/postgresql/*/lib";
 
-sub sql { return $postgres->value($_[0]) }
 sub preloaded { return sql('SHOW session_preload_libraries') }
 sub own_settings { return sql('SELECT count(*) FROM pg_db_role_setting') }
 

@@ -9,12 +9,12 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster qw(run_command);
 use Cairn::Postgres;
+use Cairn::Short qw(sql);
 use JSON::PP qw(encode_json);
 use Test::More;
 
 my $cluster  = Cairn::Cluster->new(nodes => 1, standalone => 1, args => [qw(--partitions 16)]);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
-sub sql { return $postgres->value($_[0]) }
 sub make { $cluster->cairn('import', '-', { input => join '', map { encode_json($_) . "\n" } @_ }) }
 sub dump_data { return (run_command([qw(pg_dump -a --include-foreign-data=cairn), @_]))[1, 2] }
 

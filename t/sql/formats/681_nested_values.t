@@ -15,7 +15,7 @@ my $postgres =
     Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '30s', commit_timeout '30s'");
 my $session = $postgres->session;
 
-sub sql { return $session->ask(join ";\n", @_) =~ s/\n\z//r }
+sub sql { return $session->value(@_) }
 
 sub create {
     my ($type) = @_;

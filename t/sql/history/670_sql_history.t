@@ -9,12 +9,12 @@ use lib 't/lib';
 use Cairn::Cluster;
 use Cairn::Mount qw(write_bytes);
 use Cairn::Postgres;
+use Cairn::Short qw(sql);
 use Test::More;
 
 my $cluster  = Cairn::Cluster->new(nodes => 1, args => ['--partitions', 16]);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '30s'");
 
-sub sql { return $postgres->value(join ";\n", @_) }
 sub fails { like(sql(@{ $_[0] }), $_[1], $_[2]) }
 
 sub users {

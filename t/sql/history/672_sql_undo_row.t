@@ -8,12 +8,12 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster;
 use Cairn::Postgres;
+use Cairn::Short qw(sql);
 use Test::More;
 
 my $cluster  = Cairn::Cluster->new(nodes => 1, args => ['--partitions', 16]);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '30s'");
 
-sub sql { return $postgres->value(join ";\n", @_) }
 sub fails { like(sql($_[0]), $_[1], $_[2] // $_[0]) }
 
 is(sql(<<'END'), "\n", 'tables, a rule and a snapshot');

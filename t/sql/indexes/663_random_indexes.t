@@ -14,6 +14,7 @@ use Cairn::Cluster qw(run_command);
 use Cairn::Mount;
 use Cairn::Postgres;
 use Cairn::Seed;
+use Cairn::Short qw(pick);
 use Test::More;
 
 my $seed       = test_seed;
@@ -27,8 +28,6 @@ my $cluster = Cairn::Cluster->new(nodes => 3, start => 0, args => [qw(--partitio
 $cluster->start($_) for $cluster->nodes;
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '60s', commit_timeout '60s'");
 $cluster->wait_ready;
-
-sub pick { return $_[rand @_] }
 
 my %values = (
     n => [map { $_ - 5 } 0 .. 40],

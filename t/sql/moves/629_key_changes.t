@@ -9,6 +9,7 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster qw(run_command);
 use Cairn::Postgres;
+use Cairn::Short qw(sql);
 use Digest::MD5 qw(md5_hex);
 use JSON::PP qw(decode_json);
 use Test::More;
@@ -16,7 +17,6 @@ use Test::More;
 my $cluster  = Cairn::Cluster->new(nodes => 1, standalone => 1, args => [qw(--partitions 16)]);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
 my $json     = JSON::PP->new->canonical;
-sub sql { return $postgres->value($_[0]) }
 sub make { $cluster->cairn('import', '-', { input => join '', map { $json->encode($_) . "\n" } @_ }) }
 sub rename_sql { return "UPDATE t SET key = '$_[1]' WHERE key = '$_[0]';" }
 

@@ -11,6 +11,7 @@ use lib 't/lib';
 use Cairn::Cluster;
 use Cairn::Postgres;
 use Cairn::Upgrade qw(counters_of);
+use Cairn::Short qw(sql);
 use List::Util qw(sum);
 use Test::More;
 
@@ -22,7 +23,6 @@ $cluster->start($_) for $cluster->nodes;
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '30s'");
 $cluster->wait_settled;
 
-sub sql { return $postgres->value(join ";\n", @_) }
 sub counter { my ($name) = @_; return sum map { counters_of($cluster, $_)->{$name} } $cluster->nodes }
 
 sub table {

@@ -13,6 +13,7 @@ use lib 't/lib';
 use Cairn::Cluster;
 use Cairn::Postgres;
 use Cairn::Seed;
+use Cairn::Short qw(pick);
 use Test::More;
 
 my $seed   = test_seed;
@@ -21,8 +22,6 @@ note "SEED=$seed";
 
 my $cluster  = Cairn::Cluster->new(standalone => 1);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
-
-sub pick { return $_[rand @_]; }
 
 # Values of each type. They are close together, so that conditions match rows.
 my %values = (

@@ -13,6 +13,7 @@ use lib 't/lib';
 use Cairn::Cluster qw(run_command);
 use Cairn::Postgres;
 use Cairn::Seed;
+use Cairn::Short qw(pick);
 use Test::More;
 
 my $seed    = test_seed;
@@ -24,7 +25,6 @@ note "SEED=$seed";
 my $cluster  = Cairn::Cluster->new(nodes => 3, args => ['--partitions', 16]);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
 
-sub pick { return $_[rand @_] }
 sub some { my ($most, $make) = @_; return map { $make->() } 0 .. rand $most }
 
 # For each column: the JSON that nodes convert, other JSON that is valid for it, JSON that is not,

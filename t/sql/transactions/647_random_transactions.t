@@ -17,6 +17,7 @@ use lib 't/lib';
 use Cairn::Cluster;
 use Cairn::Postgres;
 use Cairn::Seed;
+use Cairn::Short qw(pick);
 use POSIX ();
 use Test::More;
 
@@ -64,8 +65,6 @@ CREATE ROLE app;
 GRANT ALL ON ALL TABLES IN SCHEMA public TO app;
 ALTER DATABASE postgres SET deadlock_timeout = '20ms';
 SQL
-
-sub pick { return $_[ int rand @_ ] }
 
 # Returns a step: its SQL, and its effects as pairs of "table id" and an amount. A query returns 0 in
 # every consistent state. $id is unique.
