@@ -3,7 +3,8 @@
 # any file there fails the target. A process that is killed reports no leaks.
 SANITIZED_BUILD   := build/san-address-undefined
 SANITIZED_REPORTS := $(abspath $(SANITIZED_BUILD))/reports
-SANITIZED_TESTS   ?= $(call long_first,$(call marked,sanitized))
+SANITIZED_TESTS   ?= $(call marked,sanitized)
+SANITIZED_JOBS     = $(addsuffix @sanitized,$(wildcard $(SANITIZED_TESTS)))
 SANITIZED_ENV     := BUILD=$(abspath $(SANITIZED_BUILD)) \
                      ASAN_OPTIONS=log_path=$(SANITIZED_REPORTS)/report:handle_abort=1 \
                      UBSAN_OPTIONS=log_path=$(SANITIZED_REPORTS)/report:print_stacktrace=1:abort_on_error=1
@@ -19,13 +20,16 @@ sanitized-programs: prepare-tests
 	  [ -e $(SANITIZED_BUILD)/$$file ] || ln -sfn $(abspath $(BUILD))/$$file $(SANITIZED_BUILD)/$$file; \
 	done
 
+# Runs the jobs $(1), of which some are SANITIZED_JOBS.
+prove_with_sanitizers = rm -rf $(SANITIZED_REPORTS) && mkdir $(SANITIZED_REPORTS) || exit; failed=0; \
+  SANITIZED_ENV='$(SANITIZED_ENV)' $(PROVE) -j$(TEST_JOBS) $(1) || failed=1; \
+  for report in $(SANITIZED_REPORTS)/*; do \
+    [ -e "$$report" ] || continue; \
+    cat "$$report"; failed=1; \
+    echo "FAILED under sanitizers: $$(grep -m 1 -E 'SUMMARY|runtime error' "$$report") ($$report)" | \
+      tee -a "$${FAILURE_LOG:-/dev/null}"; \
+  done; exit $$failed
+
 .PHONY: check-sanitized
 check-sanitized: sanitized-programs ## test: run the tests marked "sanitized" under ASan and UBSan (SANITIZED_TESTS="t/http/*.t")
-	@rm -rf $(SANITIZED_REPORTS) && mkdir $(SANITIZED_REPORTS)
-	@failed=0; $(SANITIZED_ENV) $(PROVE_COMMAND) -j$(TEST_JOBS) $(SANITIZED_TESTS) || failed=1; \
-	  for report in $(SANITIZED_REPORTS)/*; do \
-	    [ -e "$$report" ] || continue; \
-	    cat "$$report"; failed=1; \
-	    echo "FAILED under sanitizers: $$(grep -m 1 -E 'SUMMARY|runtime error' "$$report") ($$report)" | \
-	      tee -a "$${FAILURE_LOG:-/dev/null}"; \
-	  done; exit $$failed
+	@$(call prove_with_sanitizers,$(SANITIZED_JOBS))

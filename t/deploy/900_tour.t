@@ -3,7 +3,7 @@
 # It runs the tour twice in a scratch directory, compares its commands and output with the pages, and
 # checks that `make stop` leaves nothing running.
 #
-# Tier: gate, long
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -14,7 +14,7 @@
 # A `text` block shows lines of the output of the `sh` block before it. A command in running text
 # must also be in a block of one of these pages.
 #
-# Tier: gate, long
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

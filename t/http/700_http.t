@@ -3,7 +3,7 @@
 # of the stores that Cairn descends from, every byte value in a key, conditions, ranges, paged
 # listings, and how requests are refused. Each of the three nodes runs an HTTP gateway.
 #
-# Tier: check, long, sanitized
+# Tier: check, sanitized
 use strict;
 use warnings;
 use Test::More;

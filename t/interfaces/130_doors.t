@@ -3,7 +3,7 @@
 # and awkward keys included; and that writes through the mount and SQL go on while nodes are killed, each acknowledged one being there
 # afterwards from every door.
 #
-# Tier: check, long, sanitized
+# Tier: check, sanitized
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # and the HTTP gateway's internal client work with certificates from `cairn cert`. A wrong, expired
 # or missing certificate is refused with the reason. t/security/136_tls_changes.t has the slow cases.
 #
-# Tier: check, long, sanitized
+# Tier: check, sanitized
 use strict;
 use warnings;
 use Test::More;

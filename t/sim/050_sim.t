@@ -3,7 +3,7 @@
 # a seed gives the same trace twice, and disks that lose synced data are noticed.
 # 058_sim_recorded.t has more seeds. Keep this file below 15 s of CPU time.
 #
-# Tier: check, long
+# Tier: check
 use strict;
 use warnings;
 use Test::More;

@@ -8,7 +8,7 @@
 # By default this runs three pairs of faults. MINUTES=n goes on for that long (`make soak`). A failed
 # run keeps its logs, records and data. docs/internals/soak.md describes the rules and those files.
 #
-# Tier: gate, long
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/soak';

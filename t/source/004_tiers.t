@@ -13,10 +13,10 @@ sub tier {
     my ($head) = $_[0] =~ /\A((?:#.*\n)*)/;
     my @lines = $_[0] =~ /^(# Tier:.*\n)/mg;
     return if @lines != 1 || index($head, $lines[0]) < 0;
-    return ($lines[0] =~ /^# Tier: (check|gate)(?:, (?:long|alone|sanitized))*$/)[0];
+    return ($lines[0] =~ /^# Tier: (check|gate)(?:, (?:alone|sanitized))*$/)[0];
 }
 
-is(scalar tier("# A test.\n# Tier: gate, long, sanitized\nuse strict;\n"), 'gate', 'a tier is read');
+is(scalar tier("# A test.\n# Tier: gate, alone, sanitized\nuse strict;\n"), 'gate', 'a tier is read');
 ok(!tier($_), 'not accepted: ' . s/\n/|/gr)
     for "# A test.\n", "# Tier: nightly\n", "# Tier: gate, lnog\n", "use strict;\n# Tier: gate\n",
     "# Tier: gate\n# Tier: check\n";
@@ -28,10 +28,9 @@ cmp_ok(scalar @tests, '>', 250, 'the tests are found');
 is(join(' ', grep { !$tier{$_} } @tests), '', 'each names its tier');
 
 sub run_by {
-    my ($target) = @_;
     my (undef, $recipe) = run_command([ 'env', (map { ('-u', $_) } qw(BUILD MAKEFLAGS MFLAGS MAKELEVEL)),
-        qw(make --dry-run --old-file=prepare-check --old-file=prepare-tests), $target ], timeout => 60);
-    return [ sort $recipe =~ m{ (t/\S+\.t)\b}g ];
+        qw(make --dry-run --old-file=prepare-check --old-file=prepare-tests --old-file=sanitized-programs), @_ ], timeout => 60);
+    return [ sort $recipe =~ m{ (t/\S+\.t(?:@\w+)?)\b}g ];
 }
 
 sub of_tier { my ($name) = @_; return [ sort grep { ($tier{$_} // '') eq $name } @tests ] }
@@ -39,6 +38,11 @@ sub of_tier { my ($name) = @_; return [ sort grep { ($tier{$_} // '') eq $name }
 is_deeply(run_by('check'),      of_tier('check'), 'make check runs its tier');
 is_deeply(run_by('check-rest'), of_tier('gate'),  'make check-rest runs the others');
 is_deeply(run_by('check-full'), [ sort @tests ],  'make check-full runs both');
-like(read_page('.ci/run'), qr/^step make $_( |$)/m, "the gate runs make $_") for qw(check check-rest check-sanitized);
+like(read_page('.ci/run'), qr/^make check QUEUE=gate /m, 'the gate runs one queue');
+my @variants = map { @{ run_by($_) } } qw(check-origins check-sanitized);
+is_deeply(run_by(qw(check QUEUE=gate)), [ sort @tests, @variants ], 'with all tests and their variants');
+for my $variant (qw(sanitized recovered restored promoted)) {
+    cmp_ok(scalar(grep {/\@$variant$/} @variants), '>=', 5, "some are $variant");
+}
 
 done_testing;

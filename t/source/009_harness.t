@@ -9,6 +9,7 @@ use Test::More;
 use File::Temp qw(tempdir);
 use Cairn::Cluster qw(run_command);
 use Cairn::Pages qw(read_page);
+use Cairn::Queue;
 
 my $directory = tempdir(CLEANUP => 1);
 delete $ENV{FAILURE_LOG};    # the samples' failures are not the gate's
@@ -53,6 +54,22 @@ my ($status) = run_command([ $^X, qw(-It/lib -S prove --harness Cairn::Harness -
     write_sample('second.t', 'use Test::More; pass for 1 .. 20; done_testing'),
     write_sample('third.t',  "use Test::More; ok mkdir '$directory/ran'; done_testing") ]);
 is($status, 0, 'a test that prints nothing for a while does not hold up the others');
+
+{
+    local $ENV{SANITIZED_ENV} = 'BUILD=other';
+    my $test = write_sample('variant.t', 'use Test::More tests => 1; pass; diag "[$ENV{BUILD}|$ENV{CAIRN_TEST_ORIGIN}]"');
+    my (undef, undef, $err) = run_command([ qw(env BUILD=usual CAIRN_TEST_ORIGIN=), $^X,
+        qw(-It/lib -S prove --harness Cairn::Harness), $test, "$test\@sanitized", "$test\@restored" ]);
+    is(join(' ', $err =~ /\[(.*)\]/g), 'usual| other| usual|restored', 'each variant of a test has its environment');
+}
+
+my @by_time = qw(t/sim/053_sim_seeds.t t/soak/930_soak.t t/new.t build/t/base/test_heap);
+my $queue   = Cairn::Queue->new(reverse @by_time);
+is_deeply([ map { $_->filename } $queue->get_all ], \@by_time, 'the longest jobs come first');
+my $alone = $queue->get_job;
+ok($queue->get_job->is_spinner, 'none starts beside a test that runs alone');
+$alone->finish;
+is($queue->get_job->filename, $_, "afterwards $_ does") for @by_time[ 1, 2 ];
 
 sub output_of { return (run_command([ $^X, '-It/lib', '-MFile::Temp', '-e', $_[0] ]))[1] || die "no output from $_[0]" }
 

@@ -4,7 +4,7 @@
 # waiter's line, a shared counter, and living and dead holders on either side.
 # t/mount/basics/551_mount_released.t covers older releases, renames and appends.
 #
-# Tier: gate, long
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

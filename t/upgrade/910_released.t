@@ -3,7 +3,7 @@
 # attribute: after a clean stop, after SIGKILL, and with damage. It needs only the current programs.
 # t/released/README.md describes the data. The ports are fixed by the topology in the data.
 #
-# Tier: check, long
+# Tier: check
 use strict;
 use warnings;
 use FindBin;

@@ -8,12 +8,15 @@ package Cairn::Harness;
 #
 # With prove's --QUIET, the harness shows how many files are done, and leaves out the standard error
 # of tests that pass.
+#
+# Cairn::Queue orders the jobs. With RECORD_TIMES=1, the times of those that pass are recorded for it.
 use strict;
 use warnings;
 use parent 'TAP::Harness';
 use File::Temp ();
 use Cairn::Failures qw(summarize);
 use Cairn::Pages qw(read_page);
+use Cairn::Queue qw(record_times);
 
 # Every skip that CI accepts: the test, the text of the skip, and whether it is justified here.
 my @ALLOWED = (
@@ -37,6 +40,33 @@ sub is_allowed {
     return scalar grep { $test =~ $_->[0] && $reason =~ $_->[1] && $_->[2]->() } @ALLOWED;
 }
 
+sub make_scheduler { my (undef, @jobs) = @_; return Cairn::Queue->new(@jobs) }
+
+# The command of a job. The variant "sanitized" gets its environment from mk/sanitized.mk, and the
+# others are the origins of Cairn::Origin.
+sub command_of {
+    my ($self, $job) = @_;
+    my ($test, $variant) = $job =~ /^(.*?)(?:@(\w+))?$/;
+    my @settings = !$variant               ? ()
+                 : $variant eq 'sanitized' ? split ' ', $ENV{SANITIZED_ENV} // die "$job needs SANITIZED_ENV\n"
+                 :                           "CAIRN_TEST_ORIGIN=$variant";
+    return (@settings ? ('env', @settings) : (), $test =~ /\.t$/ ? ($^X, $self->lib) : (), $test);
+}
+
+# Fills %$times for the jobs that pass. The harness waits for one job at a time, so the growth of its
+# children's CPU time is that job's. It lacks what daemons have used, such as PostgreSQL.
+sub collect_times {
+    my ($self, $times) = @_;
+    my $used = 0;
+    $self->callback(after_test => sub {
+        my ($job, $parser) = @_;
+        my (undef, undef, $user, $system) = times;
+        $times->{ $job->[0] } = [ $parser->end_time - $parser->start_time, $user + $system - $used ]
+            if !$parser->has_problems;
+        $used = $user + $system;
+    });
+}
+
 # Fills %$diagnostics for the tests that fail. Standard error goes through a file, because merged
 # into the TAP stream a program's message could pass for a result. The shell must outlive the test and
 # keep its own standard error open: prove takes a closed pipe for output, and blocks on that one test.
@@ -46,7 +76,7 @@ sub collect_diagnostics {
     $self->exec(sub {
         my (undef, $test) = @_;
         $files{$test} = File::Temp->new;
-        return [ 'sh', '-c', '"$@" 2>>"$0"; exit $?', "$files{$test}", $test =~ /\.t$/ ? ($^X, $self->lib) : (), $test ];
+        return [ 'sh', '-c', '"$@" 2>>"$0"; exit $?', "$files{$test}", $self->command_of($test) ];
     });
     $self->callback(after_test => sub {
         my ($job, $parser) = @_;
@@ -92,7 +122,8 @@ sub report {
 
 sub runtests {
     my ($self, @tests) = @_;
-    my (%skips, %diagnostics, %failed_checks);
+    my (%skips, %diagnostics, %failed_checks, %times);
+    $self->collect_times(\%times) if delete $ENV{RECORD_TIMES};
     $self->collect_diagnostics(\%diagnostics, $self->formatter->really_quiet && progress_of(scalar @tests));
     # The raw lines are matched, because the parser does not look into subtests.
     $self->callback(made_parser => sub {
@@ -105,6 +136,7 @@ sub runtests {
         });
     });
     my $results = $self->SUPER::runtests(@tests);
+    record_times(\%times) if %times;
 
     my @unexpected;
     for my $test (sort keys %skips) {

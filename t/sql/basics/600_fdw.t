@@ -4,7 +4,7 @@
 # generic plans and leaks. sql/regress has what one session sees, and 601_cancelled_commit.t has
 # cancelled commits. No timeout expires unless a check is about it.
 #
-# Tier: check, long
+# Tier: check
 use strict;
 use warnings;
 use lib 't/lib';
