@@ -16,10 +16,15 @@ ORIGIN_JOBS = $(foreach origin,recovered restored promoted,$(addsuffix @$(origin
 TIMING_TESTS = $(patsubst t/unit/%.c,$(BUILD)/t/%,$(shell grep -l 'include "../timing.h"' $(UNIT_SOURCES))) \
                $(shell grep -l -e Cairn::Timing -e CAIRN_TIMING $(SYSTEM_TESTS))
 
+# The tests' servers keep their data in memory if 4 GiB are free there, and programs may run from
+# there. On a shared disk, one test's writes can stall another's syncs for seconds.
+CAIRN_TEST_DATA ?= $(shell findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | \
+                     awk 'END { if ($$1 >= 4 * 2^30 && $$2 !~ /noexec/) print "/dev/shm" }')
+
 # A system test waits for about half of its time, so two jobs for each core pay off.
 TEST_JOBS   ?= $(shell jobs=$$((2 * $(CORES))); echo $$((jobs < 16 ? jobs : 16)))
 PROVE_FLAGS ?= $(if $(filter 1,$(V)),,--QUIET)
-PROVE        = BUILD=$(abspath $(BUILD)) CMOCKA_MESSAGE_OUTPUT=TAP timeout 4500 \
+PROVE        = BUILD=$(abspath $(BUILD)) CAIRN_TEST_DATA=$(CAIRN_TEST_DATA) CMOCKA_MESSAGE_OUTPUT=TAP timeout 4500 \
                perl -It/lib -S prove --harness Cairn::Harness -It/lib $(PROVE_FLAGS)
 
 .PHONY: prepare-check prepare-tests

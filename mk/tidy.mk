@@ -5,7 +5,8 @@ LINTED_SINCE := 98c23db
 layer_and_name = $(if $(filter src/% fuse/% pgext/% t/sim/%,$(filter-out t/sim/mount/%,$(1))),$(firstword $(subst /, ,$(1:src/%=%))):$(notdir $(1)),$(1))
 OLD_NAMES   = $(foreach file,$(shell git ls-tree -r --name-only $(LINTED_SINCE)),$(call layer_and_name,$(file)))
 # A rename does not count if a file still has the old name: git has then matched a part that was split off.
-ADDED_FILES = $(shell { git ls-files; git diff --name-status -M30% -l0 $(LINTED_SINCE) HEAD; } | awk ' \
+ADDED_FILES = $(shell { git ls-files; git diff --name-status -M30% -l0 $(LINTED_SINCE); \
+  git ls-files --others --exclude-standard | sed 's/^/A /'; } | awk ' \
   function name(path) { sub(/.*\//, "", path); return path } \
   NF == 1 { exists[name($$1)] = 1 } $$1 == "A" { print $$2 } \
   /^R[0-9]/ && name($$2) != name($$3) && name($$2) in exists { print $$3 }')
@@ -27,7 +28,7 @@ TIDY_NODES ?= 225000
 tidy: $(PROTO_H) ## lint: run clang-tidy and shellcheck on the files added after release 0.1.0-alpha
 	@git cat-file -e $(LINTED_SINCE) || { echo "make tidy: needs the history back to $(LINTED_SINCE)" >&2; exit 1; }
 	@mk/deps.sh lint
-	@printf '%s\n' $(NEW_C) | xargs -n 1 -P 2 sh -c 'clang-tidy --quiet "$$1" -- $(TIDY_FLAGS) 2>/dev/null' tidy
+	@printf '%s\n' $(NEW_C) | xargs -r -n 1 -P 2 sh -c 'clang-tidy --quiet "$$1" -- $(TIDY_FLAGS) 2>/dev/null' tidy
 	@$(if $(NEW_SHELL),shellcheck $(NEW_SHELL))
 	@echo "$(words $(NEW_C)) C files and $(words $(NEW_SHELL)) shell scripts are clean"
 

@@ -1,0 +1,21 @@
+# `make check-changed`: the part of the gate that the changes since a commit can affect.
+# t/lib/Cairn/Changes.pm makes the choice.
+SINCE ?= $(shell git merge-base HEAD '@{upstream}' 2>/dev/null || git merge-base HEAD main 2>/dev/null || echo HEAD)
+
+affected = perl -It/lib -MCairn::Changes=changed_files,affected_$(1) \
+             -e 'print join " ", affected_$(1)([ changed_files(shift) ], @ARGV)' -- '$(SINCE)'
+
+.PHONY: check-changed
+check-changed: ## test: run the linters and the tests that the changes since a commit can affect (SINCE=COMMIT)
+	@$(call affected,tests)
+	@mk/deps.sh lint deb monitoring doors
+	@$(MAKE) --no-print-directory WERROR=-Werror prepare-tests
+	@sources=$$($(call affected,sources) $(BUILD) $(NEW_C)) || exit; \
+	  tests=$$($(call affected,tests) $(SYSTEM_TESTS) $(UNIT_TESTS)) || exit; \
+	  echo "the changes since $(SINCE) affect $$(echo $$tests | wc -w) tests"; \
+	  $(LINT_CHANGED) >$(BUILD)/tidy.log 2>&1 & linters=$$!; failed=0; \
+	  $(PROVE) -j$(TEST_JOBS) $$tests || failed=1; \
+	  wait $$linters || failed=1; cat $(BUILD)/tidy.log; exit $$failed
+
+# In a variable, because make would run a line with $(MAKE) even in a dry run.
+LINT_CHANGED = MAKEFLAGS= $(MAKE) --no-print-directory tidy BUILD=$(BUILD) TIDY_NODES=10000 NEW_C="$$sources"

@@ -1,0 +1,48 @@
+#!/usr/bin/perl
+# Shows which tests and C files `make check-changed` chooses. The planted bugs that name a test are
+# the proof that it leaves out no test that matters: a change of their file must choose that test.
+#
+# Tier: gate
+use strict;
+use warnings;
+use Test::More;
+use Cairn::Changes qw(changed_files affected_tests affected_sources);
+use Cairn::Short qw(slurp);
+
+my $build = $ENV{BUILD} // 'build';
+sub as_job { return $_[0] =~ s{^t/unit/(.*)\.c$}{$build/t/$1}r }
+my @tests = map { as_job($_) } glob 't/{*,*/*}/[0-9]*.t t/unit/{*,*/*}/test_*.c';
+
+# Each case has the changed file, tests that it affects, and tests that it cannot affect.
+for my $case (
+    [ 'pgext/hooks.c',           '600_ 610_ 130_ 930_ 900_ 912_ test_commit_step 001_ 051_', '500_ 010_ test_raft' ],
+    [ 'fuse/ops/io.c',           '500_ 054_ 059_ 130_ 930_ 906_ 911_ test_races', '610_ 010_ 050_ test_raft' ],
+    [ 'fuse/README.md',          '003_',      '500_' ],
+    [ 'README.md',               '003_ 900_', '010_' ],
+    [ 't/cli/010_kv.t',          '010_ 004_', '500_' ],
+    [ 't/unit/raft/test_raft.c', 'test_raft', 'test_heap 010_' ],
+    [ 't/lib/Cairn/Sqlite.pm',   '535_',      '500_' ],
+) {
+    my ($file, $affected, $spared) = @$case;
+    my $chosen = join ' ', affected_tests([$file], @tests);
+    is(join(' ', grep { $chosen =~ m{/$_} } split ' ', "$affected $spared"), $affected, "the tests for $file");
+}
+is(scalar affected_tests([$_], @tests), scalar @tests, "$_ affects all") for qw(src/raft/raft.c Makefile new/thing);
+
+my ($count, @missed) = 0;
+for my $patch (glob 't/*/mutants/*.patch') {
+    my ($test, $file) = slurp($patch) =~ m{^# test: (\S+).*?^\+\+\+ b/(\S+)}ms or next;
+    $count++;
+    push @missed, $patch if !affected_tests([$file], as_job($test));
+}
+cmp_ok($count, '>', 100, 'planted bugs name their tests');
+is("@missed", '', 'each of these is chosen');
+
+my @sources = qw(fuse/shm/database.c pgext/commit/commit_step.c src/raft/raft.c);
+is_deeply([ affected_sources([$_], $build, @sources) ], [ $sources[0] ], "the C files for $_")
+    for qw(fuse/shm/database.c fuse/shm/ownership.h);
+is_deeply([ affected_sources(['pgext/commit/commit_step.h'], $build, @sources) ], [ $sources[1] ], 'also in the extension');
+is_deeply([ affected_sources(['.clang-tidy'], $build, @sources) ], \@sources, 'new rules apply to all');
+ok(!eval { changed_files('no-such-commit'); 1 }, 'an unknown commit is an error');
+
+done_testing;
