@@ -39,29 +39,26 @@ enum {
     /* Also labels in the author of a write (base/author.h), CONDITION_APPEND, VERB_VALIDATE with
      * CONSISTENCY_TENTATIVE, and the timing fields of Raft frames (peer/distance.h). */
     LEVEL_0_3 = 14, /* row locks: VERB_ROW_LOCK, BATCH_IF_LOCKED, TXN_LOCKS_HELD */
-    LEVEL_0_4 = 15, /* release 0.4.0: the numbers below, and fewer than 16 partitions */
-    LEVEL_KNOWN = LEVEL_0_4 + FORMAT_STEP,
+    /* Also CONDITION_UNNUMBERED, VERB_GENERATION, holes in backups, and fewer than 16
+     * partitions. */
+    LEVEL_0_4 = 15, /* release 0.4.0: chunk files (FORMAT_IDENTITY), CONDITION_PATCH */
+    LEVEL_0_5 = 16, /* release 0.5.0: the numbers below */
+    LEVEL_KNOWN = LEVEL_0_5 + FORMAT_STEP,
 };
 
-/* The numbers that are reserved for LEVEL_0_4. No earlier release uses them. Until one is defined
- * in its table, a node refuses it like any unknown number.
+/* The numbers that are reserved for release 0.5.0. No earlier release uses them, and nothing stores
+ * them below LEVEL_0_5.
  *
- *   verbs of clients      60 to 69     tbl/verbs.def
- *   verbs between nodes   120 to 129   tbl/verbs.def
- *   commands              21 to 29     store/command.h
- *   conditions            8 to 15      store/command.h, base/batch.h
- *   errors                65 to 79     tbl/errors.def; only for a client that announces this level
- *   log format            2            base/format.h
- *   store format          4            base/format.h
- *   replica snapshots     3            base/format.h
- *   records, sessions     2            base/format.h
- *   kinds of record       4 to 7       base/format.h, in the store
- *   backup format         3            tools/backup/backup_layer.h; only of a cluster at this level
+ *   a failed backup attempt   fields 70 and 71 of HistoryRequest   proto/history.proto
+ *                             fields 10 to 12 of BackupRecord      proto/history.proto
+ *   the dates of a recovery   field 67 of HistoryCatalog           proto/history.proto
+ *                             fields 64 and 65 of Topology         proto/control.proto
+ *   owned SQL tables          format 2 of a definition             pgext/publish/definition.h
  *
  * Add each new format to the table of t/upgrade/046_going_back.t. */
 
 /* Returns the format number (base/format.h) to write at `level`: `first` at level 1, and `format`
- * from LEVEL_STATE on. A format of LEVEL_0_4 needs a further step here, because the lower levels
+ * from LEVEL_STATE on. A format of LEVEL_0_5 needs a further step here, because the lower levels
  * must keep their numbers. */
 static inline uint32_t level_format(uint32_t level, uint32_t first, uint32_t format)
 {

@@ -7,7 +7,7 @@
 use strict;
 use warnings;
 use Test::More;
-use Cairn::Cluster qw(bin run_command wait_until);
+use Cairn::Cluster qw(bin known_level run_command wait_until);
 use Cairn::HistoryAdmin qw(must fails);
 use Cairn::Upgrade qw(released_build wait_level);
 
@@ -26,7 +26,7 @@ like(fails($cluster, qw(topology replicas 5 --force)), qr/needs feature level 15
 $cluster->stop(5);
 $cluster->program(5, bin('cairnd'));
 $cluster->start(5);
-wait_level($cluster, 15);
+wait_level($cluster, known_level());
 $cluster->wait_healthy(60);
 
 my (%watches, @pids);
