@@ -18,6 +18,10 @@ use Cairn::Cluster qw(run_command wait_until);
 my @started;
 my $owner = $$;
 
+# Debian's /usr/bin/psql is a Perl script that takes longer to start than most statements take.
+my ($programs) = (run_command([ $ENV{PG_CONFIG} // 'pg_config', '--bindir' ]))[1] =~ m{^(/usr/lib/postgresql/.*)};
+$ENV{PATH} = "$programs:$ENV{PATH}" if $programs;
+
 sub new {
     my ($class, %options) = @_;
     my $build = $ENV{BUILD} // 'build';
