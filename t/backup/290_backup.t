@@ -9,7 +9,7 @@ use warnings;
 use Test::More;
 use File::Copy qw(copy);
 use File::Temp qw(tempdir);
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(run_command bin wait_until);
 use Cairn::Seed;
 use Cairn::Short qw(try_cairn);

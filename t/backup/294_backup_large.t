@@ -8,7 +8,7 @@ use warnings;
 use Test::More;
 use Digest::SHA qw(sha256_hex);
 use File::Temp qw(tempdir);
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(bin run_command);
 
 my $folder  = tempdir(CLEANUP => 1);

@@ -7,7 +7,7 @@ use strict;
 use warnings;
 use Test::More;
 use File::Temp qw(tempdir);
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(run_command bin wait_until);
 
 my $folder = tempdir(CLEANUP => 1);

@@ -9,7 +9,7 @@ use warnings;
 use Test::More;
 use Fcntl;
 use File::Temp qw(tempdir);
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(run_command bin);
 use Cairn::Follow qw(one_cycle state_under);
 use Cairn::Mount qw(write_bytes);

@@ -14,7 +14,7 @@ use warnings;
 use Test::More;
 use Digest::MD5;
 use File::Temp qw(tempdir);
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Follow qw(one_cycle);
 use Cairn::Standby qw(must);

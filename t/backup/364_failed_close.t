@@ -9,7 +9,7 @@ use Test::More;
 use Cwd qw(abs_path);
 use Digest::MD5 qw(md5_hex);
 use File::Temp qw(tempdir);
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(run_command bin wait_until);
 use Cairn::FileShim qw(with_shim);
 use Cairn::Follow;

@@ -17,7 +17,7 @@ use warnings;
 use Test::More;
 use Fcntl;
 use File::Temp qw(tempdir);
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use List::Util qw(sum0);
 use POSIX ();
 use Time::HiRes qw(time sleep);

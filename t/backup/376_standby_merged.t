@@ -8,7 +8,7 @@ use warnings;
 use Test::More;
 use File::Path qw(remove_tree);
 use File::Temp qw(tempdir);
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(wait_until);
 use Cairn::Mount qw(read_bytes write_bytes);
 use Cairn::Standby qw(must state_of);

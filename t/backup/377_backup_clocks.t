@@ -8,7 +8,7 @@ use warnings;
 use Test::More;
 use Cwd qw(abs_path);
 use File::Temp qw(tempdir);
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster;
 use Cairn::Follow qw(one_cycle);
 use Cairn::Mount qw(write_bytes);

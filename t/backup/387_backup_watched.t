@@ -8,7 +8,7 @@ use warnings;
 use Test::More;
 use File::Temp qw(tempdir);
 use HTTP::Tiny;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Browser;
 use Cairn::Cluster qw(free_ports wait_until);
 use Cairn::HistoryAdmin qw(must fails json_of drive coordinator);

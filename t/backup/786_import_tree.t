@@ -9,7 +9,7 @@ use warnings;
 use Test::More;
 use Fcntl qw(LOCK_EX);
 use File::Temp qw(tempdir);
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::FileShim qw(start_held);
 use Cairn::Mount qw(read_bytes write_bytes names);

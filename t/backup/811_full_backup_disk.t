@@ -8,7 +8,7 @@ use strict;
 use warnings;
 use Test::More;
 use File::Temp qw(tempdir);
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Follow qw(one_cycle state_under);
 use Cairn::Standby qw(must);

@@ -7,7 +7,7 @@
 use strict;
 use warnings;
 use Test::More;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(free_ports run_command wait_until);
 
 delete @ENV{ grep {/_proxy$/i} keys %ENV };

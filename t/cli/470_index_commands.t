@@ -6,7 +6,7 @@
 use strict;
 use warnings;
 use Test::More;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(bin run_command wait_until);
 
 my $cluster = Cairn::Cluster->new(nodes => 4, args => [qw(--partitions 16)]);

@@ -6,7 +6,7 @@
 # Tier: gate
 use strict;
 use warnings;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Test::More;
 use Time::HiRes qw(time sleep);
 use Cairn::Cluster qw(run_command wait_until bin);

@@ -9,7 +9,7 @@ use warnings;
 use Test::More;
 use File::Temp qw(tempdir);
 use IO::Socket::INET;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use POSIX ();
 use Cairn::Cluster qw(run_command wait_until bin free_ports);
 use Cairn::Mount qw(read_bytes write_bytes names);

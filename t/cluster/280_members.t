@@ -9,7 +9,7 @@ use strict;
 use warnings;
 use Test::More;
 use File::Path qw(remove_tree);
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(run_command bin wait_until);
 use Cairn::History;
 use Cairn::Timing qw(timing_ok);

@@ -9,7 +9,7 @@ use strict;
 use warnings;
 use Test::More;
 use File::Temp qw(tempdir);
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use POSIX ();
 use Cairn::Cluster qw(bin wait_until);
 use Cairn::Short qw(slurp_or_empty);

@@ -8,7 +8,7 @@
 use strict;
 use warnings;
 use Test::More;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(wait_until bin);
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [ '--partitions', '16' ]);

@@ -7,7 +7,7 @@
 use strict;
 use warnings;
 use Test::More;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(wait_until);
 
 my $cluster = Cairn::Cluster->new(nodes => 4, timeout => '30s', args => [ '--partitions', '16', '--log-level', 'debug' ]);

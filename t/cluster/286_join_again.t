@@ -7,7 +7,7 @@
 use strict;
 use warnings;
 use Test::More;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Time::HiRes qw(sleep time);
 use Cairn::Cluster qw(free_ports wait_until);
 

@@ -6,7 +6,7 @@
 use strict;
 use warnings;
 use Test::More;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(free_ports wait_until);
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => ['--partitions', '16']);

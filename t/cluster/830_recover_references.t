@@ -10,7 +10,7 @@
 use strict;
 use warnings;
 use Test::More;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use List::Util qw(first);
 use Cairn::Cluster qw(run_command bin wait_until);
 use Cairn::HistoryAdmin qw(must fails json_of);

@@ -6,7 +6,7 @@
 use strict;
 use warnings;
 use Test::More;
-use JSON::PP       qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(run_command wait_until free_ports bin);
 
 my $cluster = Cairn::Cluster->new(timeout => '30s', args => [qw(--partitions 16)]);

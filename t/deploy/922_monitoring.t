@@ -11,7 +11,7 @@ use Test::More;
 use Cwd qw(abs_path);
 use File::Temp qw(tempdir);
 use HTTP::Tiny;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use List::Util qw(uniq);
 use POSIX ();
 use Cairn::Cluster qw(bin run_command wait_until free_ports);

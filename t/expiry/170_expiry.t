@@ -8,7 +8,7 @@ use strict;
 use warnings;
 use Test::More;
 use File::Temp qw(tempdir);
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Time::HiRes qw(sleep time);
 use Cairn::Cluster qw(bin wait_until);
 use Cairn::Timing qw(timing_ok);

@@ -8,7 +8,7 @@
 use strict;
 use warnings;
 use Test::More;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use List::Util qw(first);
 use POSIX qw(WNOHANG);
 use Cairn::Cluster qw(wait_until bin);

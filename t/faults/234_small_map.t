@@ -8,7 +8,7 @@
 use strict;
 use warnings;
 use Test::More;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(run_command wait_until);
 
 use constant { VALUES => 240, VALUE_BYTES => 100_000 };

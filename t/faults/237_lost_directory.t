@@ -7,7 +7,7 @@ use strict;
 use warnings;
 use File::Path qw(remove_tree);
 use HTTP::Tiny;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Test::More;
 use Cairn::Cluster qw(free_ports run_command wait_until);
 

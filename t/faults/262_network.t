@@ -11,7 +11,7 @@ use Test::More;
 use Time::HiRes qw(time sleep);
 use Cairn::Network;
 Cairn::Network->unshare_or_skip;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(run_command wait_until bin);
 use Cairn::History;
 

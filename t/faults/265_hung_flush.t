@@ -7,7 +7,7 @@
 use strict;
 use warnings;
 use Test::More;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Time::HiRes qw(time);
 use Cairn::Cluster qw(wait_until);
 

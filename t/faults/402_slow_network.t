@@ -6,7 +6,7 @@
 use strict;
 use warnings;
 use lib 't/lib';
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(wait_until);
 use Test::More;
 

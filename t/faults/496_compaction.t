@@ -9,7 +9,7 @@ use strict;
 use warnings;
 use Test::More;
 use Digest::MD5;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use POSIX ();
 use Cairn::Cluster qw(run_command wait_until free_ports bin);
 

@@ -6,7 +6,7 @@
 use strict;
 use warnings;
 use Test::More;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(wait_until bin);
 
 my @options = qw(--partitions 16 --compact-after 200ms --compact-bytes 2MiB --flush-idle-ms 50);

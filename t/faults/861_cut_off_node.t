@@ -9,7 +9,7 @@ use warnings;
 use Test::More;
 use Cairn::Network;
 Cairn::Network->unshare_or_skip;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(run_command wait_until bin);
 
 my $network = Cairn::Network->new(3);

@@ -5,7 +5,7 @@
 use strict;
 use warnings;
 use Test::More;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Mount qw(write_bytes);
 use Cairn::Past;
 

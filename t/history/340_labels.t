@@ -6,7 +6,7 @@
 use strict;
 use warnings;
 use Test::More;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Sys::Hostname;
 use Cairn::Cluster qw(bin free_ports run_command);
 use Cairn::Mount qw(write_bytes);

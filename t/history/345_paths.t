@@ -6,7 +6,7 @@
 use strict;
 use warnings;
 use Cwd qw(abs_path);
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Test::More;
 use Cairn::Cluster qw(bin run_command);
 use Cairn::Mount qw(read_bytes write_bytes);

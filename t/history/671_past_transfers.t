@@ -18,7 +18,7 @@ use Cairn::Mount qw(read_bytes);
 use Cairn::Postgres;
 use Cairn::Seed;
 use File::Temp qw(tempdir);
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use POSIX qw(strftime);
 use Test::More;
 use Time::HiRes qw(time);

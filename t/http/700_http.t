@@ -9,7 +9,7 @@ use warnings;
 use Test::More;
 use Digest::SHA qw(sha512);
 use IO::Socket::INET;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use MIME::Base64 qw(encode_base64 decode_base64);
 use Cairn::Cluster qw(run_command wait_until free_ports);
 

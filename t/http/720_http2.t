@@ -10,7 +10,7 @@ use Test::More;
 use Digest::SHA qw(sha512);
 use File::Temp qw(tempdir);
 use IO::Socket::INET;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(run_command wait_until free_ports);
 
 plan skip_all => 'this curl speaks no HTTP/2' unless (run_command([ 'curl', '--version' ]))[1] =~ /\bHTTP2\b/;

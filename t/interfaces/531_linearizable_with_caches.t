@@ -11,7 +11,7 @@ use strict;
 use warnings;
 use Test::More;
 use Cwd qw(abs_path);
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Time::HiRes qw(time);
 use Cairn::Cluster qw(run_command);
 use Cairn::Doors;

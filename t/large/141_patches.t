@@ -7,7 +7,7 @@
 use strict;
 use warnings;
 use Test::More;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::HistoryAdmin qw(json_of must);
 use Cairn::Upgrade qw(counters_of released_build);

@@ -6,7 +6,7 @@
 use strict;
 use warnings;
 use Digest::SHA qw(sha256_hex);
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Test::More;
 use Cairn::Cluster qw(run_command wait_until);
 

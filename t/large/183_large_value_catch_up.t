@@ -8,7 +8,7 @@ use strict;
 use warnings;
 use Test::More;
 use File::Temp qw(tempdir);
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(wait_until);
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16 --log-bytes 256MiB)]);

@@ -9,9 +9,9 @@ use warnings;
 use Test::More;
 use File::Copy qw(copy);
 use File::Temp qw(tempdir);
-use JSON::PP qw(decode_json);
 use POSIX qw(strftime WNOHANG);
 use lib 't/lib';
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(run_command bin wait_until free_ports);
 use Cairn::Short qw(must_run slurp_or_empty);
 

@@ -14,7 +14,7 @@ use Test::More;
 use Cwd qw(abs_path);
 use Digest::MD5 qw(md5_hex);
 use Fcntl;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use POSIX ();
 use Time::HiRes qw(sleep);
 use Cairn::Cluster qw(known_level wait_until);

@@ -12,7 +12,7 @@ use strict;
 use warnings;
 use Test::More;
 use IO::Handle;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use POSIX qw(WNOHANG _exit);
 use Time::HiRes qw(time);
 use Cairn::Cluster qw(bin known_level wait_until);

@@ -11,7 +11,7 @@ use Cairn::Cluster qw(free_ports run_command wait_until);
 use Cairn::Mount;
 use Cairn::Standby qw(must);
 use Cairn::Upgrade qw(released_build);
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 
 plan skip_all => 'needs /dev/fuse and root' unless -e '/dev/fuse' && $> == 0;
 

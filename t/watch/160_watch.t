@@ -9,7 +9,7 @@ use warnings;
 use Test::More;
 use File::Temp qw(tempdir);
 use POSIX ();
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Time::HiRes qw(sleep time);
 use Cairn::Cluster qw(wait_until bin free_ports);
 use Cairn::Short qw(slurp_or_empty try_cairn);

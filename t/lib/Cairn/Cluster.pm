@@ -25,7 +25,7 @@ use Fcntl qw(O_RDWR O_CREAT);
 use File::Path qw(remove_tree);
 use File::Temp qw(tempdir);
 use IO::Socket::INET;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use List::Util qw(max);
 use POSIX qw(:sys_wait_h);
 use Time::HiRes qw(time sleep);

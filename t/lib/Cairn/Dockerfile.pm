@@ -5,7 +5,7 @@ package Cairn::Dockerfile;
 use strict;
 use warnings;
 use Exporter 'import';
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Pages qw(read_page);
 
 our @EXPORT_OK = qw(read_stages copy_context);

@@ -10,7 +10,7 @@ use warnings;
 use parent 'Cairn::Standby';
 use Carp;
 use Exporter 'import';
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(wait_until);
 use Cairn::Standby qw(state_of);
 

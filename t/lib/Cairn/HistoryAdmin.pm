@@ -5,7 +5,7 @@ use strict;
 use warnings;
 use Carp;
 use Exporter 'import';
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use POSIX qw(strftime);
 use Cairn::Cluster qw(bin run_command wait_until);
 

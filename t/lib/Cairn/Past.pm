@@ -11,7 +11,7 @@ use strict;
 use warnings;
 use Carp;
 use Exporter 'import';
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster;
 
 our @EXPORT = qw(start_cluster attempt cairn json as last_transaction contents keys_of);

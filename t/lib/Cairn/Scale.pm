@@ -5,7 +5,7 @@ package Cairn::Scale;
 use strict;
 use warnings;
 use Exporter 'import';
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use List::Util qw(sum0);
 use POSIX ();
 use Time::HiRes qw(sleep time);

@@ -14,7 +14,7 @@ use Carp;
 use Digest::MD5 qw(md5_hex);
 use Exporter 'import';
 use File::Temp;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use POSIX qw(:sys_wait_h);
 use Cairn::Cluster qw(bin wait_until);
 

@@ -7,7 +7,7 @@ use Cwd qw(abs_path);
 use Digest::SHA;
 use Exporter 'import';
 use File::Find;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Test::More;
 use Cairn::Cluster qw(wait_until);
 use Cairn::HistoryAdmin qw(json_of);

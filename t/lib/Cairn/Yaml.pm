@@ -4,7 +4,7 @@ package Cairn::Yaml;
 use strict;
 use warnings;
 use Exporter 'import';
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(run_command);
 
 our @EXPORT_OK = qw(read_yaml);

@@ -8,7 +8,7 @@ use strict;
 use warnings;
 use Fcntl qw(:DEFAULT :flock :seek);
 use File::Temp qw(tempdir);
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Sys::Hostname qw(hostname);
 use POSIX ();
 use Test::More;

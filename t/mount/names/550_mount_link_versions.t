@@ -9,7 +9,7 @@ use Test::More;
 use Cairn::Cluster qw(free_ports run_command);
 use Cairn::Mount qw(write_bytes xattr);
 use IO::Handle;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 

@@ -9,7 +9,7 @@ use warnings;
 use Test::More;
 use Fcntl qw(:DEFAULT :flock :seek);
 use IO::Handle;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Mount qw(error_of read_bytes write_bytes xattr);
 use Cairn::Upgrade qw(released_build);

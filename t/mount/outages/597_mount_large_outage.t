@@ -8,7 +8,7 @@ use strict;
 use warnings;
 use Test::More;
 use Digest::MD5 qw(md5_hex);
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(wait_until);
 use Cairn::Mount qw(read_bytes write_bytes);
 use Cairn::Standby qw(must);

@@ -6,7 +6,7 @@
 use strict;
 use warnings;
 use Test::More;
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use List::Util qw(uniq);
 use Cairn::Cluster qw(wait_until);
 use Cairn::Mount qw(error_of);

@@ -10,7 +10,7 @@ use Cairn::Cluster;
 use Cairn::Postgres;
 use Cairn::Short qw(sql);
 use Digest::MD5 qw(md5_hex);
-use JSON::PP qw(decode_json);
+use Cairn::Json qw(decode_json);
 use Test::More;
 
 my $cluster = Cairn::Cluster->new(nodes => 1, standalone => 1, args => [qw(--partitions 16)]);
