@@ -26,7 +26,7 @@ use File::Path qw(remove_tree);
 use File::Temp qw(tempdir);
 use IO::Socket::INET;
 use Cairn::Json qw(decode_json);
-use List::Util qw(max);
+use List::Util qw(max min);
 use POSIX qw(:sys_wait_h);
 use Time::HiRes qw(time sleep);
 
@@ -77,11 +77,22 @@ sub known_level {
     return $most;
 }
 
+# Sleeps until a child ends, but at most that many seconds. It may return earlier.
+sub await_child {
+    my ($pid, $seconds) = @_;
+    local $!;
+    my $fd = syscall(434, $pid + 0, 0);    # pidfd_open
+    return sleep 0.002 if $fd < 0;
+    vec(my $readable = '', $fd, 1) = 1;
+    select $readable, undef, undef, max($seconds, 0);
+    POSIX::close($fd);
+}
+
 # Runs a command to its end: (exit code, stdout, stderr). Options: input => bytes, timeout => seconds (60). A command that is late
 # is killed, and exit is 'timeout'.
 sub run_command {
     my ($command, %options) = @_;
-    my $folder = File::Temp->newdir;    # removed when this returns, in whichever process
+    my $folder = File::Temp::mkdtemp(data_root() . '/cairn-run-XXXXXXXX');
     if (defined $options{input}) {
         open my $file, '>:raw', "$folder/in" or die;
         print $file $options{input};
@@ -108,7 +119,7 @@ sub run_command {
             $exit = 'timeout';
             last;
         }
-        sleep 0.002;
+        await_child($pid, $deadline - time);
     }
     my @texts;
     for my $name (qw(out err)) {
@@ -116,18 +127,22 @@ sub run_command {
         local $/;
         push @texts, scalar(<$file>) // '';
     }
+    unlink map {"$folder/$_"} qw(in out err);
+    rmdir $folder;
     return ($exit, @texts);
 }
 
 # Waits until the code returns true; croaks with what it waited for after the deadline (seconds, 30).
+# A long wait asks less often, because most questions start a process.
 sub wait_until {
     my ($what, $code, $seconds) = @_;
-    my $deadline = time + scaled($seconds // 30);
+    my $began    = time;
+    my $deadline = $began + scaled($seconds // 30);
     while (1) {
         my $value = $code->();
         return $value if $value;
         croak "waited too long for $what" if time > $deadline;
-        sleep 0.02;
+        sleep min(0.02 + (time - $began) / 20, 0.1);
     }
 }
 
