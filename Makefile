@@ -6,6 +6,9 @@ SAN     ?=
 
 comma := ,
 
+# Trying make's own rules on thousands of headers takes longer than reading the makefiles.
+MAKEFLAGS += --no-builtin-rules
+
 ifneq ($(word 2,$(CURDIR)),)
 $(error cannot build in "$(CURDIR)": make does not support spaces in paths; move the source directory)
 endif

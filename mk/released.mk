@@ -1,16 +1,17 @@
 # The programs of the releases, built from the git history, for the tests of upgrades and of old
 # clients (t/released/README.md). Without the history (a shallow clone, a tarball) they are skipped.
-# They are not optimized, because that would triple the time to build them.
+# They are neither optimized nor given debug data, which would triple the time to build them.
 RELEASED_COMMITS := 98c23db c341629 030688dd 17da73e4
 
-# Their Makefiles would lose their own flags to a CFLAGS on the command line, so none is passed down.
+# Their Makefiles would lose their own flags to a CFLAGS on the command line, so it is in the environment.
 # They also have -Werror, hence -w for compilers that are newer than they are.
 $(BUILD)/released/%/build/bin/cairnd: MAKEOVERRIDES =
 $(BUILD)/released/%/build/bin/cairnd:
 	@if git cat-file -e $*^{commit} 2>/dev/null; then \
 	  echo "  BUILD   $@"; \
 	  mkdir -p $(BUILD)/released/$* && git archive $* Makefile mk proto src fuse pgext sql | tar -x -C $(BUILD)/released/$* && \
-	  $(MAKE) --no-print-directory -C $(BUILD)/released/$* BUILD=build SAN= OPT='-O0 -w' MACHINE='$(INSTRUCTIONS)' \
+	  CFLAGS='-O0 -g0 -pipe' $(MAKE) --no-print-directory -C $(BUILD)/released/$* \
+	    BUILD=build SAN= OPT='-O0 -w' MACHINE='$(INSTRUCTIONS) -g0 -pipe' \
 	    build/bin/cairnd build/bin/cairn $(if $(filter-out 98c23db,$*),build/bin/cairn-fuse) \
 	    $(if $(filter-out 98c23db c341629,$*),pgext) >/dev/null; \
 	else echo "  (no history: $* isn't built)"; fi
