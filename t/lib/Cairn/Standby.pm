@@ -81,13 +81,30 @@ sub must {
     return $out;
 }
 
+# Empties the value in a line of JSON, and returns its digest. One pattern for the whole string would
+# be simpler, but takes a second for a large value.
+sub cut_value {
+    my ($line) = @_;
+    $$line =~ /"value(?:_b64)?":"/ or return;
+    my ($member, $begin) = ($-[0], $+[0]);
+    for (my $end = $begin; ($end = index $$line, '"', $end) >= 0; $end++) {
+        my $backslashes = 0;
+        $backslashes++ while substr($$line, $end - $backslashes - 1, 1) eq '\\';
+        next if $backslashes % 2;
+        my $digest = md5_hex(substr $$line, $begin, $end - $begin);
+        substr $$line, $member, $end - $member, '"value":"';
+        return $digest;
+    }
+    croak 'an exported value has no closing quote';
+}
+
 # All keys with their values, attributes, expiry and hard links, as `cairn export` shows them.
 # Versions are left out, and long values are replaced by a digest. @options go to the command.
 sub state_of {
     my ($cluster, @options) = @_;
     my %state;
     for my $line (split /\n/, must($cluster, 'export', '-', @options, { timeout => 120 })) {
-        my $digest = length $line > 10_000 && $line =~ s/"value(?:_b64)?":"(.*?(?<!\\)(?:\\\\)*)"/"value":""/ ? md5_hex($1) : undef;
+        my $digest = length $line > 10_000 ? cut_value(\$line) : undef;
         my $row = decode_json($line);
         $row->{value} = $digest if $digest;
         $row->{mtime} //= $row->{modified_at};
