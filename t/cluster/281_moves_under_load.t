@@ -50,7 +50,7 @@ my $watch = run_beside('watch', bin('cairn'), '--endpoints', $first, 'watch', 't
 my $owner = $$;
 END { local $?; kill 'KILL', $watch if $watch && $$ == $owner }
 wait_until('the watch to be ready', sub { slurp_or_empty("$folder/watch") =~ /"ready"/ });
-my $bank = run_beside('bank', program('bank', $accounts, $seconds, 1));
+my $bank = run_beside('bank', program('bank', $accounts, $seconds, 1, "$folder/calm"));
 my %readers = map { ($_ => run_beside("snapshots$_", program('snapshots', $accounts, $accounts * $each, $seconds, 10))) } 1, 2;
 
 my $told = 0;
@@ -67,6 +67,7 @@ put_more();
 is($cluster->reap(2), 1, 'n2 ends');
 put_more();
 
+open my $calm, '>', "$folder/calm" or die "calm: $!";
 waitpid $bank, 0;
 is($?, 0, 'transfers end well') or diag slurp_or_empty("$folder/bank.err");
 for my $reader (sort keys %readers) {

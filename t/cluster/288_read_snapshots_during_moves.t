@@ -61,7 +61,7 @@ my %readers = (
         print $postgres->value($select) =~ s/\n?\z/\n/r until -e "$folder/end";
     }),
 );
-my $bank = beside(bank => sub { exec +($ENV{BUILD} // 'build') . '/t/bank', $first, $accounts, 20, 1 });
+my $bank = beside(bank => sub { exec +($ENV{BUILD} // 'build') . '/t/bank', $first, $accounts, 20, 1, "$folder/end" });
 
 sub change {
     my (@words) = @_;

@@ -1,6 +1,9 @@
 /* Transfers money between accounts for a given time. Each transfer is a transaction on two keys.
  *
- *   bank ENDPOINTS ACCOUNTS SECONDS SEED
+ *   bank ENDPOINTS ACCOUNTS SECONDS SEED [CALM_FILE]
+ *
+ * While CALM_FILE exists, it pauses between transfers. A test creates that file to save CPU time
+ * while nothing happens to the cluster.
  *
  * Prints "done N lost N unknown N longest MS": the transfers that committed, that lost a conflict
  * and that have an unknown outcome, and the longest call in milliseconds. Exits with 1 on any other
@@ -9,8 +12,11 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "client/cairn.h"
+
+enum { CALM_PAUSE_US = 20000 };
 
 static double now(void)
 {
@@ -76,8 +82,8 @@ int main(int argc, char **argv)
 {
     struct cairn *cairn;
     char text[256];
-    if (argc != 5) {
-        fprintf(stderr, "usage: bank ENDPOINTS ACCOUNTS SECONDS SEED\n");
+    if (argc != 5 && argc != 6) {
+        fprintf(stderr, "usage: bank ENDPOINTS ACCOUNTS SECONDS SEED [CALM_FILE]\n");
         return 2;
     }
     struct cairn_options options = { .endpoints = argv[1], .program = "bank" };
@@ -90,6 +96,9 @@ int main(int argc, char **argv)
     int exit_code = 0;
     double end = now() + atof(argv[3]), longest = 0;
     while (now() < end) {
+        if (argc == 6 && access(argv[5], F_OK) == 0) {
+            usleep(CALM_PAUSE_US);
+        }
         double begin = now();
         int status = transfer(cairn, atol(argv[2]));
         double took = now() - begin;

@@ -89,13 +89,17 @@ sub sum {
 }
 is(sum(), $accounts * $each, 'the sum before');
 
+# The transfers run at full speed around each kill and restart, and slowly in between.
+my $calm = $cluster->folder . '/calm';
+sub calm_down { open my $file, '>', $calm or die "$calm: $!" }
+
 my $seconds = 16;
 my @banks = map {
     my $seed = $_;
     my $pid = fork // die;
     if (!$pid) {
         open STDOUT, '>', $cluster->folder . "/bank$seed.out" or POSIX::_exit(126);
-        exec(($ENV{BUILD} // 'build') . '/t/bank', $cluster->endpoints, $accounts, $seconds, $seed) or POSIX::_exit(127);
+        exec(($ENV{BUILD} // 'build') . '/t/bank', $cluster->endpoints, $accounts, $seconds, $seed, $calm) or POSIX::_exit(127);
     }
     $pid;
 } 1 .. 4;
@@ -103,7 +107,11 @@ my ($end, $wrong, $seen, $victim) = (time + $seconds - 2, 0, 0, 0);
 while (time < $end) {
     $victim = $victim % 3 + 1;
     $cluster->kill9($victim);
-    sleep 1;
+    sleep 0.2;
+    calm_down();
+    sleep 0.7;
+    unlink $calm or die "$calm: $!";
+    sleep 0.1;
     $cluster->start($victim);
     $cluster->wait_ready;
     my $sum = sum();
@@ -111,6 +119,8 @@ while (time < $end) {
     $seen++;
     $wrong++, diag $sum if $sum ne $accounts * $each;
 }
+$cluster->wait_back;
+calm_down();
 my $done = 0;
 for my $seed (1 .. 4) {
     waitpid $banks[ $seed - 1 ], 0;
