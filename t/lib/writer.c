@@ -1,11 +1,14 @@
 /* A writer for tests of faults: writes keys with many requests in flight through cairn.h and prints a line for every answer, so that
  * a test knows exactly what was acknowledged.
  *
- *   writer ENDPOINTS PREFIX COUNT CONCURRENCY [TIMEOUT_MS]
+ *   writer ENDPOINTS PREFIX COUNT CONCURRENCY [TIMEOUT_MS [KEYS PAUSE_MS]]
  *
  * Key number i is PREFIX%08d, its value "value of KEY". Prints "ok KEY VERSION" for an acknowledged write, "unknown KEY" for one
  * whose outcome is not known, "failed KEY ERR_NAME" for one that was not applied; at the end "gap MS" with the longest time
- * between two acknowledgements. Exit 0 when every key was answered. */
+ * between two acknowledgements. Exit 0 when every key was answered.
+ *
+ * With KEYS, it overwrites that many keys in turn: write n, counted from 1, waits for PAUSE_MS and
+ * then stores n in the key PREFIX(n % KEYS). */
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -23,6 +26,7 @@ struct writer {
     struct cairn *cairn;
     const char *prefix;
     long next, count, answered;
+    int keys, pause_ms;
     double last_ok, gap;
 };
 
@@ -59,8 +63,15 @@ static void submit_next(struct slot *slot)
     if (writer->next == writer->count) {
         return;
     }
-    snprintf(slot->key, sizeof slot->key, "%s%08ld", writer->prefix, writer->next++);
-    snprintf(slot->value, sizeof slot->value, "value of %s", slot->key);
+    if (writer->keys > 0) {
+        long number = ++writer->next;
+        poll(NULL, 0, writer->pause_ms);
+        snprintf(slot->key, sizeof slot->key, "%s%ld", writer->prefix, number % writer->keys);
+        snprintf(slot->value, sizeof slot->value, "%ld", number);
+    } else {
+        snprintf(slot->key, sizeof slot->key, "%s%08ld", writer->prefix, writer->next++);
+        snprintf(slot->value, sizeof slot->value, "value of %s", slot->key);
+    }
     struct cairn_request request = {
         .verb = CAIRN_PUT,
         .key = slot->key,
@@ -78,13 +89,18 @@ static void submit_next(struct slot *slot)
 int main(int argc, char **argv)
 {
     if (argc < 5) {
-        fprintf(stderr, "usage: writer ENDPOINTS PREFIX COUNT CONCURRENCY [TIMEOUT_MS]\n");
+        fprintf(stderr,
+                "usage: writer ENDPOINTS PREFIX COUNT CONCURRENCY [TIMEOUT_MS [KEYS PAUSE_MS]]\n");
         return 2;
     }
     struct cairn_options options = {
         .endpoints = argv[1], .program = "writer", .timeout_ms = argc > 5 ? (uint32_t)atoi(argv[5]) : 10000
     };
     struct writer writer = { .prefix = argv[2], .count = atol(argv[3]), .last_ok = now_s() };
+    if (argc > 7) {
+        writer.keys = atoi(argv[6]);
+        writer.pause_ms = atoi(argv[7]);
+    }
     long concurrency = atol(argv[4]);
     char text[256];
     if (cairn_open(&options, &writer.cairn, text) != 0) {

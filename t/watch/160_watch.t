@@ -8,7 +8,6 @@ use strict;
 use warnings;
 use Test::More;
 use File::Temp qw(tempdir);
-use POSIX ();
 use Cairn::Json qw(decode_json);
 use Time::HiRes qw(sleep time);
 use Cairn::Cluster qw(wait_until bin free_ports);
@@ -101,15 +100,8 @@ ready($stopped);
 kill 'STOP', $stopped->{pid};
 my @many = map { watch('load/', '-o', 'jsonl') } 1 .. 20;
 ready($_) for @many;
-my $writer = fork // die;
-if ($writer == 0) {
-    for my $i (1 .. 400) {
-        my ($status, undef, $err) = try_cairn('put', 'load/' . $i % 5, $i);
-        print STDERR "put $i: exit $status $err" if $status;
-        sleep 0.01;
-    }
-    POSIX::_exit(0);
-}
+# 400 writes to 5 keys, one at a time. With pauses of 25 ms, they outlast the faults.
+open my $writer, '-|', bin('../t/writer'), $cluster->endpoints, 'load/', 400, 1, 10_000, 5, 25 or die "writer: $!";
 for my $node (1 .. 3) {
     sleep 0.5;
     $cluster->kill9($node);
@@ -120,7 +112,8 @@ for my $node (1 .. 3) {
 $cluster->pause(2);
 sleep 2;
 $cluster->resume(2);
-waitpid $writer, 0;
+diag $_ for grep { !/^(ok|gap) / } <$writer>;
+close $writer;
 try_cairn('put', "load/$_", 'end') for 0 .. 4;
 kill 'CONT', $stopped->{pid};
 my $wrong = 0;

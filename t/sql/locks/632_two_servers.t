@@ -107,7 +107,8 @@ subtest 'TPC-B while a new node takes partitions' => sub {
     my $finish = start_bench('-T', 4);
     $one->ask('BEGIN; SELECT FROM t WHERE id <= 50 FOR UPDATE');
     $cluster->join_node(4);
-    wait_until('a locked row to move', sub { grep { ($cluster->primary_of("t/$_") // 0) == 4 } 1 .. 50 });
+    my $asked = 0;
+    wait_until('a locked row to move', sub { $cluster->primary_of('t/' . (1 + $asked++ % 50)) == 4 }, 40);
     $cluster->wait_settled;
     is($two->ask('SELECT id FROM t WHERE id <= 50 FOR UPDATE SKIP LOCKED'), '', 'the locks have moved');
     is($one->ask('COMMIT'), '', 'and their idle holder commits');
