@@ -55,6 +55,9 @@ struct fake_env {
     uint64_t fault_at;
     uint64_t calls; /* changing file calls */
     uint64_t syncs, writes;
+    /* Set while the test has changed no cached byte by hand. A sync then copies only the dirty
+     * sectors, which is faster and has the same result. */
+    bool is_undamaged;
     size_t space_left; /* bytes that files may still grow by */
     bool skip_syncs;   /* a build without fdatasync: what must be caught */
     bool
@@ -255,12 +258,30 @@ static inline void fake_make_durable(struct env_file *file)
     }
     file->durable_size = file->size;
 }
+static inline void fake_make_dirty_durable(struct env_file *file)
+{
+    size_t sectors = file->capacity / FAKE_SECTOR;
+    for (size_t i = 0; i < sectors; i++) {
+        const uint8_t *next = memchr(file->dirty + i, 1, sectors - i);
+        if (!next) {
+            break;
+        }
+        i = (size_t)(next - file->dirty);
+        memcpy(file->durable + i * FAKE_SECTOR, file->cached + i * FAKE_SECTOR, FAKE_SECTOR);
+        file->dirty[i] = 0;
+    }
+    file->durable_size = file->size;
+}
 static inline int fake_sync(struct env_file *file, struct err *err)
 {
     int rc = fake_call(file->env, FAKE_FAIL_SYNC, err);
     file->env->syncs++;
     if (rc == 0 && !file->env->skip_syncs) {
-        fake_make_durable(file);
+        if (file->env->is_undamaged) {
+            fake_make_dirty_durable(file);
+        } else {
+            fake_make_durable(file);
+        }
     }
     return rc;
 }

@@ -280,6 +280,7 @@ static void damage_run(uint64_t seed, uint64_t *holes, uint64_t *suspects, uint6
     struct fake_env *fake = world->fake;
     char what[1024] = { 0 };
     struct err err;
+    fake->is_undamaged = true;
     world_start(world);
     add_groups(world);
     for (uint64_t i = 0, steps = 20 + fake_below(fake, 400); i < steps; i++) {
@@ -294,6 +295,7 @@ static void damage_run(uint64_t seed, uint64_t *holes, uint64_t *suspects, uint6
     }
     kill_process(world);
     fake_settle(fake);
+    fake->is_undamaged = false;
     damage_some(world, what);
     if (getenv("LOG_LINES")) {
         print_message("# damaged%s\n", what);
@@ -323,6 +325,7 @@ static void damage_run(uint64_t seed, uint64_t *holes, uint64_t *suspects, uint6
     uint64_t again = 0, ignored = 0;
     kill_process(world);
     fake_power_loss(fake, 2);
+    fake->is_undamaged = true; /* the cache equals the disk again */
     world_start(world);
     for (uint32_t group = 1; group <= GROUPS; group++) {
         if (find_start(world, group)) {
