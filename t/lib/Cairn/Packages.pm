@@ -11,6 +11,7 @@ use Cwd qw(abs_path);
 use Digest::SHA qw(sha1_hex);
 use Fcntl qw(LOCK_EX);
 use File::Find qw(find);
+use File::Temp;
 use Time::HiRes qw(stat);
 use Cairn::Cluster qw(run_command);
 
@@ -37,6 +38,11 @@ sub directory {
 
     my $stamp = "$dir/built-" . digest_of_inputs();
     return $dir if -e $stamp;
+
+    # This step only normalizes timestamps in archives, but runs file(1) on every page of the manual.
+    my $skipped = File::Temp->newdir;
+    symlink '/bin/true', "$skipped/dh_strip_nondeterminism" or die "$skipped: $!";
+    local $ENV{PATH} = "$skipped:$ENV{PATH}";
     my ($exit, $out, $err) = run_command(
         [   'env', (map { ('-u', $_) } qw(BUILD MAKEFLAGS MFLAGS MAKELEVEL)),
             'DEB_BUILD_OPTIONS=noautodbgsym', 'DPKG_DEB_COMPRESSOR_TYPE=none',
