@@ -10,7 +10,7 @@ use Test::More;
 use File::Path qw(remove_tree);
 use File::Temp qw(tempdir);
 use IO::Socket::INET;
-use JSON::PP;
+use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(run_command wait_until free_ports bin data_root);
 use Cairn::Short qw(slurp_or_empty);
 

@@ -8,10 +8,11 @@ use strict;
 use warnings;
 use lib 't/lib';
 use Cairn::Cluster qw(run_command);
+use Cairn::Json qw(decode_json);
 use Cairn::Postgres;
 use Cairn::Short qw(sql);
 use Digest::MD5 qw(md5_hex);
-use JSON::PP qw(decode_json);
+use JSON::PP ();
 use Test::More;
 
 my $cluster  = Cairn::Cluster->new(nodes => 1, standalone => 1, args => [qw(--partitions 16)]);
