@@ -10,6 +10,7 @@ use Test::More;
 use File::Copy qw(copy);
 use File::Temp qw(tempdir);
 use Cairn::Json qw(decode_json);
+use Cairn::Bytes qw(generate);
 use Cairn::Cluster qw(run_command bin wait_until);
 use Cairn::Seed;
 use Cairn::Short qw(try_cairn);
@@ -35,7 +36,7 @@ sub dump_of {
 #     a mode and an owner
 try_cairn('mput', { input => join '', map { "k/$_\tvalue $_\n" } 1 .. 3000 });
 try_cairn('mput', '--format', 'jsonl', { input => qq({"key_b64":"/wA=","value_b64":"AP8N"}\n{"key":"empty","value":""}\n) });
-try_cairn('put', 'large', { input => join('', map { chr($_ * 7 % 256) } 1 .. 150_000) });
+try_cairn('put', 'large', { input => generate { chr($_ * 7 % 256) } 150_000 });
 is((try_cairn('import', '-', { input => <<'END' }))[0], 0, 'files with modes are there');
 {"key":"files/","value":"","mode":"0750","uid":7,"gid":8,"directory":true}
 {"key":"files/run","value":"#!/bin/sh","mode":"4755","uid":1000,"gid":100,"mtime":"1969-07-20T20:17:40.5Z"}

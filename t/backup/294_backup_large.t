@@ -6,9 +6,9 @@
 use strict;
 use warnings;
 use Test::More;
-use Digest::SHA qw(sha256_hex);
 use File::Temp qw(tempdir);
 use Cairn::Json qw(decode_json);
+use Cairn::Bytes qw(generate);
 use Cairn::Cluster qw(bin run_command);
 
 my $folder  = tempdir(CLEANUP => 1);
@@ -16,7 +16,7 @@ my $backups = "$folder/backups";
 my @args    = (nodes => 3, args => [qw(--partitions 16)]);
 my $cluster = Cairn::Cluster->new(@args);
 
-sub make_value { my ($seed, $bytes) = @_; my $value = join '', map { pack 'NN', $seed, $_ } 1 .. $bytes / 8 + 1; return substr $value, 0, $bytes }
+sub make_value { my ($seed, $bytes) = @_; my $value = generate { pack 'NN', $seed, $_ } $bytes / 8 + 1; return substr $value, 0, $bytes }
 
 sub backup {
     my ($exit, $out, $err) = $cluster->cairn('backup', $backups, '-o', 'jsonl');
@@ -27,7 +27,7 @@ sub backup {
 sub holds {
     my ($of, $key, $value, $name) = @_;
     my ($exit, $out, $err) = $of->cairn('get', $key);
-    is("$exit " . sha256_hex($out), '0 ' . sha256_hex($value), $name) or diag length($out) . " bytes; $err";
+    ok($exit eq '0' && $out eq $value, $name) or diag "exit $exit, " . length($out) . " bytes; $err";
 }
 
 my %values = (a => make_value(1, 20_000_003), b => make_value(2, 9_000_000), small => 'small');

@@ -18,7 +18,7 @@ my $folder = tempdir(CLEANUP => 1);
 my $cluster = Cairn::Cluster->new(nodes => 1, standalone => 1, args => [qw(--partitions 16)]);
 my $other = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 32)]);
 my ($m, $n) = map { Cairn::Mount->new(source => $_->endpoints)->root } $cluster, $other;
-my ($megabyte, $large) = map { my $size = $_; join '', map { chr($_ * 31 % 256) } 1 .. $size } 1 << 20, 9 << 20;
+my ($megabyte, $large) = map { pack('C*', map { $_ * 31 % 256 } 1 .. 256) x ($_ / 256) } 1 << 20, 9 << 20;
 
 # Returns which names are links to the same file, with its link count: "a b:2 c:1". Symbolic links
 # are not followed.
@@ -77,7 +77,7 @@ sub over {
     if ($pid == 0) {
         open STDOUT, '>', "$folder/watch" or die;
         $ENV{LC_ALL} = 'C';
-        exec 'timeout', '100', 'sh', '-c', q~"$0" --endpoints "$1" watch --initial -o jsonl d/ | grep -a --line-buffered -o '^.\{1,60\}'~, bin('cairn'), $in->endpoints or die;
+        exec 'timeout', '100', 'sh', '-c', q~"$0" --endpoints "$1" watch --initial -o jsonl d/ | stdbuf -oL cut -b 1-60~, bin('cairn'), $in->endpoints or die;
     }
     my $seen = sub { open my $in, '<', "$folder/watch" or return ''; local $/; return <$in> // '' };
     wait_until('the watch has begun', sub { $seen->() =~ m{"d/sym2"} });

@@ -10,6 +10,7 @@ use Test::More;
 use Fcntl qw(:flock);
 use File::Temp qw(tempdir);
 use Cairn::Json qw(decode_json);
+use Cairn::Bytes qw(generate);
 use Cairn::Cluster qw(run_command bin wait_until);
 use Cairn::Follow qw(one_cycle state_under);
 use Cairn::Standby qw(must);
@@ -37,7 +38,7 @@ for ([qw(--every 1s)], [qw(--retain all:1h)], [qw(--follow --keep 1)], [qw(--fol
 ok(!-e $directory, 'before anything is written');
 
 # --- Merging. Step N appends to a large log, and then in one transaction replaces the key N-1 by N.
-my $start = join '', map { pack 'N', $_ } 1 .. 2.2 * 2**20;
+my $start = generate { pack 'N', $_ } 2.2 * 2**20;
 must($source, qw(put k/log), { input => $start });
 must($source, qw(put k/0 x));
 my $backup = Cairn::Follow->start($source, $directory, qw(--every 1s --retain), 'all:1s,2s:4s');

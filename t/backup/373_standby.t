@@ -9,7 +9,9 @@ use Test::More;
 use File::Basename qw(basename);
 use File::Copy qw(copy);
 use File::Temp qw(tempdir);
-use JSON::PP qw(decode_json encode_json);
+use JSON::PP qw(encode_json);
+use Cairn::Json qw(decode_json);
+use Cairn::Bytes qw(generate);
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Mount qw(read_bytes write_bytes);
 use Cairn::Standby qw(must state_of);
@@ -56,7 +58,7 @@ refuses($standby, [ 'restore', $arrived, qw(--follow --max-keys 0) ], 2, 'betwee
 refuses($standby, [ 'restore', $arrived, '--promote' ], 2, 'not a standby', 'the promotion of an ordinary cluster');
 
 # --- Every kind of record
-my $large = join '', map { sprintf '%063d,', $_ } 1 .. 150_000;
+my $large = generate { sprintf '%063d,', $_ } 150_000;
 rows({ key => 'plain', value => 'one' }, { key => 'gone', value => 'soon' },
     { key => 'owned', value => 'x', mode => '0640', uid => 7, gid => 8, xattrs => { 'user.a' => 'b' } },
     map { { key => $_, value => 'linked', link => 'a' x 16 } } qw(link/1 link/2 link/3));

@@ -9,6 +9,7 @@ use Test::More;
 use Fcntl qw(:DEFAULT :flock);
 use File::Temp qw(tempdir);
 use Cairn::Api;
+use Cairn::Bytes qw(generate);
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Mount qw(read_bytes write_bytes names error_of xattr);
 use Cairn::Postgres;
@@ -56,7 +57,7 @@ CREATE FOREIGN TABLE old.invoices (
 INSERT INTO old.invoices (total) VALUES (10), (20) RETURNING id;
 SELECT cairn_publish('old.invoices');
 END
-my $large = join '', map { sprintf '%063d,', $_ } 1 .. 150_000;
+my $large = generate { sprintf '%063d,', $_ } 150_000;
 mkdir $there->path($_) for qw(dir empty);
 write_bytes($there->path(@$_[0]), $_->[1]) for [ 'dir/a', 'one' ], [ 'large', $large ], [ 'old', 'name' ];
 link $there->path('dir/a'), $there->path('b');

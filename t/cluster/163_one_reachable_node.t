@@ -11,6 +11,7 @@ use File::Temp qw(tempdir);
 use IO::Socket::INET;
 use Cairn::Json qw(decode_json);
 use POSIX ();
+use Cairn::Bytes qw(generate);
 use Cairn::Cluster qw(run_command wait_until bin free_ports);
 use Cairn::Mount qw(read_bytes write_bytes names);
 use Cairn::Postgres;
@@ -107,7 +108,7 @@ subtest 'other commands' => sub {
     is(count_lines(cairn(qw(log a/ --limit 1000 -o jsonl))), 400, 'the log has all changes');
     is(count_lines(cairn(qw(diff a/ before -o jsonl))), 100, 'and diff all keys');
     is(cairn(qw(lock mutex -- echo held)), "held\n", 'a lock is taken');
-    my $large = join '', map { pack 'N', $_ } 1 .. 3 << 20;
+    my $large = generate { pack 'N', $_ } 3 << 20;
     cairn(qw(put large -), { input => $large });
     ok(cairn(qw(get large -o raw)) eq $large, 'a large value is read back');
     my ($exit, $health) = run_command([ @cairn, 'health' ]);

@@ -7,8 +7,8 @@
 use strict;
 use warnings;
 use Test::More;
-use Digest::MD5 qw(md5_hex);
 use File::Path qw(remove_tree);
+use Cairn::Bytes qw(file_digest);
 use Cairn::Cluster qw(run_command wait_until bin);
 
 sub slurp { my ($path) = @_; open my $f, '<:raw', $path or return; local $/; return scalar <$f>; }
@@ -25,17 +25,25 @@ sub patch {
     return $before;
 }
 
+sub read_at {
+    my ($path, $offset, $size) = @_;
+    open my $f, '<:raw', $path or die "$path: $!";
+    sysseek $f, $offset, 0;
+    sysread $f, my $bytes, $size or die "$path has no byte $offset";
+    return $bytes;
+}
+
 sub flip {
     my ($path, $offset) = @_;
-    my $byte = substr slurp($path), $offset, 1;
+    my $byte = read_at($path, $offset, 1);
     patch($path, $offset, chr(ord($byte) ^ 1));
 }
 
 # Every file's content, as a text to compare.
 sub state_of {
     my ($folder) = @_;
-    my ($exit, $out) = run_command(['sh', '-c', 'cd "$1" && find . -type f ! -name lock ! -name lock.mdb | sort | xargs -d "\n" md5sum', 'sh', $folder]);
-    return $out;
+    my ($exit, $out) = run_command(['sh', '-c', 'cd "$1" && find . -type f ! -name lock ! -name lock.mdb | sort', 'sh', $folder]);
+    return join '', map { file_digest("$folder/$_") . "  $_\n" } split /\n/, $out;
 }
 
 sub crc32c {
@@ -61,12 +69,21 @@ sub refuses {
     return $text;
 }
 
+# A log file without most of the zeros at its end.
+sub written_part {
+    my ($path) = @_;
+    my ($size, $step) = (-s $path, 1 << 18);
+    my $zeros = "\0" x $step;
+    $size -= $step while $size >= 2 * $step && read_at($path, $size - $step, $step) eq $zeros;
+    return read_at($path, 0, $size);
+}
+
 # The last place of a text in the node's log files, `skip` bytes into it: (path, offset). Behind the header, each sector of 512 bytes has
 # a tag of 8 at both ends, so a text may lie in two.
 sub find_in_log {
     my ($folder, $text, $skip) = @_;
     for my $path (reverse sort glob "$folder/log/*.log") {
-        my $content = join '', map { substr $_, 8, 496 } unpack 'x512 (a512)*', slurp($path);
+        my $content = join '', map { substr $_, 8, 496 } unpack 'x512 (a512)*', written_part($path);
         my $at = rindex $content, $text;
         next if $at < 0;
         $at += $skip // 0;
@@ -110,7 +127,7 @@ for my $case (['zeroes behind its first sectors', 1536, "\0" x 65536], ['zeroes 
     $cluster->kill9(1);
     ($path, $at) = find_in_log($folder, "tail of $name");
     my $sector = $at - $at % 512;
-    $bytes //= substr slurp((sort glob "$folder/log/*.log")[0]), $sector + $from, 2048;    # as in a file that is used again
+    $bytes //= read_at((sort glob "$folder/log/*.log")[0], $sector + $from, 2048);    # as in a file that is used again
     patch($path, $sector + $from, $bytes);
     $cluster->start(1);
     $cluster->wait_ready;
@@ -230,7 +247,7 @@ $healing->cairn('put', "late$_", "late value $_") for 1 .. 50;
 my $with_late = $all->();
 $healing->kill9(3);
 my ($late_path) = find_in_log($healing->folder(3), 'late value');
-my $bytes = slurp($late_path);
+my $bytes = written_part($late_path);
 my $number = hex(($late_path =~ m{([0-9a-f]+)\.log$})[0]);
 my $last = 0;
 for (my $i = 512; $i + 512 <= length $bytes; $i += 512) {

@@ -8,6 +8,7 @@
 use strict;
 use warnings;
 use Test::More;
+use Cairn::Bytes qw(generate);
 use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Past;
 
@@ -78,7 +79,7 @@ is(contents('k/e/'), 'k/e/fenced=1 k/e/long=1', 'an expired key stays gone, and 
 like(cairn(qw(ttl k/e/long)), qr/^3\d\d\d\./, 'an expiry is restored');
 is((attempt(qw(put k/e/fenced 3 --fence 5)))[0], 4, 'a fence is not lowered');
 
-my $large = join '', map { sprintf '%15d,', $_ } 1 .. 560_000;
+my $large = generate { sprintf '%15d,', $_ } 560_000;
 cairn(qw(put s/large), { input => $large });
 cairn(qw(put s/a 1));
 cairn(qw(snapshot create before s/));

@@ -8,12 +8,13 @@ use warnings;
 use Test::More;
 use File::Temp qw(tempdir);
 use Cairn::Json qw(decode_json);
+use Cairn::Bytes qw(generate);
 use Cairn::Cluster qw(bin run_command);
 use Cairn::Past;
 
 my $cluster = start_cluster();
 my $backups = tempdir(CLEANUP => 1) . '/backups';
-my $large = join '', map { sprintf '%15d,', $_ } 1 .. 560_000;
+my $large = generate { sprintf '%15d,', $_ } 560_000;
 cairn(qw(put large), { input => $large });
 cairn('put', "k/$_", 1) for qw(a b);
 my $created = json(qw(snapshot create nightly))->{created_at};

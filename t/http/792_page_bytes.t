@@ -12,6 +12,7 @@ use HTTP::Tiny;
 use JSON::PP;
 use Test::More;
 use Cairn::Browser;
+use Cairn::Bytes qw(generate);
 use Cairn::Cluster qw(free_ports);
 use Cairn::HistoryAdmin qw(must);
 use Cairn::Mount;
@@ -138,7 +139,7 @@ $browser->wait_text('dialog .error', 'has changed');
 $browser->press('Escape');
 $browser->wait_text('#preview-text', 'theirs');
 
-my $large  = pack 'N*', map { rand 2**32 } 1 .. 2_300_000;
+my $large  = generate { pack 'N', rand 2**32 } 2_300_000;
 my $before = attributes('huge');
 $browser->choose_files('Replace', file('large', $large));
 $browser->activate('Upload and replace');

@@ -9,6 +9,7 @@ use warnings;
 use Test::More;
 use Cwd qw(abs_path);
 use File::Temp qw(tempdir);
+use Cairn::Bytes qw(generate);
 use Cairn::Cluster qw(free_ports run_command wait_until);
 use Cairn::HistoryAdmin qw(json_of);
 use Cairn::Mount qw(can_mount read_bytes write_bytes names);
@@ -34,7 +35,7 @@ sub check_interfaces {
     my $endpoints = $cluster->endpoints;
     my $mount = Cairn::Mount->new(source => $endpoints, options => 'timeout=60s');
     my $watch = Cairn::Standby->start($cluster, qw(watch --initial new/));
-    my $large = join '', map { sprintf '%063d,', $_ } 1 .. 140_000;
+    my $large = generate { sprintf '%063d,', $_ } 140_000;
     mkdir $mount->path('old') or die "mkdir: $!";
     write_bytes($mount->path('old/large'), $large);
     write_bytes($mount->path('old/file'),  'by the mount');

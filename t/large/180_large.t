@@ -9,6 +9,7 @@ use warnings;
 use Digest::SHA qw(sha256_hex);
 use File::Temp qw(tempdir);
 use Test::More;
+use Cairn::Bytes qw(generate);
 use Cairn::Cluster qw(wait_until run_command bin);
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => ['--partitions', '16', '--keep-replaced', '1s', '--value-bytes', '100MB', '--flush-bytes', '16MiB',
@@ -17,7 +18,7 @@ my $folder = tempdir(CLEANUP => 1);
 
 sub make_file {
     my ($name, $bytes, $seed) = @_;
-    my $block = join '', map { pack 'L', ($seed * 2654435761 + $_ * 40503) & 0xffffffff } 1 .. 250_000;
+    my $block = generate { pack 'L', ($seed * 2654435761 + $_ * 40503) & 0xffffffff } 250_000;
     open my $file, '>:raw', "$folder/$name" or die $!;
     for (my $left = $bytes, my $number = 0; $left > 0; $left -= length $block, $number++) {
         print $file substr pack('L', $number) . substr($block, 4), 0, $left;

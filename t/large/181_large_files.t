@@ -6,10 +6,10 @@
 # Tier: gate
 use strict;
 use warnings;
-use Digest::SHA;
 use Fcntl qw(:DEFAULT SEEK_SET);
 use File::Temp qw(tempdir);
 use Test::More;
+use Cairn::Bytes qw(file_digest);
 use Cairn::Cluster;
 use Cairn::Mount qw(write_bytes);
 
@@ -19,8 +19,6 @@ my $other = Cairn::Mount->new(source => $cluster->endpoints);
 my $folder = tempdir(CLEANUP => 1);
 my $own = "$folder/own";
 my $file = $mount->path('file');
-
-sub sum { return Digest::SHA->new(256)->addfile($_[0], 'b')->hexdigest }
 
 # Applies the same operation to the local file and to the file on the mount.
 sub both {
@@ -39,14 +37,14 @@ print $out pack('N', $_) . chr($_ & 255) x 99_996 for 1 .. 400;
 close $out or die $!;
 is(system('cp', $own, $file), 0, 'a file of 40 MB is copied');
 is(-s $file, -s $own, 'and has its size');
-is(sum($file), sum($own), 'and its bytes');
-is(sum($other->path('file')), sum($own), 'on another host, too');
+is(file_digest($file), file_digest($own), 'and its bytes');
+is(file_digest($other->path('file')), file_digest($own), 'on another host, too');
 is(both(sub { sysseek $_[0], 12_345_678, SEEK_SET and syswrite $_[0], 'in the middle' }, $file), 'ok', 'changed in the middle');
 is(both(sub { sysseek $_[0], -s $_[0], SEEK_SET and syswrite $_[0], 'x' x 100_000 }, $file), 'ok', 'written behind the end');
-is(sum($other->path('file')), sum($own), 'as on a disk');
+is(file_digest($other->path('file')), file_digest($own), 'as on a disk');
 is(both(sub { truncate $_[0], 30_000_001 }, $file), 'ok', 'cut off');
 is(both(sub { truncate $_[0], 50_000_000 }, $file), 'ok', 'and lengthened');
-is(sum($file), sum($own), 'as on a disk');
+is(file_digest($file), file_digest($own), 'as on a disk');
 
 # Two hosts append at the same time, and neither has seen the other's line when it writes.
 open my $one, '>>', $file or die $!;
@@ -61,7 +59,7 @@ mkdir $mount->path('folder') or die $!;
 ok(rename($file, $mount->path('folder', 'renamed')), 'renamed') or diag $!;
 ok(rename($mount->path('folder'), $mount->path('moved')), 'with its folder') or diag $!;
 truncate $mount->path('moved', 'renamed'), 50_000_000;
-is(sum($mount->path('moved', 'renamed')), sum($own), 'the bytes went along');
+is(file_digest($mount->path('moved', 'renamed')), file_digest($own), 'the bytes went along');
 my (undef, $status) = do { local $/; open my $in, '<', '/proc/' . $mount->pid . '/status' or die $!; (1, scalar <$in>) };
 my ($anonymous) = $status =~ /RssAnon:\s*(\d+)/;
 cmp_ok($anonymous, '<', 80_000, 'the mount has less than 80 MB in memory');

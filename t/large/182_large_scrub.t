@@ -8,6 +8,7 @@ use warnings;
 use Digest::SHA qw(sha256_hex);
 use Cairn::Json qw(decode_json);
 use Test::More;
+use Cairn::Bytes qw(generate);
 use Cairn::Cluster qw(run_command wait_until);
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16 --flush-idle-ms 50 --scrub-interval-ms 1000 --keep-replaced 1s)]);
@@ -33,7 +34,7 @@ sub places {
 }
 
 my $mark = 'these bytes of a large value are going to rot';
-my $value = join '', map { pack 'N', $_ * 2654435761 % 2**32 } 1 .. 3 << 20;
+my $value = generate { pack 'N', $_ * 2654435761 % 2**32 } 3 << 20;
 substr $value, 7 << 20, length $mark, $mark;
 my $path = $cluster->folder . '/value';
 open my $file, '>:raw', $path or die "$path: $!";

@@ -4,11 +4,11 @@ package Cairn::Upgrade;
 use strict;
 use warnings;
 use Cwd qw(abs_path);
-use Digest::SHA;
 use Exporter 'import';
 use File::Find;
 use Cairn::Json qw(decode_json);
 use Test::More;
+use Cairn::Bytes qw(file_digest);
 use Cairn::Cluster qw(wait_until);
 use Cairn::HistoryAdmin qw(json_of);
 
@@ -39,7 +39,7 @@ sub checksums {
     my ($directory) = @_;
     my %sums;
     my $add = sub {
-        $sums{$_} = Digest::SHA->new(1)->addfile($_)->hexdigest if -f && !m{/lock\.mdb$};
+        $sums{$_} = file_digest($_) if -f && !m{/lock\.mdb$};
     };
     find({ no_chdir => 1, wanted => $add }, $directory);
     return \%sums;

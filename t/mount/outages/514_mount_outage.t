@@ -9,6 +9,7 @@ use Test::More;
 use File::Temp qw(tempdir);
 use IO::Handle;
 use Time::HiRes ();
+use Cairn::Bytes qw(generate);
 use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Mount qw(read_bytes write_bytes names error_of);
 use Cairn::Short qw(cairn);
@@ -46,7 +47,7 @@ sub open_file {
     return $file;
 }
 
-my $large = join '', map { sprintf '%15d,', $_ } 1 .. 600_000;
+my $large = generate { sprintf '%15d,', $_ } 600_000;
 # df shows zeroes if no node has answered within a second.
 my $before = wait_until('figures from df', sub { my $space = space(); $space->{size} && $space });
 cmp_ok($before->{size}, '<=', 1 << 30, 'df shows at most what one node may store');

@@ -8,6 +8,7 @@
 use strict;
 use warnings;
 use lib 't/lib';
+use Cairn::Bytes qw(generate);
 use Cairn::Cluster qw(wait_until);
 use Cairn::Postgres;
 use Cairn::Seed;
@@ -40,7 +41,7 @@ subtest 'the same keys as the other doors' => sub {
     is(value('SELECT name FROM users WHERE id = 43'), 'Bob', 'and back');
     value("UPDATE users SET name = 'Bo' WHERE id = 43");
     is((cairn('get', 'users/43'))[1], qq({"name":"Bo","extra":[1]}), 'the rest of the object stays as it is');
-    my $random = join '', map { chr int rand 256 } 1 .. 1 << 20;
+    my $random = generate { chr int rand 256 } 1 << 20;
     my ($code) = cairn('put', 'blob', '-', { input => $random });
     is($code, 0, '1 MiB of random bytes is put');
     is(value("SELECT md5(value) FROM kvb WHERE key = 'blob'"), do { require Digest::MD5; Digest::MD5::md5_hex($random) }, 'and read equal');
