@@ -1,7 +1,7 @@
 # The programs of the releases, built from the git history, for the tests of upgrades and of old
 # clients (t/released/README.md). Without the history (a shallow clone, a tarball) they are skipped.
 # They are neither optimized nor given debug data, which would triple the time to build them.
-RELEASED_COMMITS := 98c23db c341629 030688dd 17da73e4
+RELEASED_COMMITS := 98c23db c341629 030688dd 17da73e4 97382951
 
 # Their Makefiles would lose their own flags to a CFLAGS on the command line, so it is in the environment.
 # They also have -Werror, hence -w for compilers that are newer than they are.

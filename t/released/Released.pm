@@ -177,12 +177,19 @@ sub tree {
     return $text;
 }
 
+# Returns a member of a JSON object as text. A long one is replaced by its hash.
+sub column {
+    my ($member) = @_;
+    my $text = ref $member eq 'ARRAY' ? "[@$member]" : $member // '-';
+    return length $text > 1000 ? substr(sha256_hex($text), 0, 16) : $text =~ s/\n\z//r;
+}
+
 # Returns these members of each object that a command prints, one line per object.
 sub columns {
     my ($cluster, $command, @names) = @_;
     my ($exit, $out, $err) = $cluster->cairn(qw(--timeout 60s -o json), @$command);
     return "@$command: exit $exit: $err" if $exit ne '0';
-    return join '', map { join(' ', $command->[0], map { (ref eq 'ARRAY' ? "[@$_]" : $_ // '-') =~ s/\n\z//r } @$_{@names}) . "\n" } @{ JSON::PP->new->utf8->decode($out) };
+    return join '', map { join(' ', $command->[0], map { column($_) } @$_{@names}) . "\n" } @{ JSON::PP->new->utf8->decode($out) };
 }
 
 # Returns the history rules, the named snapshots, the logs of changes, the keys below past/ in each
