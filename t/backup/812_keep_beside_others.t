@@ -39,14 +39,14 @@ is($backup->stop, 0, 'it succeeds once the reader has gone');
 is(layers(), '000001-000003', 'and leaves one layer, under a new name');
 
 $before = files();
-for my $release (qw(c341629 030688dd 17da73e4)) {
+for my $release (qw(c341629 030688dd 17da73e4 97382951)) {
   SKIP: {
         my $program = bin("../released/$release/build/bin/cairn");
         skip "release $release is not built", 2 if !-x $program;
         my $run = sub { join ' ', run_command([ $program, '--endpoints', $cluster->endpoints, @_ ]) };
-        if ($release eq '17da73e4') {
-            like($run->('restore', $directory, qw(k --into restored)), qr/\A0 1\n/, '0.3.0 restores it');
-            is(must($cluster, qw(get -o raw restored)), 'new', 'with the newest data');
+        if ($release ne 'c341629' && $release ne '030688dd') {
+            like($run->('restore', $directory, qw(k --into), $release), qr/\A0 1\n/, "$release restores it");
+            is(must($cluster, qw(get -o raw), $release), 'new', 'with the newest data');
         } else {
             like($run->(@$_, $directory), qr/\A1 .*written by a newer version/s, "$_->[0] of $release refuses it")
                 for [qw(restore --merge)], ['backup'];

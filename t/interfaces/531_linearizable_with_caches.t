@@ -1,6 +1,6 @@
 #!/usr/bin/perl
 # Shows that caching mounts stay linearizable beside other writers. Three current mounts, two of the
-# release c341629 (one with -o ac), one each of 030688dd and 17da73e4, SQL and the command line
+# release c341629 (one with -o ac), one of each later release, SQL and the command line
 # share some keys. Unlike in t/interfaces/530_linearizable.t, they write so rarely that the mounts
 # keep their leases, and most reads come from a cache.
 #
@@ -31,7 +31,7 @@ my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
 my @current = map { Cairn::Mount->new(source => $cluster->endpoints, options => 'ac', flags => ['-d']) } 1 .. 3;
 my @old = map { Cairn::Mount->new(source => $cluster->endpoints, options => $_, program => $released) } '', 'ac';
 push @old, Cairn::Mount->new(source => $cluster->endpoints, options => 'ac', program => $released =~ s/c341629/$_/r)
-    for qw(030688dd 17da73e4);
+    for qw(030688dd 17da73e4 97382951);
 
 # A directory with many recalls loses its lease, so each key has its own.
 my @keys = map { "d$_/key" } 1 .. 6;

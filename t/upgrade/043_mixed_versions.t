@@ -25,7 +25,8 @@ my $coming   = $known + 1;
 my @releases = ([ '98c23db', '0.1.0', 1, qr/store of format 4, this build knows 2/ ],
                 [ 'c341629', '0.1.0', 12, qr/the cluster uses feature level $known, and this version of Cairn knows up to 12/ ],
                 [ '030688dd', '0.2.0', 13, qr/the cluster uses feature level $known, but this version of Cairn supports only up to 13/ ],
-                [ '17da73e4', '0.3.0', 14, qr/the cluster uses feature level $known, but this version of Cairn supports only up to 14/ ]);
+                [ '17da73e4', '0.3.0', 14, qr/the cluster uses feature level $known, but this version of Cairn supports only up to 14/ ],
+                [ '97382951', '0.4.0', 15, qr/the cluster uses feature level $known, but this version of Cairn supports only up to 15/ ]);
 
 my ($version) = (run_command([ bin('cairnd'), '--version' ]))[1] =~ /^cairnd (\S+)/;
 

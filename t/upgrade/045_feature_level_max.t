@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows what --feature-level-max does: one node with it holds the cluster's level, whether it
 # founded the cluster, joined it or was recovered. The level rises when the last cap is removed.
-# After that, a capped node and release 0.3.0 refuse to run. 046_going_back.t checks the data.
+# After that, a capped node and a released one refuse to run. 046_going_back.t checks the data.
 #
 # Tier: gate
 use strict;
@@ -13,15 +13,29 @@ use Cairn::HistoryAdmin qw(json_of must);
 use Cairn::Mount qw(write_bytes);
 use Cairn::Upgrade qw(level_of released_build start_refused wait_level);
 
-my $released = released_build('17da73e4') . '/bin/cairnd';
-my $known    = known_level();
-my @small    = qw(--partitions 16 --reserve-bytes 1MiB);
-my @cap      = qw(--feature-level-max 14);
-my $too_low  = qr/uses feature level $known, but --feature-level-max is 14: .* remove the option/;
-my $too_old  = qr/uses feature level $known, but this version of Cairn supports only up to 14/;
-my $scratch  = tempdir(CLEANUP => 1);
-my $config   = "$scratch/cairnd.conf";
-write_bytes($config, "feature-level-max = 14\n");
+# The nodes of 0.3.0 and 0.4.0, by their feature levels.
+my %released = (14 => '17da73e4', 15 => '97382951');
+$_ = released_build($_) . '/bin/cairnd' for values %released;
+my $known   = known_level();
+my @small   = qw(--partitions 16 --reserve-bytes 1MiB);
+my $scratch = tempdir(CLEANUP => 1);
+
+# Returns the path of a configuration file with this cap.
+sub config {
+    my ($level) = @_;
+    write_bytes("$scratch/$level.conf", "feature-level-max = $level\n");
+    return "$scratch/$level.conf";
+}
+
+sub too_low {
+    my ($level) = @_;
+    return qr/uses feature level $known, but --feature-level-max is $level: .* remove the option/;
+}
+
+sub too_old {
+    my ($level) = @_;
+    return qr/uses feature level $known, but this version of Cairn supports only up to $level/;
+}
 
 sub restart {
     my ($cluster, $n, $program, @options) = @_;
@@ -59,55 +73,60 @@ subtest 'values' => sub {
     like(($check->("--feature-level-max=$_"))[1], qr/^feature-level-max = $_ /m, "$_ is accepted")
         for 12, $known;
     unlike(($check->())[1], qr/feature-level-max/, 'there is no cap by default');
-    for my $words (\@cap, [ '--config', $config ]) {
-        my ($exit, undef, $err) = run_command([ $released, @options, @$words ]);
+    for my $words ([qw(--feature-level-max 14)], [ '--config', config(14) ]) {
+        my ($exit, undef, $err) = run_command([ $released{14}, @options, @$words ]);
         like("$exit $err", qr/^2 .*feature-level-max/, "0.3.0 refuses the option in $words->[0]");
     }
 };
 
-subtest 'a standalone node' => sub {
+sub check_standalone {
+    my ($released, $level, @cap) = @_;
     my $node = Cairn::Cluster->new(standalone => 1, args => \@small, start => 0);
-    restart($node, 1, undef, '--config', $config);
-    is(level_of($node), 14, 'it is founded at the level of its configuration file');
-    like($node->log_text(1), qr/event=feature_level_capped level=14 max=14 supported=$known/,
+    restart($node, 1, undef, '--config', config($level));
+    is(level_of($node), $level, 'it is founded at the level of its configuration file');
+    like($node->log_text(1),
+        qr/event=feature_level_capped level=$level max=$level supported=$known/,
         'which it logs');
     must($node, qw(put key value));
     restart($node, 1, $released);
-    is(must($node, qw(get key)), 'value', '0.3.0 reads its data');
+    is(must($node, qw(get key)), 'value', 'the release reads its data');
 
     $node->stop(1);
     $node->program(1, undef);
-    start_refused($node, 1, qr/level 14, but --feature-level-max is 13/,
-        qw(--feature-level-max 13));
+    my $lower = $level - 1;
+    start_refused($node, 1, qr/level $level, but --feature-level-max is $lower/,
+        '--feature-level-max', $lower);
     restart($node, 1, undef, '--feature-level-max', $known);
     wait_level($node, $known);
     is(remark($node), '', 'a cap at the level of the build holds nothing');
     $node->stop(1);
-    start_refused($node, 1, $too_low, @cap);
+    start_refused($node, 1, too_low($level), @cap);
     $node->program(1, $released);
-    start_refused($node, 1, $too_old);
+    start_refused($node, 1, too_old($level));
     restart($node, 1, undef);
     is(must($node, qw(get key)), 'value', 'without the option it starts again');
     $node->destroy;
-};
+}
 
-subtest 'a cluster' => sub {
+sub check_cluster {
+    my ($released, $level, @cap) = @_;
     my $cluster = Cairn::Cluster->new(args => \@small, start => 0);
     $cluster->start($_, $_ == 3 ? @cap : ()) for $cluster->nodes;    # n1 is the founder
     $cluster->wait_back;
-    is(level_of($cluster), 14, 'it is founded at the level of its only capped node');
+    is(level_of($cluster), $level, 'it is founded at the level of its only capped node');
     $cluster->join_node(4, @cap);
     $cluster->wait_back;
     wait_until('n4 to be listed', sub { +{ members($cluster) }->{n4} });
     is(remark($cluster),
-        'the feature level is 14, and --feature-level-max limits it: to 14 on n3, to 14 on n4',
+        "the feature level is $level, and --feature-level-max limits it: "
+            . "to $level on n3, to $level on n4",
         'a capped node joins, and the status names both');
 
     # The topology that has the new weight would also have had the new level.
     restart($cluster, 3, undef, qw(--weight 2));
     wait_until('the new weight', sub { +{ members($cluster) }->{n3}{weight} == 2 });
-    is(level_of($cluster), 14, 'the last cap still holds the level');
-    like(remark($cluster), qr/limits it: to 14 on n4$/, 'as the status says');
+    is(level_of($cluster), $level, 'the last cap still holds the level');
+    like(remark($cluster), qr/limits it: to $level on n4$/, 'as the status says');
 
     is($cluster->stop(4), 0, 'n4 stops');
     system('cp', '-a', $cluster->folder(4), $cluster->folder . '/copy') == 0 or die 'cp failed';
@@ -115,12 +134,14 @@ subtest 'a cluster' => sub {
     wait_level($cluster, $known);
     is(remark($cluster), '', 'without a cap the level rises, and the remark is gone');
 
-    my $refusal = qr/n5 supports feature level 14, but the cluster uses $known/;    # by a member
-    for my $case ([ undef, $too_low, @cap ], [ $released, $refusal ]) {
+    # A member refuses a node of 0.3.0. Later releases compare the levels themselves.
+    my $refusal =
+        $level == 14 ? qr/n5 supports feature level 14, but the cluster uses $known/ : too_old($level);
+    for my $case ([ undef, too_low($level), @cap ], [ $released, $refusal ]) {
         my ($program, $reason, @options) = @$case;
         $cluster->program(5, $program);
         $cluster->join_node(5, @options);
-        is($cluster->reap(5, 60), 1, 'a node of level 14 cannot join');
+        is($cluster->reap(5, 60), 1, "a node of level $level cannot join");
         like($cluster->log_text(5), $reason, 'and says why');
     }
     is(join(' ', sort keys %{ { members($cluster) } }), 'n1 n2 n3 n4', 'it is no member');
@@ -130,11 +151,12 @@ subtest 'a cluster' => sub {
     rename $cluster->folder . '/copy', $cluster->folder(4) or die "rename: $!";
     $cluster->join_node(4, @cap);
     is($cluster->reap(4, 60), 1, 'a capped node stops when its peers report a higher level');
-    like($cluster->log_text(4), $too_low, 'and says why');
+    like($cluster->log_text(4), too_low($level), 'and says why');
     $cluster->destroy;
-};
+}
 
-subtest 'cairnd recover' => sub {
+sub check_recover {
+    my ($released, $level, @cap) = @_;
     my $cluster = Cairn::Cluster->new(args => \@small, start => 0);
     $cluster->start($_, @cap) for $cluster->nodes;
     $cluster->wait_back;
@@ -145,13 +167,20 @@ subtest 'cairnd recover' => sub {
         run_command([ bin('cairnd'), 'recover', $cluster->folder(1), '--accept-loss' ]);
     is($exit, 0, 'it needs no option') or diag $err;
     restart($cluster, 1, undef, @cap);
-    is(level_of($cluster), 14, 'and keeps the level');
+    is(level_of($cluster), $level, 'and keeps the level');
     restart($cluster, 1, $released);
-    is(must($cluster, qw(get key)), 'value', 'so that 0.3.0 reads the recovered data');
+    is(must($cluster, qw(get key)), 'value', 'so that the release reads the recovered data');
     restart($cluster, 1, undef);
     wait_level($cluster, $known);
     is(must($cluster, qw(get key)), 'value', 'without the cap, the recovered level rises');
     $cluster->destroy;
-};
+}
+
+for my $level (sort keys %released) {
+    my @arguments = ($released{$level}, $level, '--feature-level-max', $level);
+    subtest "a standalone node at level $level" => \&check_standalone, @arguments;
+    subtest "a cluster at level $level"         => \&check_cluster,    @arguments;
+    subtest "cairnd recover at level $level"    => \&check_recover,    @arguments;
+}
 
 done_testing;

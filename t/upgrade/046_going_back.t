@@ -1,11 +1,11 @@
 #!/usr/bin/perl
-# Shows that this release can be tried on all nodes and taken back. Three nodes go from 0.3.0 to
-# this build with --feature-level-max, back to 0.3.0, forward again, and then lose the option. They
+# Shows that this release can be tried on all nodes and taken back. Three nodes go from an earlier
+# release to this build with --feature-level-max, back, and forward again without the option. They
 # are restarted one by one under load, and every acknowledged write must be there at the end.
 #
 # In each phase, that phase's own nodes and clients check all that earlier phases wrote, and then
 # write every stored format themselves. A new format needs an entry in @formats. If it belongs to a
-# higher level, its `write` must still succeed or be refused cleanly at level 14.
+# higher level, its `write` must still succeed or be refused cleanly at levels 14 and 15.
 #
 # Tier: gate
 use strict;
@@ -25,25 +25,26 @@ use Cairn::Postgres;
 use Cairn::Upgrade qw(counters_of level_of released_build start_refused wait_level);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
-my $current  = abs_path($ENV{BUILD} // 'build');
-my $released = released_build('17da73e4');
-my $known    = known_level();
-my @cap      = qw(--feature-level-max 14);
-my @small    = qw(--partitions 16 --reserve-bytes 1MiB);
+my $current = abs_path($ENV{BUILD} // 'build');
+my $known   = known_level();
+my @small   = qw(--partitions 16 --reserve-bytes 1MiB);
 
-# A phase's name is also the prefix of its keys.
-my @phases = (
-    { name => 'before',  build => $released, level => 14 },
-    { name => 'trial',   build => $current,  level => 14, options => \@cap },
-    { name => 'back',    build => $released, level => 14 },
-    { name => 'again',   build => $current,  level => 14, options => \@cap },
-    { name => 'forward', build => $current,  level => $known },
+# A phase's name is also the prefix of its keys. phase_of says what each one runs.
+my @releases = (
+    {   name   => '0.3.0',
+        build  => released_build('17da73e4'),
+        level  => 14,
+        phases => [qw(before trial back again forward)],
+    },
+    {   name   => '0.4.0',
+        build  => released_build('97382951'),
+        level  => 15,
+        phases => [qw(before trial back forward)],
+    },
 );
 
-# With small flushes, a node that changes its build has data both in its store and in its log.
-my $cluster = Cairn::Cluster->new(args => [ @small, qw(--flush-bytes 1MiB) ], start => 0);
-my $scratch = $cluster->folder;
-my ($mount, $postgres);    # the clients of the present phase
+my ($cluster, $scratch);           # of the present release
+my ($level, $mount, $postgres);    # of the present phase
 
 # More than the 8 MiB that a record holds inline.
 sub large_value { return join '', map { "$_[0] $_ " . '.' x 1000 . "\n" } 1 .. 8600 }
@@ -98,7 +99,7 @@ my @formats = (
             my @paths = map { ("$_/log/*.chunk", "$_/store/chunks/*/*") }
                 map { $cluster->folder($_) } $cluster->nodes;
             my @files = glob "@paths";
-            is(@files > 0, $_[0] eq 'forward', 'there are chunk files only at level 15');
+            is(@files > 0, $level >= 15, 'there are chunk files only from level 15');
         },
         check => sub { is(counters_of($cluster, 1)->{chunk_files_refused} // 0, 0, 'none refused') },
     },
@@ -290,7 +291,7 @@ ALTER TABLE ${p}_kinds ALTER name TYPE varchar(9);
 INSERT INTO ${p}_kinds VALUES (2, 'b', 'longer');
 SQL
             like($postgres->value("CREATE UNIQUE INDEX ${p}_char ON ${p}_kinds (code)"),
-                $p eq 'forward' ? qr/^$/ : qr/0A000/, 'an index on char(n) needs level 15');
+                $level >= 15 ? qr/^$/ : qr/0A000/, 'an index on char(n) needs level 15');
         },
         check => sub {
             my ($p) = @_;
@@ -396,6 +397,21 @@ sub check_load {
 
 # --- The phases
 
+sub phase_of {
+    my ($release, $name) = @_;
+    my %released = %$release{qw(build level)};
+    my %capped =
+        (%released, build => $current, options => [ '--feature-level-max', $release->{level} ]);
+    my %phases = (
+        before  => \%released,
+        trial   => \%capped,
+        back    => \%released,
+        again   => \%capped,
+        forward => { build => $current, level => $known },
+    );
+    return { name => $name, %{ $phases{$name} } };
+}
+
 sub start_node {
     my ($n, $phase) = @_;
     $cluster->program($n, "$phase->{build}/bin/cairnd");
@@ -424,42 +440,61 @@ sub check_nothing_repaired {
     }
 }
 
-start_node($_, $phases[0]) for $cluster->nodes;
-$cluster->wait_back;
-must($cluster, qw(user add root --admin --save), "$scratch/root.token");
-local $ENV{CAIRN_TOKEN_FILE} = "$scratch/root.token";
-for my $n ($cluster->nodes) {
-    wait_until("n$n to know root",
-        sub { !fails($cluster, '--endpoints', $cluster->address($n), 'ls') });
+sub run_phases {
+    my (@phases) = @_;
+    my (@written, %servers);
+    for my $phase (@phases) {
+        note "phase '$phase->{name}'";
+        restart_nodes($phase) if @written;
+        $level = $phase->{level};
+        wait_level($cluster, $known) if $level == $known;
+
+        # This selects the command line, the mount and the extension.
+        local $ENV{BUILD} = $phase->{build};
+        $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=60s');
+        $servers{ $phase->{build} } //=
+            Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '60s'");
+        $postgres = $servers{ $phase->{build} }->select;
+
+        check_formats(@written) if @written;
+        $_->{write}->($phase->{name}) for @formats;
+        push @written, $phase->{name};
+        check_formats($phase->{name}) if $phase == $phases[-1];
+
+        is(level_of($cluster), $level, "'$phase->{name}' ends at level $level");
+        check_nothing_repaired();
+        is($mount->unmount, 0, 'umount');
+    }
+    $_->destroy for values %servers;
 }
-start_load();
 
-my (@written, %servers);
-for my $phase (@phases) {
-    note "phase '$phase->{name}'";
-    restart_nodes($phase) if @written;
-    wait_level($cluster, $known) if $phase->{level} == $known;
+sub try_from {
+    my ($release) = @_;
+    my @phases = map { phase_of($release, $_) } @{ $release->{phases} };
 
-    local $ENV{BUILD} = $phase->{build};    # selects the command line, the mount and the extension
-    $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=60s');
-    $servers{ $phase->{build} } //=
-        Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '60s'");
-    $postgres = $servers{ $phase->{build} }->select;
+    # With small flushes, a node that changes its build has data both in its store and in its log.
+    $cluster = Cairn::Cluster->new(args => [ @small, qw(--flush-bytes 1MiB) ], start => 0);
+    $scratch = $cluster->folder;
+    start_node($_, $phases[0]) for $cluster->nodes;
+    $cluster->wait_back;
+    must($cluster, qw(user add root --admin --save), "$scratch/root.token");
+    local $ENV{CAIRN_TOKEN_FILE} = "$scratch/root.token";
+    for my $n ($cluster->nodes) {
+        wait_until("n$n to know root",
+            sub { !fails($cluster, '--endpoints', $cluster->address($n), 'ls') });
+    }
+    start_load();
+    run_phases(@phases);
+    check_load();
 
-    check_formats(@written) if @written;
-    $_->{write}->($phase->{name}) for @formats;
-    push @written, $phase->{name};
-    check_formats($phase->{name}) if $phase == $phases[-1];
-
-    is(level_of($cluster), $phase->{level}, "'$phase->{name}' ends at level $phase->{level}");
-    check_nothing_repaired();
-    is($mount->unmount, 0, 'umount');
+    for my $n ($cluster->nodes) {
+        $n == 2 ? $cluster->kill9($n) : $cluster->stop($n);
+        $cluster->program($n, "$release->{build}/bin/cairnd");
+        start_refused($cluster, $n,
+            qr/level $known, but this version of Cairn supports only up to $release->{level}/);
+    }
+    $cluster->destroy;
 }
-check_load();
 
-for my $n ($cluster->nodes) {
-    $n == 2 ? $cluster->kill9($n) : $cluster->stop($n);
-    $cluster->program($n, "$released/bin/cairnd");
-    start_refused($cluster, $n, qr/level $known, but this version of Cairn supports only up to 14/);
-}
+subtest "from $_->{name}" => \&try_from, $_ for @releases;
 done_testing;

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
-# Shows what the releases before 0.4.0 do with fewer than 16 partitions: their clients work, and
-# their nodes can neither found such a cluster nor join it. Nor can a node with --feature-level-max.
-# Those clients do not know the limit on a transaction's keys, so the nodes enforce it.
+# Shows that the clients of all releases work with fewer than 16 partitions. Nodes before 0.4.0 can
+# neither found such a cluster nor join it. Nor can a node with --feature-level-max 14. Clients
+# before 0.4.0 do not know the limit on a transaction's keys, so the nodes enforce it.
 #
 # Tier: gate
 use strict;
@@ -11,7 +11,7 @@ use Cairn::Cluster qw(run_command);
 use Cairn::HistoryAdmin qw(must);
 use Cairn::Upgrade qw(released_build);
 
-my @releases = qw(98c23db c341629 030688dd 17da73e4);
+my @releases = qw(98c23db c341629 030688dd 17da73e4 97382951);
 my %bin      = map { $_ => released_build($_) . '/bin' } @releases;
 my @options  = (keeps_partitions => 'released nodes need 16', args => [qw(--reserve-bytes 1MiB)]);
 

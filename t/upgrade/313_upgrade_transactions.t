@@ -13,7 +13,7 @@ use Cairn::Cluster qw(run_command wait_until known_level);
 
 my $build    = $ENV{BUILD} // 'build';
 my $driver   = "$build/t/past_reads";
-my %levels   = (c341629 => 12, '030688dd' => 13, '17da73e4' => 14);
+my %levels   = (c341629 => 12, '030688dd' => 13, '17da73e4' => 14, '97382951' => 15);
 plan skip_all => "$_ is not built, because the git history is missing"
     for grep { !-x "$build/released/$_/build/bin/cairnd" } keys %levels;
 

@@ -1,7 +1,8 @@
 #!/usr/bin/perl
 # Shows that a mount of 0.3.0 and a current one take turns with locks, in a cluster at the newest
 # feature level and in one that is held at level 14. It covers flock and ranges, tables with a
-# waiter's line, a shared counter, and living and dead holders on either side.
+# waiter's line, a shared counter, and living and dead holders on either side. A mount of 0.4.0
+# does the same at level 15, without the cases of a waiter's line.
 # t/mount/basics/551_mount_released.t covers older releases, renames and appends.
 #
 # Tier: gate
@@ -19,10 +20,12 @@ use Cairn::Upgrade qw(level_of released_build);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
-my %programs = (released => released_build('17da73e4') . '/bin/cairn-fuse', current => undef);
+# The released mount at each level.
+my %released = (14 => '17da73e4', 15 => '97382951', known_level() => '17da73e4');
+$_ = released_build($_) . '/bin/cairn-fuse' for values %released;
 my %other    = (released => 'current', current => 'released');
 my @sides    = sort keys %other;
-my @levels   = (14, known_level());
+my @levels   = sort keys %released;
 my @kinds    = qw(flock range);
 my $local    = tempdir(CLEANUP => 1);
 
@@ -76,9 +79,14 @@ sub end_locker {
 
 my (%clusters, %mounts);
 
+sub program_of {
+    my ($level, $side) = @_;
+    return $side eq 'released' ? $released{$level} : undef;
+}
+
 sub new_mount {
     my ($level, $side) = @_;
-    return Cairn::Mount->new(source => $clusters{$level}->endpoints, program => $programs{$side}, options => 'timeout=60s');
+    return Cairn::Mount->new(source => $clusters{$level}->endpoints, program => program_of($level, $side), options => 'timeout=60s');
 }
 
 # Whether a lock table has a line of this process.
@@ -104,7 +112,7 @@ sub exclusion {
     end_locker(granted($waiter));
 }
 
-# The released mount reads and rewrites a table in which a current mount is listed as waiting.
+# A mount of 0.3.0 reads and rewrites a table in which a current mount is listed as waiting.
 sub waiter_line {
     my ($level, $kind, $side) = @_;
     my %path   = map { $_ => $mounts{$level}{$_}->path("waiter-$kind-$side") } @sides;
@@ -137,10 +145,10 @@ sub counter {
     is(@counted . ' ' . read_bytes($paths[0]), '4 100', 'two processes on each mount lose no increment');
 }
 
-# A released mount with -o ro locks the name. A current one does so only below level 15.
+# A mount of 0.3.0 with -o ro locks the name. A later one does so only below level 15.
 sub first_lock_of_reader {
     my ($level, $side) = @_;
-    my $reader = Cairn::Mount->new(source => $clusters{$level}->endpoints, program => $programs{$side}, options => 'timeout=60s,ro');
+    my $reader = Cairn::Mount->new(source => $clusters{$level}->endpoints, program => program_of($level, $side), options => 'timeout=60s,ro');
     my $path   = $mounts{$level}{ $other{$side} }->path("read-only-$side");
     write_bytes($path, 'x');
     open my $file, '<', $reader->path("read-only-$side") or die "open: $!";
@@ -151,7 +159,7 @@ sub first_lock_of_reader {
 }
 
 for my $level (@levels) {
-    $clusters{$level} = Cairn::Cluster->new(nodes => 1, args => [ $level == 14 ? qw(--feature-level-max 14) : () ]);
+    $clusters{$level} = Cairn::Cluster->new(nodes => 1, args => [ $level < known_level() ? ('--feature-level-max', $level) : () ]);
     wait_until("level $level", sub { level_of($clusters{$level}) == $level });
     $mounts{$level} = { (map { $_ => new_mount($level, $_) } @sides), waiting => new_mount($level, 'current') };
 }
@@ -179,7 +187,7 @@ for my $level (@levels) {
     for my $kind (@kinds) {
         subtest "level $level, $kind" => sub {
             exclusion($level, $kind, $_) for @sides;
-            waiter_line($level, $kind, $_) for @sides;
+            waiter_line($level, $kind, $_) for $level == 15 ? () : @sides;
             counter($level, $kind);
         };
     }

@@ -11,7 +11,7 @@ use Cairn::Cluster qw(bin known_level run_command wait_until);
 use Cairn::HistoryAdmin qw(must fails);
 use Cairn::Upgrade qw(released_build wait_level);
 
-my @releases = qw(98c23db c341629 030688dd 17da73e4);
+my @releases = qw(98c23db c341629 030688dd 17da73e4 97382951);
 my %bin      = map { $_ => released_build($_) . '/bin' } @releases;
 my $cluster  = Cairn::Cluster->new(nodes => 5, start => 0, timeout => '30s',
     keeps_partitions => 'released nodes need 16', args => [qw(--partitions 16 --reserve-bytes 1MiB)]);

@@ -18,7 +18,8 @@ use Cairn::Standby qw(must);
 use Cairn::Upgrade qw(released_build);
 
 plan skip_all => 'no /dev/fuse here' unless can_mount();
-my %releases = ('0.1.0' => 'c341629', '0.2.0' => '030688dd', '0.3.0' => '17da73e4');
+my %releases =
+    ('0.1.0' => 'c341629', '0.2.0' => '030688dd', '0.3.0' => '17da73e4', '0.4.0' => '97382951');
 $_ = released_build($_) . '/bin/cairn' for values %releases;
 my $top = tempdir(CLEANUP => 1);
 use constant MIB => 1 << 20;
@@ -59,8 +60,12 @@ must($cluster, qw(backup --keep 1), "$top/padded");
 my $target = new_cluster();
 like((released($_, $target, 'restore', "$top/padded"))[2], qr/written by a newer version/, "$_ refuses a merged layer")
     for qw(0.1.0 0.2.0);
-is((released('0.3.0', $target, 'restore', "$top/padded"))[0], 0, '0.3.0 restores it');
-ok(must($target, qw(scan k/)) eq must($cluster, qw(scan k/)), 'exactly');
+for my $case ([ '0.3.0', $target ], [ '0.4.0', new_cluster() ]) {
+    my ($release, $at) = @$case;
+    is((released($release, $at, 'restore', "$top/padded"))[0], 0, "$release restores it");
+    ok(must($at, qw(scan k/)) eq must($cluster, qw(scan k/)), 'exactly');
+    $at->destroy;
+}
 
 # --- Holes
 $cluster = new_cluster();
@@ -97,7 +102,7 @@ cmp_ok(size_of("$top/holes"), '<', 4 * MIB, 'holes take no space');
 check_holes("$top/holes");
 
 $target = new_cluster();
-for my $release (sort keys %releases) {
+for my $release (qw(0.1.0 0.2.0 0.3.0)) {
     for my $options ([], ['--skip-damaged']) {
         my ($exit, undef, $err) = released($release, $target, 'restore', @$options, "$top/holes");
         like("$exit $err", qr/^[1-9].* written by a newer version/, "$release refuses holes @$options");
@@ -105,6 +110,8 @@ for my $release (sort keys %releases) {
     unlike((released($release, $target, 'verify', "$top/holes"))[1], qr/delete|damaged/, 'and does not call them damage');
 }
 is(must($target, 'ls'), '', 'they have written nothing');
+is((released('0.4.0', $target, 'restore', "$top/holes"))[0], 0, '0.4.0 restores holes');
+is(digests($target), digests($cluster), 'with the right bytes');
 
 one_cycle($cluster, "$top/follow");
 write_at('large', 8 * MIB);

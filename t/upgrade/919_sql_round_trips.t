@@ -1,6 +1,6 @@
 #!/usr/bin/perl
-# Shows that SELECT and UPDATE by key take no more round trips than with the wrapper of 0.3.0: on a
-# plain table, on a published one, and on an imported copy.
+# Shows that SELECT and UPDATE by key take no more round trips than with the wrappers of 0.3.0 and
+# 0.4.0: on a plain table, on a published one, and on an imported copy.
 #
 # Tier: gate
 use strict;
@@ -12,7 +12,10 @@ use Cairn::Upgrade qw(released_build);
 use List::Util qw(min);
 use Test::More;
 
-my $released = released_build('17da73e4');
+my @releases = (
+    { name => '0.3.0', build => released_build('17da73e4'), extension => '1.4' },
+    { name => '0.4.0', build => released_build('97382951'), extension => '1.5' },
+);
 my $cluster = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]);
 
 my @tables = qw(plain published imported.published);
@@ -54,16 +57,23 @@ sub round_trips {
 }
 
 my $new = start_postgres('new');
-my $old = do { local $ENV{BUILD} = $released; start_postgres('old') };
-is($old->select->value("SELECT extversion FROM pg_extension WHERE extname = 'cairn_fdw'"), '1.4',
-    'the second server has the released wrapper');
+for my $release (@releases) {
+    local $ENV{BUILD} = $release->{build};
+    my $old = $release->{postgres} = start_postgres('old' . $release->{name} =~ tr/.//dr);
+    is($old->value("SELECT extversion FROM pg_extension WHERE extname = 'cairn_fdw'"),
+        $release->{extension}, "a server has the wrapper of $release->{name}");
+}
 
 for my $table (@tables) {
     for my $name (sort keys %statements) {
-        my ($before, $now) = map { [ round_trips($_, sprintf $statements{$name}, $table) ] } $old, $new;
-        cmp_ok($now->[0], '<=', $before->[0], "$table, the first $name: $now->[0] round trips");
-        ok(10 <= $now->[1] && $now->[1] <= $before->[1],
-            "$table, the next ten: $now->[1] round trips, and $before->[1] in 0.3.0");
+        my $sql = sprintf $statements{$name}, $table;
+        my @now = round_trips($new, $sql);
+        for my $release (@releases) {
+            my @before = round_trips($release->{postgres}, $sql);
+            cmp_ok($now[0], '<=', $before[0], "$table, the first $name: $now[0] round trips");
+            ok(10 <= $now[1] && $now[1] <= $before[1],
+                "$table, the next ten: $now[1] round trips, and $before[1] in $release->{name}");
+        }
     }
 }
 

@@ -12,7 +12,8 @@ use IO::Handle;
 use Cairn::Cluster;
 use Cairn::Mount qw(read_bytes write_bytes error_of);
 
-my %programs = map { $_ => abs_path($ENV{BUILD} // 'build') . "/released/$_/build/bin/cairn-fuse" } qw(c341629 030688dd 17da73e4);
+my %programs = map { $_ => abs_path($ENV{BUILD} // 'build') . "/released/$_/build/bin/cairn-fuse" }
+    qw(c341629 030688dd 17da73e4 97382951);
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 plan skip_all => "$_ is not built, because the git history is missing" for grep { !-x $programs{$_} } keys %programs;
 
@@ -66,5 +67,5 @@ sub share_with {
     is($_->unmount, 0, 'umount') for values %mounts;
 }
 
-subtest $_ => \&share_with, $_ for sort keys %programs;
+subtest "release $_" => \&share_with, $_ for sort keys %programs;
 done_testing();
