@@ -11,8 +11,7 @@ use lib 't/lib';
 use Test::More;
 use Cairn::Cluster qw(run_command free_ports bin known_level);
 use Cairn::Short qw(slurp_or_empty);
-use Digest::SHA;
-use File::Find;
+use Cairn::Upgrade qw(checksums);
 use File::Temp qw(tempdir);
 use POSIX qw(:sys_wait_h);
 use Time::HiRes qw(time sleep);
@@ -79,22 +78,14 @@ sub cairn {
     return $out;
 }
 
-# Returns the names and contents of all files of a node.
-sub sums {
-    my ($folder) = @_;
-    my %sums;
-    find({ no_chdir => 1, wanted => sub { $sums{$_} = Digest::SHA->new(256)->addfile($_)->hexdigest if -f && !m{/lock\.mdb$} } }, $folder);
-    return \%sums;
-}
-
 # Checks that an older build exits with the reason, and leaves the data directories unchanged.
 sub refuses {
     my ($program, $why) = @_;
     for my $n (1 .. 3) {
-        my $before = sums("$temp/n$n");
+        my $before = checksums("$temp/n$n");
         is(ends(start($program, $n)), 1 << 8, "the older build doesn't start n$n");
         like(slurp_or_empty("$temp/n$n.log"), $why, 'and says why');
-        is_deeply(sums("$temp/n$n"), $before, 'no byte has changed');
+        is_deeply(checksums("$temp/n$n"), $before, 'no byte has changed');
     }
 }
 

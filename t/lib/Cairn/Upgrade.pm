@@ -1,6 +1,6 @@
 package Cairn::Upgrade;
 
-# Helpers for the tests of feature levels. All but released_build take a Cairn::Cluster first.
+# Helpers for the tests of feature levels. Most take a Cairn::Cluster first.
 use strict;
 use warnings;
 use Cwd qw(abs_path);
@@ -12,7 +12,7 @@ use Cairn::Bytes qw(file_digest);
 use Cairn::Cluster qw(wait_until);
 use Cairn::HistoryAdmin qw(json_of);
 
-our @EXPORT_OK = qw(released_build counters_of level_of wait_level start_refused);
+our @EXPORT_OK = qw(released_build checksums counters_of level_of wait_level start_refused);
 
 # Returns the build directory of a release (mk/released.mk), or skips the whole test.
 sub released_build {
