@@ -273,7 +273,7 @@ bool index_create_is_name_taken(struct connection *connection, Oid relid, const 
                             errmsg("the name of an index cannot have control characters")));
         }
     }
-    foreach (cell, index_tables_list()) {
+    foreach (cell, index_tables_list(false)) {
         const struct table_place *other = lfirst(cell);
 
         if (other->server_id == connection->server_id && other->namespace_id == namespace_id &&

@@ -132,21 +132,32 @@ struct target {
 struct search {
     List *tables;  /* struct table_place * */
     List *servers; /* Oid: those whose list has been read */
+    bool has_relation; /* of that name; even an index that the user cannot see then hides it */
 };
 
-static const struct cairn_index_list *list_of(struct search *search, Oid server_id)
+/* A role that has no business with the cluster must still be able to name its native indexes. */
+static const struct cairn_index *find_of_table(struct search *search,
+                                               const struct table_place *table, const char *name)
 {
-    struct connection *connection = connection_get(server_id, GetUserId());
+    bool is_visible = index_tables_is_visible(table->relid);
+    struct connection *connection;
 
-    if (!list_member_oid(search->servers, server_id)) {
+    if (!is_visible && !search->has_relation) {
+        return NULL;
+    }
+    connection = connection_get(table->server_id, GetUserId());
+    if (!list_member_oid(search->servers, table->server_id)) {
         int status = index_cache_refresh(connection);
 
-        search->servers = lappend_oid(search->servers, server_id);
+        if (!is_visible && (status == CAIRN_UNAUTHENTICATED || status == CAIRN_DENIED)) {
+            return NULL;
+        }
         if (status != 0) {
             connection_raise(connection, status, NULL);
         }
+        search->servers = lappend_oid(search->servers, table->server_id);
     }
-    return index_cache_peek(connection);
+    return index_tables_find(table, index_cache_peek(connection), name);
 }
 
 /* Of several tables with the index's prefix, prefers one that the user owns. */
@@ -158,9 +169,7 @@ static struct target find_in_schema(struct search *search, Oid namespace_id, con
     foreach (cell, search->tables) {
         const struct table_place *table = lfirst(cell);
         const struct cairn_index *index =
-            table->namespace_id == namespace_id
-                ? index_tables_find(table, list_of(search, table->server_id), name)
-                : NULL;
+            table->namespace_id == namespace_id ? find_of_table(search, table, name) : NULL;
 
         if (index != NULL && found.table != NULL && index->id != found.id) {
             ereport(
@@ -187,7 +196,8 @@ static struct target find_index(struct search *search, const RangeVar *name)
     struct target found = { 0 };
     ListCell *cell;
 
-    search->tables = search->tables != NIL ? search->tables : index_tables_list();
+    search->tables = search->tables != NIL ? search->tables : index_tables_list(true);
+    search->has_relation = OidIsValid(local_schema);
     foreach (cell, schemas) {
         if (found.table != NULL || lfirst_oid(cell) == local_schema) { /* I1 */
             break;
@@ -337,6 +347,34 @@ static Oid table_of(const Node *statement)
     return table != NULL ? table->relid : InvalidOid;
 }
 
+/* Returns the name by which a statement that Cairn does not take may change an index, or NULL. */
+static const RangeVar *other_name_of(const Node *statement)
+{
+    if (IsA(statement, AlterTableStmt)) {
+        return ((const AlterTableStmt *)statement)->relation;
+    }
+    if (IsA(statement, CommentStmt) && ((const CommentStmt *)statement)->objtype == OBJECT_INDEX) {
+        return makeRangeVarFromNameList(castNode(List, ((const CommentStmt *)statement)->object));
+    }
+    return IsA(statement, RenameStmt) && ((const RenameStmt *)statement)->renameType == OBJECT_TABLE
+               ? ((const RenameStmt *)statement)->relation
+               : NULL;
+}
+
+/* I1: PostgreSQL would apply such a statement to a native index in a later schema. */
+static void refuse_hidden_index(const RangeVar *name)
+{
+    char kind = name != NULL ? get_rel_relkind(RangeVarGetRelid(name, NoLock, true)) : '\0';
+
+    if ((kind == RELKIND_INDEX || kind == RELKIND_PARTITIONED_INDEX) &&
+        find_index(&(struct search){ 0 }, name).table != NULL) {
+        ereport(ERROR,
+                (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+                 errmsg("this statement is not supported for Cairn index \"%s\"", name->relname),
+                 errhint("To change the native index of that name, qualify it with its schema.")));
+    }
+}
+
 static void create_or_rename(Node *statement)
 {
     if (IsA(statement, IndexStmt)) {
@@ -437,6 +475,7 @@ static bool will_trigger_fire(CommandTag tag)
 
 Node *index_ddl_take(Node *statement, ProcessUtilityContext context)
 {
+    refuse_hidden_index(other_name_of(statement));
     if (IsA(statement, AlterTableStmt)) {
         refuse_unique_constraint((AlterTableStmt *)statement);
     }

@@ -33,7 +33,13 @@ struct table_place *index_tables_place(Oid relid)
     return table;
 }
 
-List *index_tables_list(void)
+bool index_tables_is_visible(Oid relid)
+{
+    return compat_owns_table(relid, GetUserId()) ||
+           pg_class_aclcheck(relid, GetUserId(), ACL_SELECT) == ACLCHECK_OK;
+}
+
+List *index_tables_list(bool wants_all)
 {
     Relation catalog = table_open(ForeignTableRelationId, AccessShareLock);
     SysScanDesc scan = systable_beginscan(catalog, InvalidOid, false, NULL, 0, NULL);
@@ -43,9 +49,7 @@ List *index_tables_list(void)
     while ((tuple = systable_getnext(scan)) != NULL) {
         Oid relid = ((Form_pg_foreign_table)GETSTRUCT(tuple))->ftrelid;
 
-        if (catalog_is_cairn_table(relid) &&
-            (compat_owns_table(relid, GetUserId()) ||
-             pg_class_aclcheck(relid, GetUserId(), ACL_SELECT) == ACLCHECK_OK)) {
+        if (catalog_is_cairn_table(relid) && (wants_all || index_tables_is_visible(relid))) {
             tables = lappend(tables, index_tables_place(relid));
         }
     }

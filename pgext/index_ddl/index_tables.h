@@ -12,8 +12,10 @@ struct table_place {
 };
 
 extern struct table_place *index_tables_place(Oid relid);
-/* Returns a struct table_place for each Cairn table that the user owns or may read. */
-extern List *index_tables_list(void);
+/* Whether the user owns the table or may read it. */
+extern bool index_tables_is_visible(Oid relid);
+/* Returns a struct table_place for each Cairn table, or only for the visible ones. */
+extern List *index_tables_list(bool wants_all);
 extern bool index_tables_match(const struct table_place *table, const struct cairn_index *index);
 /* Returns the table's index with this name from the list, or NULL. */
 extern const struct cairn_index *index_tables_find(const struct table_place *table,

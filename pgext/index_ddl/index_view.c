@@ -160,7 +160,7 @@ static List *list_servers(void)
 
 Datum cairn_fdw_indexes(PG_FUNCTION_ARGS)
 {
-    List *tables = index_tables_list();
+    List *tables = index_tables_list(false);
     ListCell *cell;
 
     InitMaterializedSRF(fcinfo, 0);

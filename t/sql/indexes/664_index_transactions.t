@@ -157,6 +157,12 @@ subtest 'a name means the first schema of the search path that has it' => sub {
         is($after->("l$schema, $schema", $change), "1|f\n", 'or the native one');
         is($after->($schema, "CREATE TEMP TABLE x (a int); CREATE INDEX same ON x (a); $change"), "1|t\n", 'or a temporary one');
     }
+    my $begin = "BEGIN; SET LOCAL search_path = $schema, l$schema";
+    like($near->ask("$begin; $_; ROLLBACK"), qr/0A000.*Cairn index/, "$_ spares the native one")
+        for 'ALTER INDEX same SET (fillfactor = 50)', 'ALTER TABLE same RENAME TO other', "COMMENT ON INDEX same IS 'x'";
+    like($near->ask("$begin; CREATE ROLE native; GRANT ALL ON SCHEMA $schema, l$schema TO native; "
+        . "ALTER TABLE l$schema.t OWNER TO native; SET LOCAL ROLE native; DROP INDEX same; ROLLBACK"),
+        qr/must be owner of index same/, 'so does a role that may not read the Cairn table');
     $near->ask('DROP INDEX same');
 };
 
