@@ -32,6 +32,11 @@ is((run_command([ @owner, qw(--timeout 30s), $_, $directory ]))[0], 0, "who can 
 ok(eval { wait_until('health', sub { ($cluster->cairn('health'))[1] =~ /stopped reporting/ }) },
     'health notices that the service has not come back');
 
+chown 0, $NOBODY, $directory and chmod 0770, $directory or die "$directory: $!";
+must($cluster, 'backup', $directory);
+is((run_command([ @owner, 'verify', $directory ]))[0], 0, 'a service that writes through its group gets the files too');
+
+chown $NOBODY, $NOBODY, $directory;
 unlink "$directory/lock" and link "$top/cairn", "$directory/lock" or die "link: $!";
 must($cluster, 'backup', $directory);
 is((stat "$top/cairn")[4], 0, 'a file that is linked into the directory is not given away');

@@ -16,22 +16,29 @@
 
 /* --- Files */
 
-/* Whether root is about to create a file in the directory of another user. */
-static bool is_for_other_user(const char *path, int flags, struct stat *directory)
+/* Whether root is about to create a file among the backups of another user. That is the directory's
+ * owner, or in a directory that root shares with a group, the owner of the lock file. */
+static bool is_for_other_user(const char *path, int flags, struct stat *owned)
 {
     if (!(flags & O_CREAT) || geteuid() != 0) {
         return false;
     }
     char *copy = mem_strdup(path);
-    bool is_other = stat(dirname(copy), directory) == 0 && directory->st_uid != 0;
+    const char *directory = dirname(copy);
+    char *lock = mem_printf("%s/lock", directory);
+    bool is_known = stat(directory, owned) == 0;
+    if (is_known && owned->st_uid == 0 && !(owned->st_mode & S_IWOTH)) {
+        is_known = lstat(lock, owned) == 0;
+    }
+    mem_free(lock);
     mem_free(copy);
-    return is_other;
+    return is_known && owned->st_uid != 0;
 }
 
 int backup_io_open(const char *path, int flags)
 {
-    struct stat directory;
-    if (!is_for_other_user(path, flags, &directory)) {
+    struct stat owned;
+    if (!is_for_other_user(path, flags, &owned)) {
         return open(path, flags | O_CLOEXEC, 0600);
     }
     /* Only a new file is given away: that user could have linked the name to any file. */
@@ -40,7 +47,7 @@ int backup_io_open(const char *path, int flags)
         return errno == EEXIST ? open(path, flags | O_CLOEXEC | O_NOFOLLOW, 0600) : -1;
     }
     /* Other errors mean that root cannot choose owners here, as on NFS with root_squash. */
-    if (fchown(fd, directory.st_uid, directory.st_gid) != 0 && errno == EDQUOT) {
+    if (fchown(fd, owned.st_uid, owned.st_gid) != 0 && errno == EDQUOT) {
         close(fd);
         unlink(path);
         errno = EDQUOT;
