@@ -22,7 +22,8 @@
  * Other objects that are open at the fork, such as snapshots and contents, may be used and closed
  * by only one of the processes. A request that is submitted but not yet sent would be sent by both,
  * like unflushed output of stdio. cairn_fd keeps its number, but a child that waits with epoll must
- * call cairn_fd and register the descriptor again.
+ * call cairn_fd and register the descriptor again. A child that closes all inherited descriptors
+ * must neither use nor close the handle, whose descriptors' numbers may have been reused.
  *
  * BLOCKING AND EVENT-DRIVEN CALLS
  *
