@@ -20,10 +20,10 @@ printf patch | dd of="$mnt/old/numbers" bs=5 seek=10000 conv=notrunc,fsync statu
 mv "$mnt/old" "$mnt/new"
 cairn get files/new/numbers | cksum
 
-{
-    flock 9
-    cairn -o jsonl locks "$mnt/lock" | grep -o '"state":"[a-z]*"'
-} 9>>"$mnt/lock"
+exec 9>>"$mnt/lock"
+flock 9
+cairn -o jsonl locks "$mnt/lock" | grep -o '"state":"[a-z]*"'
+exec 9>&-
 
 # The second connection reads the first one's commit through the mount's shared memory.
 python3 - "$mnt/db" <<'PYTHON'
