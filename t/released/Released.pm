@@ -26,7 +26,7 @@ use Cairn::Network;
 use Cairn::Postgres;
 use Cairn::Upgrade qw(wait_level);
 
-our @EXPORT_OK = qw(check_same releases slurp stop_all);
+our @EXPORT_OK = qw(begin_stop check_same finish_stop releases slurp stop_all);
 
 my $here = dirname(abs_path(__FILE__));
 
@@ -111,12 +111,24 @@ sub wait_open {
     croak $@, map { "$_\n" } grep { /warn|error/ } map { split /\n/, $cluster->log_text($_) } $cluster->nodes;
 }
 
-# Stops all nodes at once. Returns how many did not exit cleanly.
-sub stop_all {
+# Tells all nodes at once to stop. They may then try for 3 seconds to hand their primaries to each
+# other, so do other work before finish_stop.
+sub begin_stop {
     my ($cluster) = @_;
     $cluster->wait_back;    # a node that is still starting has no signal handler
     $cluster->signal($_, 'TERM') for $cluster->nodes;
+}
+
+# Returns how many nodes did not exit cleanly.
+sub finish_stop {
+    my ($cluster) = @_;
     return 0 + grep { $cluster->reap($_, 60) ne '0' } $cluster->nodes;
+}
+
+sub stop_all {
+    my ($cluster) = @_;
+    begin_stop($cluster);
+    return finish_stop($cluster);
 }
 
 # For prelude.sh: waits until every node of the running cluster of kind `clean` has all writes.

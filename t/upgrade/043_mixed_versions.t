@@ -121,7 +121,8 @@ for my $release (@releases) { SKIP: {
     my $released = "$build/released/$commit/build/bin/cairnd";
     skip "$commit is not built, because the git history is missing", 1 if !-x $released;
     my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)], start => 0);
-    $cluster->program($_, $released), $cluster->start($_) for 1 .. 3;
+    # write_victims waits for an idle flush. A restart ends this option.
+    $cluster->program($_, $released), $cluster->start($_, qw(--flush-idle-ms 50)) for 1 .. 3;
     $cluster->wait_ready;
     my %versions = write_victims($cluster);
     restart($cluster, 1, undef);

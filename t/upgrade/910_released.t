@@ -9,7 +9,7 @@ use warnings;
 use FindBin;
 use lib "$FindBin::Bin/../released";
 use Test::More;
-use Released qw(check_same releases slurp stop_all);
+use Released qw(begin_stop check_same finish_stop releases slurp);
 
 Released::take_ports();    # may start this test again
 
@@ -23,8 +23,11 @@ for my $release (releases()) {
             "$name, $Released::folders{$kind}{what}: every key is as it was");
         check_same(Released::settings($cluster), slurp("$release/$kind.settings"),
             'and so are its indexes, quotas and schedules') if -e "$release/$kind.settings";
-        is(stop_all($cluster), 0, 'its nodes stop in order');
-        $cluster->destroy;
+        begin_stop($cluster);
+    }
+    for my $kind (sort keys %clusters) {
+        is(finish_stop($clusters{$kind}), 0, "$name, $kind: its nodes stop in order");
+        $clusters{$kind}->destroy;
     }
 }
 done_testing;

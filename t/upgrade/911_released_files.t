@@ -14,7 +14,7 @@ use Cairn::Cluster qw(wait_until);
 use Cairn::Follow qw(one_cycle);
 use Cairn::HistoryAdmin qw(fails must);
 use Cairn::Upgrade qw(counters_of);
-use Released qw(check_same releases slurp stop_all);
+use Released qw(begin_stop check_same finish_stop releases slurp stop_all);
 
 Released::take_ports();    # may start this test again
 
@@ -83,8 +83,14 @@ sub check_restart {
 for my $release (releases()) {
     my ($name) = $release =~ m{([^/]+)$};
     # For the other kinds, 910_released.t has checked all that there is.
-    for my $kind (grep { /killed|damaged/ || -e "$release/$_.tree" } Released::kinds($release)) {
-        my $cluster = Released::open_folder($release, $kind, qw(--scrub-interval-ms 1000));
+    my @kinds = grep { /killed|damaged/ || -e "$release/$_.tree" } Released::kinds($release);
+    my %clusters =
+        map { $_ => Released::open_folder($release, $_, qw(--scrub-interval-ms 1000)) } @kinds;
+    # The clusters elect their primaries meanwhile.
+    check_backup($release, unpack_backup($release, 'backup'), "$name: its backup")
+        if -e "$release/backup.tar.xz";
+    for my $kind (@kinds) {
+        my $cluster = $clusters{$kind};
         Released::wait_open($cluster);
         check_same(Released::tree($cluster), slurp("$release/$kind.tree"),
             "$name, $Released::folders{$kind}{what}: every file is as it was")
@@ -92,11 +98,13 @@ for my $release (releases()) {
         check_same(Released::past($cluster), slurp("$release/$kind.past"),
             'and so are its history, snapshots and file ids') if has_past("$release/$kind");
         check_repair($release, $cluster) if $kind eq 'damaged';
-        is(stop_all($cluster), 0, "$name, $kind: its nodes stop in order");
+        begin_stop($cluster);
+    }
+    for my $kind (reverse @kinds) {    # the others stop while `killed` is restarted
+        my $cluster = $clusters{$kind};
+        is(finish_stop($cluster), 0, "$name, $kind: its nodes stop in order");
         check_restart($release, $name, $cluster) if $kind eq 'killed';
         $cluster->destroy;
     }
-    check_backup($release, unpack_backup($release, 'backup'), "$name: its backup")
-        if -e "$release/backup.tar.xz";
 }
 done_testing;
