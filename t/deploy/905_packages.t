@@ -130,8 +130,12 @@ SH
 
 SKIP: {
     skip 'systemd is not installed (mk/deps.sh lint)', 1 if system('command -v systemd-analyze >/dev/null') != 0;
-    my ($documented) = text('docs/interfaces/mount.md') =~ /^(\S+ \/mnt\/users cairn .*\n)/m;
-    my ($units, $complaints) = load_units($documented . <<'FSTAB');
+    my $guide        = text('docs/guides/mount.md');
+    my ($documented) = $guide =~ m{^echo '(\S+ /mnt/app cairn .*)'}m or die 'the guide has no line for fstab';
+    my ($ordering)   = $guide =~ /`(x-systemd\.after=\S+)`/ or die 'the guide has no option for the order';
+    my $ordered      = $documented =~ s{/mnt/app (cairn \S+)}{/mnt/users $1,$ordering}r;
+    like(text('mk/man/cairn-fuse.1') =~ s/\\-/-/gr, qr/^\Q$documented\E$/m, "the manual page has the guide's line");
+    my ($units, $complaints) = load_units("$documented\n$ordered\n" . <<'FSTAB');
 n1:7400/a /mnt/with\040space cairn _netdev,nofail 0 0
 /opt/cairn-fuse#n1:7400/a /mnt/uninstalled fuse nofail 0 0
 n1:7400/a /mnt/required cairn _netdev 0 0
@@ -139,9 +143,10 @@ n1:/a /mnt/nfs nfs nofail 0 0
 FSTAB
     my $nodes_before = sub { join ' ', sort +($units->{ $_[0] } // die "no unit $_[0]") =~ /^\s*After: (cairnd\S*)/mg };
     is($nodes_before->($_), 'cairnd.service cairnd@n1.service', "$_ is unmounted before the nodes stop")
-        for 'mnt-users.mount', 'mnt-with\x20space.mount', 'mnt-uninstalled.mount';
+        for 'mnt-app.mount', 'mnt-users.mount', 'mnt-with\x20space.mount', 'mnt-uninstalled.mount';
     is($nodes_before->($_), '', "$_ does not wait for a node") for qw(mnt-required.mount mnt-nfs.mount multi-user.target);
-    like(text("$dir/units/mnt-users.mount"), qr/^After=.*\bcairnd\.service/m, "the manual's line needs no generator");
+    like(text("$dir/units/mnt-users.mount"), qr/^After=.*\bcairnd\.service/m, "with the manual's option, its line needs no generator");
+    like(text("$dir/units/mnt-app.mount"), qr/^TimeoutSec=infinity$/m, 'mounting waits for the cluster without a limit');
     unlike($complaints, qr/cairn|cycle/, 'systemd has no complaint');
     like(text("$dir/units/$_.service"), qr/^StartLimitIntervalSec=0\n(?s:.*)^\[Service\]/m, "systemd never gives up on $_") for qw(cairnd cairnd@ cairn-backup cairn-standby);
     like($units->{"cairn-$_.service"}, qr/^\s*EnvironmentFile: \/etc\/cairn\/$_\.env$/m, "cairn-$_ loads") for qw(backup standby);

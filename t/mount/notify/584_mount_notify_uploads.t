@@ -15,7 +15,7 @@ use Test::More;
 
 plan skip_all => 'needs /dev/fuse and root' unless -e '/dev/fuse' && $> == 0;
 
-my @blocks     = map { $_->{text} } code_blocks('docs/interfaces/mount-notify.md');
+my @blocks     = map { $_->{text} } code_blocks('docs/reference/mount.md');
 my ($sender)   = grep { /\bproduce\b/ } @blocks;
 my ($receiver) = grep { /\bconsume\b/ } @blocks;
 

@@ -87,7 +87,7 @@ subtest 'a file in chunks' => sub {
     my $saved = saved($mount, 1);
     like($saved, qr/-big\.partial$/, 'the name says that parts are missing');
     like(read_bytes("$saved.info"), qr/^size 41943043\nrange 2097152 26214400\nrange \d+ \d+\n\z/m, 'the description says which are real');
-    my ($script) = read_bytes('docs/interfaces/mount-rescue.md') =~ /^(truncate .*?^done)$/ms;
+    my ($script) = read_bytes('docs/reference/mount.md') =~ /^(truncate .*?^done)$/ms;
     local @ENV{qw(saved target)} = ($saved, $mount->path('copy'));
     is((run_command([ 'sh', '-ec', $script ]))[0], 0, "the manual's commands run");
     ok(read_bytes($rival->path('copy')) eq $new, 'and apply every written byte, also those that were uploaded');
