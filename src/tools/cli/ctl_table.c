@@ -884,9 +884,9 @@ const struct ctl_command ctl_commands[] = {
             "  -o OPTIONS  mount options, separated by commas, such as ro or allow_other\n\n"
             "`cairn-fuse --help` lists all mount options and their defaults.",
         .examples = {
-            "mkdir -p mnt && cairn mount mnt",
-            "cairn mount :/app /mnt/app",
-            "cairn mount -o ro 127.0.0.1:7401/config /mnt/config",
+            "mkdir -p mnt && cairn mount -o hard mnt",
+            "cairn mount -o hard,inplace :/app /mnt/app",
+            "cairn mount -o hard,ro 127.0.0.1:7401/config /mnt/config",
         },
     },
     {
