@@ -1,4 +1,4 @@
-# Three nodes on one host, for development. See docs/start/containers.md.
+# Three nodes on one host, for development. See docs/guides/containers.md.
 #
 # There is no TLS: this host and every container on the project's network can read and write all
 # keys. The HTTP ports are published on loopback only.

@@ -1,5 +1,5 @@
-# Three nodes with TLS. Create the secret cairn-tls first (docs/start/containers.md), and set `image`
-# to your registry. deploy/README.md explains scaling, updates and lost volumes.
+# Three nodes with TLS. Create the secret cairn-tls first (docs/guides/containers.md), and set
+# `image` to your registry. That page also explains scaling, updates and lost volumes.
 
 # Gives each pod a stable name. The nodes must find each other before any of them is ready.
 apiVersion: v1

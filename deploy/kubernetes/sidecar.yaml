@@ -1,5 +1,5 @@
 # A pod whose application sees the keys under web/ as files in /mnt/cairn. It needs Kubernetes 1.29
-# or later, the cluster of cairn.yaml, and the secret web-tls (docs/start/containers.md).
+# or later, the cluster of cairn.yaml, and the secret web-tls (docs/guides/containers.md).
 apiVersion: v1
 kind: Pod
 metadata:
@@ -24,7 +24,8 @@ spec:
         - cairn-0.$(DOMAIN):7400,cairn-1.$(DOMAIN):7400,cairn-2.$(DOMAIN):7400/web
         - -o
         # The application's user owns the keys that have no stored owner.
-        - uid=1000,gid=1000,timeout=10s
+        # If it writes logs or job output, change `hard` to `hard,inplace`.
+        - hard,uid=1000,gid=1000,timeout=10s
       env:
         - name: NAMESPACE
           valueFrom: { fieldRef: { fieldPath: metadata.namespace } }

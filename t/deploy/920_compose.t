@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# Follows the Compose part of docs/start/containers.md. The nodes run from the image's entry point,
+# Follows the Compose part of docs/guides/containers.md. The nodes run from the image's entry point,
 # with the settings of deploy/compose.yaml, in namespaces (t/lib/Cairn/Containers.pm). This file
 # stands in for `docker compose`; no container engine is involved.
 #
@@ -12,11 +12,12 @@ use Text::ParseWords qw(shellwords);
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Containers qw(image new_directory);
 use Cairn::Dockerfile qw(copy_context);
+use Cairn::Examples;
 use Cairn::Network;
-use Cairn::Pages qw(code_blocks inline_commands shows);
+use Cairn::Pages qw(code_blocks inline_commands);
 use Cairn::Yaml qw(read_yaml);
 
-my $PAGE = 'docs/start/containers.md';
+my $PAGE = 'docs/guides/containers.md';
 Cairn::Network->unshare_or_skip;
 
 my (%nodes, %published);    # by service; "127.0.0.1:PORT" => [service, port in the container]
@@ -60,16 +61,22 @@ sub follow {
     return run_command([ shellwords($line), '--noproxy', '*', '--connect-to', "$address:" . $nodes{$name}->address . ":$port" ]);
 }
 
-# t/deploy/921_kubernetes.t runs the other blocks.
-my @blocks = code_blocks($PAGE);
-is(join(' ', map { $_->{language} } @blocks), 'sh text sh text sh text', 'the page has three examples');
-is(join(' ', inline_commands($PAGE)), '', 'and no command outside them');
-my $output;
-for my $line (split /\n/, $blocks[0]{text}) {
-    (my $exit, $output, my $err) = follow($line);
-    is($exit, 0, $line) or die $err;
+# Returns the exit code and the output of the last line.
+sub follow_lines {
+    my ($exit, $output, $err);
+    for my $line (split /\n/, $_[0]) {
+        ($exit, $output, $err) = follow($line);
+        is($exit, 0, $line) or die $err;
+    }
+    return ($exit, $output);
 }
-ok(shows($output, $blocks[1]{text}), 'the output is as shown') or diag $output;
+
+# t/deploy/921_kubernetes.t runs the other blocks.
+is(join(' ', map { $_->{language} } code_blocks($PAGE)), 'sh text sh text sh sh sh sh sh sh text', 'the page has eight examples');
+is(join(' ', inline_commands($PAGE)), '', 'and no command outside them');
+my $examples = Cairn::Examples->new($PAGE);
+$examples->run('docker compose', with => \&follow_lines);
+$examples->done;
 
 my ($n1, $n2, $n3) = @nodes{qw(n1 n2 n3)};
 like(($n1->run(qw(cat /proc/1/status)))[1], qr/^Name:\tcairnd\n.*^Uid:\t[1-9]/ms, 'cairnd is process 1, and not root');

@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# Follows the Kubernetes part of docs/start/containers.md, and then the life of the StatefulSet:
+# Follows the Kubernetes part of docs/guides/containers.md, and then the life of the StatefulSet:
 # updates by deploy/kubernetes/rollout, a lost volume, scaling, a move to IPv6. The pods run from the
 # image's entry point, with the manifest's environment, volumes and probes, in namespaces
 # (t/lib/Cairn/Containers.pm). This file stands in for kubectl, the StatefulSet controller, the
@@ -16,12 +16,13 @@ use POSIX qw(WNOHANG);
 use Text::ParseWords qw(shellwords);
 use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Containers qw(new_directory);
+use Cairn::Examples;
 use Cairn::Network;
-use Cairn::Pages qw(read_page code_blocks shows);
+use Cairn::Pages qw(read_page);
 use Cairn::Pod qw(environment secret_volume);
 use Cairn::Yaml qw(read_yaml);
 
-my $PAGE      = 'docs/start/containers.md';
+my $PAGE      = 'docs/guides/containers.md';
 my $ROLLOUT   = 'deploy/kubernetes/rollout';
 my $NAMESPACE = 'default';
 Cairn::Network->unshare_or_skip;
@@ -30,6 +31,7 @@ my $home = new_directory(0, 0, 0700);    # where the reader's commands run
 my (%secrets, %objects, $set, $pod_spec, $container, @pods);
 my $generation = 0;    # counts the changes to the manifest, and is also its revision
 my @deleted;           # the pods that the last rollout deleted, in order
+my %unused_claims;     # those that a scale-down has left behind
 my $web;               # the pod with the sidecar
 
 # --- The kubelet
@@ -224,6 +226,13 @@ sub apply_set {
     $_->publish for @pods;
 }
 
+# Takes back what change_manifest has changed.
+sub reapply_set {
+    my ($applied) = grep { $_->{kind} eq 'StatefulSet' } @_;
+    $container->{env} = $applied->{spec}{template}{spec}{containers}[0]{env};
+    $generation++;
+}
+
 # The mount is slow to start, because the nodes do not answer at first.
 sub apply_pod {
     my ($manifest) = @_;
@@ -232,6 +241,14 @@ sub apply_pod {
     ok(!$web->passes($web->container('mount')->start, 'startup'), 'the application is held back until the mount is there');
     $_->signal('CONT') for @pods;
     $web->start;
+}
+
+# The claim of a pod outlasts it.
+sub scale {
+    my ($replicas) = @_;
+    $set->{spec}{replicas} = $replicas;
+    push @pods, new_pod(scalar @pods)->start->publish while @pods < $replicas;
+    $unused_claims{"$set->{spec}{volumeClaimTemplates}[0]{metadata}{name}-$_->{pod_name}"} = 1 for splice @pods, $replicas;
 }
 
 sub follow {
@@ -246,7 +263,13 @@ sub follow {
         $secrets{$name} = [ map { "$home/$_" } $line =~ /--from-file=(\S+)/g ];
     } elsif ($line =~ /^kubectl apply -f (\S+)$/) {
         my @objects = read_yaml($1);
-        $objects[0]{kind} eq 'Pod' ? apply_pod(@objects) : apply_set(@objects);
+        if    ($objects[0]{kind} eq 'Pod') { apply_pod(@objects) }
+        elsif ($set)                       { reapply_set(@objects) }
+        else                               { apply_set(@objects) }
+    } elsif ($line =~ m{^kubectl scale statefulset/cairn --replicas=(\d)$}) {
+        scale($1);
+    } elsif ($line =~ /^kubectl delete pvc (\S+)$/) {
+        delete $unused_claims{$1} or return (1, '', "$1 is in use, or does not exist\n");
     } elsif ($line =~ m{^kubectl wait --for=condition=Ready --timeout=\w+ pod/web$}) {
         $web->wait_ready;
     } else {
@@ -257,18 +280,24 @@ sub follow {
 
 # --- The page. t/deploy/920_compose.t runs its first two blocks.
 
-sub follow_example {
-    my ($commands, $shown) = @_;
-    my $output;
-    for my $line (split /\n/, $commands->{text}) {
-        (my $exit, $output, my $err) = follow($line);
+# Returns the exit code and the output of the last line.
+sub follow_lines {
+    my ($exit, $output, $err);
+    for my $line (split /(?: &&)?\n */, $_[0]) {
+        ($exit, $output, $err) = follow($line);
         is($exit, 0, $line) or die "$output$err";
     }
-    ok(shows($output, $shown->{text}), 'the output is as shown') or diag $output;
+    return ($exit, $output);
 }
 
-my @blocks = code_blocks($PAGE);
-follow_example(@blocks[ 2, 3 ]);
+my $examples = Cairn::Examples->new($PAGE);
+
+sub follow_example {
+    my ($part, $check) = @_;
+    return $examples->run($part, with => \&follow_lines, check => $check);
+}
+
+follow_example('cairn cert ca');
 
 for my $name (sort keys %objects) {
     my $selector = $objects{$name}{spec}{selector};
@@ -303,7 +332,7 @@ sub begin_in_app {
 subtest 'the mount as a sidecar' => sub {
     plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
     is(($pods[0]->run(qw(cairn user add web --read web/ --write web/ --no-token)))[0], 0, 'its user is added');
-    follow_example(@blocks[ 4, 5 ]);
+    follow_example('sidecar.yaml');
     my ($mount, $app) = map { $web->container($_) } qw(mount app);
     is(stored('state'), "running\n", "the application's first write has reached the cluster");
 
@@ -356,13 +385,12 @@ like("$exit $output", qr/^1 .*^waiting: not ready: cairn-0.*still outdated: cair
 
 advance(0) while $pods[0]{deleted};
 $pods[0]->wait_exit;
-change_manifest(CAIRN_LOG_LEVEL => 'info');
-($exit, $output) = rollout(120);
-is($exit, 0, 'a corrected manifest is rolled out') or diag $output;
-like("@deleted", qr/^cairn-0 (cairn-2 cairn-1|cairn-1 cairn-2)$/, 'each pod is replaced once, the one that is down first');
+follow_example($ROLLOUT, sub {
+    like("@deleted", qr/^cairn-0 (cairn-2 cairn-1|cairn-1 cairn-2)$/, 'a corrected manifest replaces each pod once, the one that is down first');
+});
 is(($pods[0]->run(qw(cairn --timeout 30s quota remove full/)))[0], 0, 'a full quota was no obstacle');
 is(($pods[$_]->run(qw(cairn --timeout 30s get), "while/$_"))[1], 'away', "cairn-$_ serves at its new address") for 0 .. 2;
-like(($pods[0]->run(qw(cairn topology show)))[1], qr/^node cairn-1 .* zone=zone-1 /m, "a node takes its zone from the pod's label");
+follow_example('topology show', sub { like($_[0], qr/^node cairn-1 .* zone=zone-1 /m, "a node takes its zone from the pod's label") });
 
 # A worker node fails, and Kubernetes has not noticed yet. Only `cairn health` knows.
 $pods[1]->signal('KILL')->wait_exit;
@@ -392,12 +420,13 @@ wait_ready($pods[1]);
 
 # --- A lost volume
 
+sub members { return join ' ', sort +($pods[0]->run(qw(cairn --timeout 30s node list)))[1] =~ /^(cairn-\d) /mg }
+
 $pods[2]->signal('KILL')->wait_exit;
 $pods[2]{mounts} = new_mounts();
 is($pods[2]->start->publish->wait_exit, 1, 'a pod with an empty volume exits');
 like($pods[2]->log_text, qr/cairn node remove cairn-2/, 'and says what to do');
-my @removal = $pods[0]->run(qw(cairn node remove cairn-2));
-is($removal[0], 0, 'it is removed') or die $removal[2];
+follow_example('node remove cairn-2', sub { is(members(), 'cairn-0 cairn-1', 'it is removed') });
 
 # While moves are paused, the pod joins but gets no replicas.
 is(($pods[0]->run(qw(cairn topology pause)))[0], 0, 'moves are paused');
@@ -413,16 +442,21 @@ pass('and restarts with the same settings');
 
 # --- Scaling up and down
 
-push @pods, new_pod(3)->start->publish;
-wait_ready($pods[3]);
-like(($pods[3]->run(qw(cairn node list)))[1], qr/^cairn-3 /m, 'a fourth pod joins');
-is(($pods[0]->run(qw(cairn node remove cairn-3)))[0], 0, 'it is removed');
-is($pods[3]->wait_exit, 1, 'and exits');
-is($pods[3]->start->publish->wait_exit, 1, 'also when the kubelet restarts it before the scale-down');
+follow_example('--replicas=4', sub {
+    wait_ready($pods[3]);
+    like(($pods[3]->run(qw(cairn node list)))[1], qr/^cairn-3 /m, 'a fourth pod joins');
+});
+my $fourth = $pods[3];
+follow_example('--replicas=3', sub {
+    is(members(), 'cairn-0 cairn-1 cairn-2', 'it is removed');
+    is($fourth->wait_exit, 1, 'and exits');
+    is($fourth->start->publish->wait_exit, 1, 'also when the kubelet restarts it before the scale-down');
+    is_deeply([ scalar @pods, keys %unused_claims ], [3], 'its pod and its claim are gone');
+});
+$examples->done if -e '/dev/fuse';    # otherwise the sidecar was skipped
 
 # --- Pods that have only an IPv6 address
 
-pop @pods;
 $_->stop for @pods;
 @pods = map { new_pod($_, mounts => $pods[$_]{mounts}, ipv6 => 1)->start->publish } 0 .. 2;
 wait_ready(@pods);
