@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# Shows that each item under "Not supported" in docs/interfaces/sql.md fails, and that ctid is refused
+# Shows that each item under "Not supported" in docs/reference/sql.md fails, and that ctid is refused
 # wherever a user can write it. The wrapper's own ctid, and that of local tables, keep working.
 #
 # Tier: gate
@@ -158,7 +158,7 @@ TRUNCATE => 0A000: cannot restart => ALTER TABLE t ALTER id SET DEFAULT cairn_ne
 The system columns => 0A000: system column => SELECT xmin FROM t
 SQL
 like($session->ask("BEGIN; $_->[2]; ROLLBACK"), qr/^ERROR:  $_->[1]/mi, $_->[2]) for @cases;
-open my $page, '<', 'docs/interfaces/sql.md' or die "sql.md: $!";
+open my $page, '<', 'docs/reference/sql.md' or die "sql.md: $!";
 my ($section) = do { local $/; <$page> } =~ /^## Not supported\n(.*?)(?:^## |\z)/ms or die 'no such section';
 my @untested = grep { my $item = $_; !grep { index($item, $_->[0]) == 0 } @cases } $section =~ /^- (.*)/mg;
 is("@untested", '', 'each item of the manual has a case');

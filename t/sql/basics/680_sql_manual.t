@@ -1,51 +1,167 @@
 #!/usr/bin/perl
-# Checks the manual's SQL pages against a real database. Their `sql` blocks run in the order of the
-# pages, and print what the `text` block after them shows. The reference has every function, view and
+# Checks the manual's SQL pages against a real database. The examples of the guides run in a reader's
+# order, and have the effects that the text promises. The reference has every function, view and
 # setting of the extension, with the arguments and columns that PostgreSQL's catalog has.
 #
 # Tier: gate
 use strict;
 use warnings;
+use IO::Compress::Gzip qw(gzip);
+use JSON::PP qw(decode_json);
 use Test::More;
-use Cairn::Cluster qw(run_command);
-use Cairn::Pages qw(read_page code_blocks shows);
+use Cairn::Examples;
+use Cairn::Pages qw(read_page code_blocks);
+use Cairn::Cluster;
 use Cairn::Postgres;
 
 my $FUNCTIONS = 'docs/reference/sql-functions.md';
-my $OPTIONS   = 'docs/reference/sql-options.md';
-my @PAGES     = (
-    'docs/interfaces/sql.md',
-    (map { "docs/interfaces/sql-$_.md" } qw(tables files import schema publish migrate queries indexes unique index-transactions writing concurrency history)),
-    'docs/reference/file-formats.md', $FUNCTIONS, $OPTIONS,
-);
 
-my $cluster  = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
-my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
+my $cluster   = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 4)], timeout => '60s');
+my $endpoints = $cluster->endpoints;
+my $postgres  = Cairn::Postgres->new(endpoints => $endpoints);
 
-# As after `cairn sql setup`, every session loads the extension.
-$ENV{PGOPTIONS} = '-c session_preload_libraries=cairn_fdw';
+sub sql    { return $postgres->value($_[0]) }
+sub sql_in { local $ENV{PGDATABASE} = $_[0]; return sql($_[1]) }
+sub stored { return decode_json(cairn('get', $_[0])) }
 
-# --- The examples
-
-is($postgres->value(<<'SQL'), '', 'the files that the examples read are stored');
-INSERT INTO kv (key, value) VALUES
-    ('sales/2026-01.csv', E'day,total\n2026-01-31,9.50\n'),
-    ('bank/2026-01.csv', E'31.01.2026 14:30;1.234,50\n'),
-    ('shop/products/1', '{"price": 5}');
-SQL
-
-for my $page (@PAGES) {
-    my $printed;
-    for my $block (code_blocks($page)) {
-        if ($block->{language} eq 'sql') {
-            (my $exit, $printed, my $err) =
-                run_command([qw(psql -Xq -v ON_ERROR_STOP=1)], input => $block->{text}, timeout => 60);
-            is($exit, 0, "$page: " . $block->{text} =~ s/\n.*//sr) or diag $err;
-        } elsif ($block->{language} eq 'text') {
-            ok(shows($printed, $block->{text}), 'it prints what the page shows') or diag $printed;
-        }
-    }
+sub cairn {
+    my ($exit, $out, $err) = $cluster->cairn(@_);
+    $exit eq '0' or die "cairn @_: $err";
+    return $out;
 }
+
+# The option `check` for an example after which a query must have this result.
+sub gives {
+    my ($query, $expected) = @_;
+    return (check => sub { is(sql($query), $expected, $query) });
+}
+
+my %replace = ('db1:7400,db2:7400' => $endpoints, 'postgresql://postgres@localhost/' => 'dbname=');
+sub guide { return Cairn::Examples->new($_[0], replace => \%replace) }
+
+sql("CREATE DATABASE $_") for qw(shop second by_hand);
+$ENV{PGDATABASE} = 'shop';
+
+# --- The guides
+
+subtest 'tables' => sub {
+    my $guide = guide('docs/guides/sql-tables.md');
+    cairn(qw(put inventory/products/1), '{"price": 5}');
+    $guide->run('sql setup', gives('SELECT key FROM kv', 'inventory/products/1'));
+    $guide->run('TABLE customers', check => sub {
+        my $insert = "SET ROLE app; INSERT INTO customers (email) VALUES ('bo')";
+        is(sql($insert), '', 'the grant is enough to insert');
+        like(sql($insert), qr/23505/, 'a duplicate is refused');
+        like(sql('SET ROLE app; TABLE kv'), qr/42501/, 'the role cannot read other keys');
+        is(stored('shop/.sql-tables/customers')->{options}{keep_fields}, 'true', 'it is published');
+        cairn('put', 'shop/customers/00000000-0000-0000-0000-000000000000', '{"email": "x",}');
+        like(sql('TABLE customers'), qr/ERROR:  22/, 'a broken row is an error');
+    });
+    $guide->run('TABLE orders', check => sub {
+        is(cairn(qw(get shop/.sequences/orders)) + 0, 17, 'the sequence has advanced');
+    });
+    $guide->run('TRUNCATE', gives(<<'SQL', '0|0|'));
+SELECT count(*), (SELECT count(*) FROM cairn_indexes), to_regclass('customers') FROM kv WHERE key ~ 'customers'
+SQL
+    $guide->run('TABLE parcels');
+    $guide->run('TABLE config', gives('SELECT key, value FROM kv WHERE expires_at > now()', 'config/color|blue'));
+    $guide->run('IMPORT', gives('SELECT price FROM products', 5));
+    $guide->done;
+};
+
+subtest 'queries' => sub {
+    my $guide = guide('docs/guides/sql-queries.md');
+    $guide->run('orders_queue');
+    $guide->run('orders_one_open', check => sub {
+        my $insert = "BEGIN; INSERT INTO orders VALUES (1, 'open', 1, 'ann'), (2, '%s', 1, 'Ann'); ROLLBACK";
+        like(sql(sprintf $insert, 'open'), qr/23505/, 'a second open order is refused');
+        is(sql(sprintf $insert, 'paid'), '', 'another order is not');
+    });
+    $guide->done;
+};
+
+subtest 'writing' => sub {
+    my $guide = guide('docs/guides/sql-writing.md');
+    my $is_paid = sub { is(stored('shop/orders/17')->{status}, 'paid', 'the key has the right status') };
+    $guide->run('BEGIN', gives('SELECT id, total FROM orders ORDER BY id', "17|10.50\n18|5"));
+    $guide->run('ON CONFLICT', check => $is_paid);
+    $guide->run('cairn_history_keep',
+        gives('SELECT prefix, name FROM cairn_history_rules() JOIN cairn_snapshots() USING (prefix)', 'shop/|before'));
+    sql("UPDATE orders SET status = 'oops'");
+    $guide->run('cairn.as_of');
+    $guide->run('cairn_history(');
+    $guide->run('cairn_undo(', check => $is_paid);
+    sql("UPDATE orders SET status = 'oops'");
+    $guide->run('cairn_undo_row', gives('SELECT status FROM orders ORDER BY id', "paid\noops"));
+    $guide->done;
+};
+
+subtest 'migrations' => sub {
+    my $guide = guide('docs/guides/sql-migrations.md');
+    my $on_second = sub { local $ENV{PGDATABASE} = 'second'; $guide->run(@_) };
+    my @has_currency = gives('SELECT DISTINCT currency FROM orders', 'EUR');
+    my $total = 'SELECT total FROM orders WHERE id = 17';
+    $guide->run('ADD currency', @has_currency);
+    cairn(qw(sql setup dbname=second));
+    $on_second->('IMPORT', @has_currency);
+
+    sql("ALTER TABLE orders ADD token uuid DEFAULT gen_random_uuid(); SELECT cairn_publish('orders')");
+    cairn(qw(put shop/orders/3 {}));
+    like(sql('SELECT token FROM orders'), qr/55000/, 'a row is unfilled');
+    $guide->run('cairn_fill', gives('SELECT count(DISTINCT token) FROM orders', 3));
+
+    sql("SELECT cairn_snapshot_create('euros', 'shop/')");
+    $guide->run('ADD cents', gives($total, 1050));
+    like(sql_in(second => $total), qr/55000/, 'the other copy is outdated');
+    $on_second->('cairn_refresh', gives($total, 1050));
+    $guide->done;
+
+    cairn(qw(undo --to euros shop/));
+    is(sql_in($_ => "SELECT cairn_refresh('orders'); $total"), "t\n10.50", "an undo takes $_ back") for qw(shop second);
+
+    for my $step ('RENAME total TO old_total', 'ADD total int') {
+        sql("BEGIN; ALTER TABLE orders $step; SELECT cairn_publish('orders'); COMMIT");
+        sql_in(second => "SELECT cairn_refresh('orders')");
+    }
+    sql_in(second => 'UPDATE orders SET total = 7');
+    is(sql($total), 7, "a column's name can be reused in two steps");
+
+    sql("ALTER TABLE orders RENAME TO bills; SELECT cairn_publish('bills')");
+    sql("DELETE FROM kv WHERE key = 'shop/.sql-tables/orders'");
+    sql_in(second => 'DROP FOREIGN TABLE orders; IMPORT FOREIGN SCHEMA shop FROM SERVER cairn INTO public');
+    sql("ALTER TABLE bills DROP total; SELECT cairn_publish('bills')");
+    like(sql_in(second => 'UPDATE bills SET total = 8'), qr/55000/, 'a new import follows a renamed table');
+};
+
+subtest 'files' => sub {
+    my $guide = guide('docs/guides/sql-files.md');
+    cairn(qw(put sales/2026-01.csv), "day,total\n2026-01-31,9.50\n");
+    cairn(qw(put bank/2026-01.csv), "booked;amount\n31.01.2026 14:30;1.234,50\n");
+    gzip(\"caf\xe9\n", \my $log);
+    sql_in(postgres => "INSERT INTO kvb VALUES ('logs/app.log.2.gz', ${\ Cairn::Postgres::bytes($log)})");
+
+    $guide->run('IMPORT', gives('SELECT day, total FROM sales', '2026-01-31|9.50'));
+    cairn(qw(put sales/2026-02.CSV), "Total,Day\n1,2026-01-31\n");
+    $guide->run('daily_sales', check => sub {
+        like($_[0], qr/2026-01-31 \| 10\.50/, 'both files count');
+        cairn(qw(put sales/2026-03.csv), "day,amount\n2026-03-01,100\n");
+        like(sql('SELECT sum(total) FROM daily_sales'), qr/ERROR.*2026-03\.csv/s, 'a renamed field is an error');
+    });
+    $guide->run('app_log', gives('TABLE app_log', "app.log.2.gz|1|caf\xc3\xa9"));
+    $guide->run('payments', gives("SELECT booked AT TIME ZONE 'UTC', amount FROM payments", '2026-01-31 13:30:00|1234.50'));
+    $guide->done;
+};
+
+# Test 677 runs the recipe for foreign keys.
+subtest 'the examples of the reference' => sub {
+    sql('CREATE ROLE bob');
+    for my $block (map { code_blocks($_) } 'docs/reference/sql.md', $FUNCTIONS) {
+        next if $block->{language} ne 'sql' || $block->{text} =~ /players_check/;
+        local $ENV{PGDATABASE} = 'by_hand';
+        my ($exit, undef, $err) = $postgres->run($block->{text} =~ s/db1:7400,db2:7400/$endpoints/r);
+        is($exit, 0, $block->{text} =~ s/\n.*//sr) or diag $err;
+    }
+};
 
 # --- The reference
 
@@ -73,7 +189,7 @@ like($reference, qr/^### $_->[0]$/m, "it has the view $_->[0]")
     for rows("SELECT relname FROM pg_class WHERE oid IN ($members)");
 
 my @settings = rows("SELECT name FROM pg_settings WHERE name LIKE 'cairn.%'");
-is_deeply([sort(read_page($OPTIONS) =~ /^\| `(cairn\.\w+)`/mg)], [sort map { $_->[0] } @settings],
+is_deeply([sort($reference =~ /^\| `(cairn\.\w+)`/mg)], [sort map { $_->[0] } @settings],
     'the reference has exactly the settings of the extension');
 
 done_testing;

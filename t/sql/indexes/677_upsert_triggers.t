@@ -94,8 +94,17 @@ subtest 'one row trigger alone, for more rows than a batch has' => sub {
 };
 
 subtest 'the recipe for foreign keys' => sub {
-    my ($recipe) = code_blocks('docs/interfaces/sql-foreign-keys.md');
-    unlike($_->ask($recipe->{text}), qr/ERROR/, 'it runs') for $near, $far;
+    my ($recipe) = grep { $_->{text} =~ /players_check/ } code_blocks('docs/reference/sql.md');
+    my $options  = "format 'json', keep_fields 'true', on_invalid 'error'";
+    my $tables   = <<SQL;
+CREATE FOREIGN TABLE teams (id int OPTIONS (key '1'), code text, name text)
+    SERVER cairn OPTIONS (prefix 'teams/', $options);
+CREATE UNIQUE INDEX IF NOT EXISTS teams_code ON teams (code);
+CREATE FOREIGN TABLE players (id int OPTIONS (key '1'), team text)
+    SERVER cairn OPTIONS (prefix 'players/', $options);
+CREATE INDEX IF NOT EXISTS players_team ON players (team);
+SQL
+    unlike($_->ask($tables . $recipe->{text}), qr/ERROR/, 'it runs') for $near, $far;
     my $pid = $far->ask('SELECT pg_backend_pid()') + 0;
     my $meet = sub {
         $near->ask("BEGIN; $_[0]");
