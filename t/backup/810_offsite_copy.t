@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# Runs the commands of docs/operations/backup-offsite.md with real rclone and a local remote. The
+# Runs the off-site examples of docs/guides/backup.md with real rclone and a local remote. The
 # backup directory is then damaged, emptied, lost and started again while the jobs go on, and last
 # week's data is still restored from the remote.
 #
@@ -13,6 +13,7 @@ use File::Basename qw(dirname);
 use File::Path qw(make_path remove_tree);
 use File::Temp qw(tempdir);
 use Cairn::Cluster qw(bin run_command);
+use Cairn::Examples;
 use Cairn::Mount qw(write_bytes);
 use Cairn::Standby qw(must);
 
@@ -28,10 +29,6 @@ local $ENV{CAIRN_ENDPOINTS} = $target->endpoints;
 local $ENV{PATH}            = join ':', "$top/usr/local/bin", dirname(abs_path(bin('cairn'))), $ENV{PATH};
 
 sub content { open my $in, '<', $_[0] or die "$_[0]: $!"; local $/; return scalar <$in> }
-my @blocks = map { s/^sudo //mgr =~ s{ (/backup|/usr/local/bin|/etc)/}{ $top$1/}gr }
-    content('docs/operations/backup-offsite.md') =~ /^```sh\n(.*?)^```/msg;
-sub block { my ($pattern) = @_; return (grep {/$pattern/} @blocks)[0] // die "the manual has no $pattern" }
-
 sub shell { return run_command([ 'sh', '-ec', "cd $top; $_[0]" ]) }
 
 sub works {
@@ -40,8 +37,19 @@ sub works {
     return $out;
 }
 
-works(block($_)) for qr/config create/, qr/^install -m 755/, qr/cron\.d/;
-my %jobs = reverse content("$top/etc/cron.d/cairn-offsite") =~ /(cairn-offsite (\w+) .*)/g;
+my %replace = ('sudo ' => '', map { (" $_/" => " $top$_/") } qw(/backup /usr/local/bin /etc));
+my $examples = Cairn::Examples->new('docs/guides/backup.md', replace => \%replace);
+$examples->shell->run("cd $top");
+$examples->run('config create', check => sub {
+    like(content("$top/rclone.conf"), qr/^\[vault\]\ntype = crypt$/m, 'the remote encrypts');
+});
+$examples->run('install -m 755', check => sub { ok(-x "$top/usr/local/bin/cairn-offsite", 'the script') });
+my %jobs;
+$examples->run('cron.d', check => sub {
+    my $user = getpwuid $>;
+    %jobs = reverse content("$top/etc/cron.d/cairn-offsite") =~ /^(?:\S+ +){5}\Q$user\E (cairn-offsite (\w+) .*)/mg;
+    is_deeply([ sort keys %jobs ], [qw(copy prune)], "both jobs run as the directory's owner");
+});
 sub run_jobs { return join ' ', map { (shell($jobs{$_}))[0] ? 'fails' : 'works' } qw(copy prune) }
 
 # The encrypted files with their sizes, and the names under a path.
@@ -105,8 +113,14 @@ is(run_jobs(), 'works works', 'a new directory is copied');
 is(scalar(listed('')), 2, 'to another path');
 
 # --- Restoring
-ok((grep { $_ eq "$series/" } split /\n/, works(block(qr/^rclone lsf/))), 'the first series is still listed');
-works(block(qr/cairn restore/) =~ s/^series=.*/series=$series/mr);
-is(must($target, qw(get -o raw day)), 7, 'and last week is restored from it');
-is(length must($target, qw(get -o raw large)), 200_000, 'with its oldest value');
+$replace{'3f9a12c4-20260131T120000Z-07be'} = $series;
+$replace{'cairn restore'} = 'cairn restore --at 7d';
+$examples->run('rclone lsf', check => sub {
+    ok((grep { $_ eq "$series/" } split /\n/, $_[0]), 'the first series is still listed');
+});
+$examples->run('cairn restore', check => sub {
+    is(must($target, qw(get -o raw day)), 7, 'and last week is restored from it');
+    is(length must($target, qw(get -o raw large)), 200_000, 'with its oldest value');
+});
+$examples->done;
 done_testing;
