@@ -1,5 +1,5 @@
 # Prometheus alert rules for Cairn. They expect a scrape job named cairn; see
-# docs/operations/monitoring.md. alerts_test.yml has their tests.
+# docs/guides/monitoring.md. alerts_test.yml has their tests.
 #
 # Page for severity critical. `runbook` is the section of the manual that says what to do, and
 # `entry` is the text to look for there.
@@ -15,7 +15,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Prometheus can scrape no Cairn node"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
           entry: "unreachable"
 
       # Fires on a node that is cut off, too, even if the other nodes serve without it.
@@ -25,7 +25,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} partitions on {{ $labels.instance }} have no majority or no primary"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
           entry: "have no majority"
 
       # Covers partitions of which no running node has a replica.
@@ -35,7 +35,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} reaches no majority of {{ $value }} partitions on other nodes"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
           entry: "have no majority"
 
       - alert: CairnPartitionsStalled
@@ -44,7 +44,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Writes to {{ $value }} partitions on {{ $labels.instance }} wait for a replica that is behind"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
           entry: "`behind`"
 
       # The alerts about backups and schedules have no data meanwhile.
@@ -54,7 +54,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} finds no majority of the control group, so backups fail"
-          runbook: docs/operations/troubleshooting.md#a-lost-control-group
+          runbook: docs/reference/messages.md#a-lost-control-group
           entry: "the control group has no majority"
 
       # A node misses more nodes than are down. Any node may coordinate a transaction or a snapshot,
@@ -65,7 +65,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} cannot reach a running node, so transactions and backups can fail"
-          runbook: docs/operations/troubleshooting.md#a-cut-link
+          runbook: docs/reference/messages.md#a-cut-link
           entry: "cannot reach each other"
 
       - alert: CairnNoNodeReady
@@ -76,7 +76,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "No Cairn node is ready to serve clients"
-          runbook: docs/operations/troubleshooting.md#a-node-does-not-start-or-exits
+          runbook: docs/reference/messages.md#a-node-does-not-start-or-exits
           entry: "No node is ready"
 
       - alert: CairnNodeFull
@@ -85,7 +85,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The disk or the store of {{ $labels.instance }} is full"
-          runbook: docs/operations/troubleshooting.md#a-full-node
+          runbook: docs/guides/repair.md#a-full-node
           entry: "names the full nodes"
 
       - alert: CairnReplicasDiffer
@@ -95,7 +95,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "A replica on {{ $labels.instance }} differed from its primary"
-          runbook: docs/operations/troubleshooting.md#signs-of-damage
+          runbook: docs/reference/messages.md#signs-of-damage
           entry: "replicas differ at the same index"
 
       - alert: CairnCertificateAlmostExpired
@@ -104,7 +104,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The certificate or CA of {{ $labels.instance }} has less than 2 days left"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
           entry: "certificate expires"
 
       - alert: CairnCertificateExpiresSoon
@@ -113,7 +113,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The certificate or CA of {{ $labels.instance }} has less than 14 days left"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
           entry: "certificate expires"
 
       - alert: CairnClientCertificateExpiresSoon
@@ -121,7 +121,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The certificate of a client of {{ $labels.instance }} has less than 14 days left"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
           entry: "a client's certificate expires"
 
       - alert: CairnAddressUnreachable
@@ -130,7 +130,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The other nodes cannot reach {{ $labels.instance }} at its advertised address"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
           entry: "wrong address"
 
       - alert: CairnNodeDown
@@ -139,7 +139,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Prometheus cannot scrape {{ $labels.instance }}"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
           entry: "unreachable"
 
       - alert: CairnNodeNotReady
@@ -148,7 +148,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is waiting for its cluster, or is stalled"
-          runbook: docs/operations/troubleshooting.md#a-node-does-not-start-or-exits
+          runbook: docs/reference/messages.md#a-node-does-not-start-or-exits
           entry: "the cluster is not formed yet"
 
       - alert: CairnNodeRestartsOften
@@ -156,7 +156,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} restarted {{ $value }} times in 30 minutes"
-          runbook: docs/operations/troubleshooting.md#a-node-does-not-start-or-exits
+          runbook: docs/reference/messages.md#a-node-does-not-start-or-exits
           entry: "repeated crashes"
 
       - alert: CairnPeerUnreachable
@@ -165,7 +165,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} cannot reach {{ $value }} of the other nodes"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
           entry: "cannot reach"
 
       # Every node reports on the whole cluster. A replacement normally ends within the 15 minutes.
@@ -175,7 +175,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} partitions have fewer replicas than they should"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
           entry: "have fewer than"
 
       - alert: CairnMovesPaused
@@ -184,7 +184,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Moves have been paused for 6 hours, so no lost node is replaced"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
           entry: "moves are paused"
 
       - alert: CairnBrokenKeys
@@ -193,7 +193,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} keys cannot be read since the recovery"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
           entry: "broken keys"
 
       - alert: CairnStoreFragmented
@@ -202,7 +202,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} refuses large values, because its store is fragmented"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
           entry: "store fragmented"
 
       - alert: CairnIndexBuildsStalled
@@ -211,7 +211,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} cannot build indexes"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
           entry: "cannot build indexes"
 
       - alert: CairnStoreAlmostFull
@@ -220,7 +220,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The store of {{ $labels.instance }} is {{ $value | humanizePercentage }} full"
-          runbook: docs/operations/troubleshooting.md#a-full-node
+          runbook: docs/guides/repair.md#a-full-node
           entry: "--map-bytes"
 
       # The log can grow to three times its budget. 0 free bytes means unknown.
@@ -230,7 +230,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The disk of {{ $labels.instance }} has {{ $value | humanize1024 }}B left"
-          runbook: docs/operations/troubleshooting.md#a-full-node
+          runbook: docs/guides/repair.md#a-full-node
           entry: "Free disk space"
 
       - alert: CairnRepairTakesLong
@@ -239,7 +239,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has replicas that wait for repair; stop no other node"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
           entry: "in repair"
 
       - alert: CairnDamageFound
@@ -251,7 +251,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} found damaged data on its disk"
-          runbook: docs/operations/troubleshooting.md#signs-of-damage
+          runbook: docs/reference/messages.md#signs-of-damage
           entry: "event=log_hole"
 
       - alert: CairnHistoryTrimmedEarly
@@ -259,7 +259,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is short of space, and has trimmed the cluster's history"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
           entry: "trimmed history"
 
       - alert: CairnHistoryRuleShort
@@ -267,7 +267,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has a history rule that reaches less far back than promised"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
           entry: "less far back than promised"
 
       - alert: CairnQuotaNearlyFull
@@ -276,7 +276,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} quotas are at least 90% full"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
           entry: "at least 90% full"
 
       - alert: CairnQuotaExceeded
@@ -285,7 +285,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} quotas are exceeded, so their prefixes take no new data"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
           entry: "exceeded: no new data there"
 
       - alert: CairnQuotaReplacedValues
@@ -294,7 +294,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} quotas have too many replaced values, and refuse large values"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
           entry: "too many replaced values"
 
       # One node at a time reports the schedules and the backups.
@@ -304,7 +304,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} snapshot schedules cannot take their snapshots"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#backups-and-standbys
           entry: "cannot take its snapshot"
 
       - alert: CairnBackupSilent
@@ -313,7 +313,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} continuous backups have stopped reporting"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#backups-and-standbys
           entry: "stopped reporting"
 
       - alert: CairnBackupDamaged
@@ -322,7 +322,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The newest backup in {{ $value }} directories is damaged or lost"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#backups-and-standbys
           entry: "damaged or lost"
 
       - alert: CairnBackupUnpruned
@@ -331,7 +331,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} backup directories cannot be pruned"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#backups-and-standbys
           entry: "cannot be pruned"
 
       - alert: CairnRestoreUnfinished
@@ -340,7 +340,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} restores have not finished"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#backups-and-standbys
           entry: "not finished"
 
       - alert: CairnBackupMissing
@@ -349,7 +349,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The cluster has had no backup since it was restored or promoted"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#backups-and-standbys
           entry: "no backup since"
 
       # Suits a daily backup. It stays quiet in a cluster that has never been backed up.
@@ -359,7 +359,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The last backup is {{ $value | humanizeDuration }} old"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#backups-and-standbys
           entry: "last backup"
 
       # Only some nodes report the lag, and one of them may be behind the others.
@@ -371,7 +371,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The standby's data is {{ $value | humanizeDuration }} old"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#backups-and-standbys
           entry: "the standby is late"
 
       - alert: CairnStandbyLoading
@@ -380,7 +380,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The standby has been loading a layer for 30 minutes, and cannot be read"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#backups-and-standbys
           entry: "the standby is loading"
 
       - alert: CairnDataDirectoryLost
@@ -388,7 +388,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has lost its data directory; back up before you stop it"
-          runbook: docs/operations/troubleshooting.md#a-lost-data-directory
+          runbook: docs/reference/messages.md#a-lost-data-directory
           entry: "event=data_directory_lost"
 
       - alert: CairnDiskSlow
@@ -397,7 +397,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The disk of {{ $labels.instance }} is much slower than the other nodes' disks"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
           entry: "slow log"
 
       - alert: CairnNetworkSlow
@@ -406,7 +406,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The network of {{ $labels.instance }} is much slower than that of the other nodes"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
           entry: "slow network"
 
       - alert: CairnWritesWaitForFlush
@@ -415,7 +415,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} often refuses writes until a flush finishes"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
           entry: "waits for a flush"
 
       - alert: CairnClockWrong
@@ -424,7 +424,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The clock of {{ $labels.instance }} differs from the majority's"
-          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
           entry: "clock off"
 
       - alert: CairnDescriptorsLow
@@ -433,7 +433,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
-          runbook: docs/operations/troubleshooting.md#slow-or-unstable-clusters
+          runbook: docs/reference/messages.md#slow-or-unstable-clusters
           entry: "ulimit -n"
 
       - alert: CairnConnectionsRefused
@@ -444,7 +444,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} refuses connections"
-          runbook: docs/operations/troubleshooting.md#slow-or-unstable-clusters
+          runbook: docs/reference/messages.md#slow-or-unstable-clusters
           entry: "`connections_refused` grows"
 
       - alert: CairnLogLinesDropped
@@ -454,7 +454,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} could not write some of its log messages"
-          runbook: docs/operations/troubleshooting.md#slow-or-unstable-clusters
+          runbook: docs/reference/messages.md#slow-or-unstable-clusters
           entry: "event=log_lines_dropped"
 
       # One restart causes many elections, so this looks at how long they continue.
@@ -464,7 +464,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Primaries have kept moving to {{ $labels.instance }} for 30 minutes"
-          runbook: docs/operations/troubleshooting.md#slow-or-unstable-clusters
+          runbook: docs/reference/messages.md#slow-or-unstable-clusters
           entry: "`elections` grows"
 
       - alert: CairnWritesSlow
@@ -473,5 +473,5 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "1% of the writes on {{ $labels.instance }} take longer than {{ $value | humanizeDuration }}"
-          runbook: docs/operations/troubleshooting.md#slow-or-unstable-clusters
+          runbook: docs/reference/messages.md#slow-or-unstable-clusters
           entry: "event=slow_requests"

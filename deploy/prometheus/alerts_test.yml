@@ -353,7 +353,7 @@ tests:
           - exp_labels: { severity: warning, instance: bad }
             exp_annotations:
               summary: The store of bad is 81% full
-              runbook: docs/operations/troubleshooting.md#a-full-node
+              runbook: docs/guides/repair.md#a-full-node
               entry: --map-bytes
 
   - name: CairnDiskAlmostFull

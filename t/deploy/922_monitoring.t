@@ -1,6 +1,6 @@
 #!/usr/bin/perl
 # Checks the alert rules and the dashboard in deploy/. Each alert has a passing promtool test and
-# points to an entry of the troubleshooting page. A real Prometheus then scrapes a real cluster, with
+# points to an entry in the manual. A real Prometheus then scrapes a real cluster, with
 # the configuration from the manual: every query of the dashboard and every metric of the rules must
 # return data.
 #
@@ -15,7 +15,8 @@ use Cairn::Json qw(decode_json);
 use List::Util qw(uniq);
 use POSIX ();
 use Cairn::Cluster qw(bin run_command wait_until free_ports);
-use Cairn::Pages qw(read_page code_blocks);
+use Cairn::Examples;
+use Cairn::Pages qw(read_page);
 use Cairn::Yaml qw(read_yaml);
 
 my $RULES = 'deploy/prometheus/alerts.yml';
@@ -27,11 +28,13 @@ my @rules = map { @{ $_->{rules} } } @{ (read_yaml($RULES))[0]{groups} };
 my %tests = map { $_->{name} => $_->{promql_expr_test} } @{ (read_yaml($TESTS))[0]{tests} };
 cmp_ok(scalar @rules, '>', 10, 'the rules are found');
 
-my (undef, @parts) = split /^#+ (.*)\n/m, read_page('docs/operations/troubleshooting.md');
 my %sections;
-while (my ($heading, $text) = splice @parts, 0, 2) {
-    my $anchor = lc $heading =~ s/[^\w -]//gr =~ tr/ /-/r;
-    $sections{"docs/operations/troubleshooting.md#$anchor"} = join ' ', split ' ', $text;
+for my $page ('docs/reference/messages.md', 'docs/guides/repair.md') {
+    my (undef, @parts) = split /^#+ (.*)\n/m, read_page($page);
+    while (my ($heading, $text) = splice @parts, 0, 2) {
+        my $anchor = lc $heading =~ s/[^\w -]//gr =~ tr/ /-/r;
+        $sections{"$page#$anchor"} = join ' ', split ' ', $text;
+    }
 }
 for my $rule (@rules) {
     my ($name, $runbook, $entry) = ($rule->{alert}, @{ $rule->{annotations} }{qw(runbook entry)});
@@ -52,7 +55,13 @@ SKIP: {
     skip 'prometheus is not installed (mk/deps.sh monitoring)', 1 if system('command -v prometheus >/dev/null') != 0;
     my ($exit, $out, $err) = run_command([ qw(promtool test rules), $TESTS ], timeout => 120);
     is($exit, 0, 'promtool test rules passes') or diag $out, $err;
-    check_real_scrape();
+    my $work = tempdir('/tmp/cairn-monitoring-XXXXXX', CLEANUP => 1);
+    my @ports = free_ports(4);
+    my $examples = Cairn::Examples->new('docs/guides/monitoring.md');
+    $examples->run('scrape_configs',
+        with  => sub { start_prometheus($_[0], $work, @ports); return (0, '') },
+        check => sub { check_real_scrape($work, @ports) });
+    $examples->done;
 }
 done_testing;
 
@@ -72,8 +81,7 @@ sub start_cluster {
 }
 
 sub start_prometheus {
-    my ($work, $port, @node_ports) = @_;
-    my ($scrape) = map { $_->{text} } grep { $_->{language} eq 'yaml' } code_blocks('docs/operations/monitoring.md');
+    my ($scrape, $work, $port, @node_ports) = @_;
     is($scrape =~ s/:748([123])\b/:$node_ports[$1 - 1]/g, 3, 'the manual scrapes three nodes');
     open my $config, '>', "$work/prometheus.yml" or die "$work: $!";
     print $config "global: { scrape_interval: 1s, evaluation_interval: 1s }\nrule_files: ['", abs_path($RULES), "']\n$scrape";
@@ -97,9 +105,7 @@ sub dashboard_queries {
 }
 
 sub check_real_scrape {
-    my $work = tempdir('/tmp/cairn-monitoring-XXXXXX', CLEANUP => 1);
-    my ($port, @node_ports) = free_ports(4);
-    start_prometheus($work, $port, @node_ports);
+    my ($work, $port, @node_ports) = @_;
     my $cluster = start_cluster($work, @node_ports);
 
     my $http = HTTP::Tiny->new(timeout => 20, proxy => undef, http_proxy => undef);
