@@ -5,7 +5,7 @@
 # each line, and nothing if it has them all. `node` stands for the node, the command line and the
 # client library. It looks for each requirement the way the build does.
 #
-# docs/operations/install.md lists the same versions.
+# docs/reference/cluster.md lists the same versions.
 set -eu
 pkg_config=${PKG_CONFIG:-pkg-config}
 pg_config=${PG_CONFIG:-pg_config}

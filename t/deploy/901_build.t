@@ -167,7 +167,7 @@ subtest 'libfuse is too old, and PostgreSQL absent' => sub {
 subtest 'the manual names the oldest version of each library' => sub {
     my %oldest = read_page('mk/missing.sh') =~ /\bneed_library \S+ (\S+) ([\d.]+)/g;
     cmp_ok(scalar keys %oldest, '>=', 8, 'the versions are found');
-    my $page = read_page('docs/operations/install.md');
+    my $page = read_page('docs/reference/cluster.md');
     like($page, qr/^\| \Q$_\E \| \Q$oldest{$_}\E \|/m, "$_ $oldest{$_}") for sort keys %oldest;
 };
 

@@ -1,117 +1,66 @@
 #!/usr/bin/perl
-# Follows docs/start/three-machines.md, and then the volumes and operations pages on its cluster.
-# At the end, it sets up new machines by hand, as docs/operations/tls.md does.
-# Runs every command block as an ordinary user, on the machines that the page names
-# (t/lib/Cairn/Machines.pm), and compares the output with what the page shows.
+# Follows docs/guides/three-machines.md, and then the other guides for operators on its cluster.
+# At the end, it sets up new machines by hand, as docs/guides/install.md does. Cairn::Walkthrough
+# runs each block on the machines that the page names. A block has a check of its effect here, unless
+# the page shows its output. t/manual/958_operations.t runs the blocks that need no packages.
 #
-# The pages' conventions, for the text before an `sh` block:
-#
-# - It names the machines in bold: "on db1", "on all three machines" or "on each machine in turn".
-#   With the last, the next block is run after each machine.
-# - It says "exits with status N" if the block fails.
-# - It says "repeat this … until" if the block may need several attempts. So may `cairn health`.
-#
-# A `text` block shows lines of the output of the `sh` block before it. A command in running text
-# must also be in a block of one of these pages.
+# A command in the running text of a procedure must also be in a block of some guide.
 #
 # Tier: gate
 use strict;
 use warnings;
 use Test::More;
-use Time::HiRes qw(sleep);
-use Cairn::Cluster qw(wait_until);
+use Cairn::Examples qw(examples_of);
 use Cairn::Machines qw(start_machines as_root as_reader shut_down);
 use Cairn::Network;
 use Cairn::Packages;
-use Cairn::Pages qw(code_blocks inline_commands shows);
+use Cairn::Pages qw(inline_commands);
+use Cairn::Walkthrough qw(prints all_of);
 
-my $GUIDE   = 'docs/start/three-machines.md';
-my $VOLUMES = 'docs/start/volumes.md';
-my $TLS     = 'docs/operations/tls.md';
-my ($MONITORING, $USERS, $BACKUP, $EXPORT, $UPGRADE, $RECOVERY, $MEMBERSHIP) =
-    map { "docs/operations/$_.md" } qw(monitoring users backup export upgrade recovery membership);
-my @PAGES = ($GUIDE, $VOLUMES, $MONITORING, $USERS, $BACKUP, $EXPORT, $UPGRADE, $RECOVERY, $MEMBERSHIP);
 my @NAMES = qw(db1 db2 db3);
 
 if (my $why = Cairn::Packages::unavailable()) { plan skip_all => $why }
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 Cairn::Network->unshare_or_skip;
 
-# --- The pages, as steps
+# --- The pages
 
-sub read_steps {
-    my ($page) = @_;
-    my (@steps, $section);
-    for my $block (code_blocks($page)) {
-        $section = ($block->{before} =~ /^#+ (.*)/mg)[-1] // $section;
-        next if $page eq $MONITORING && $block->{language} eq 'yaml';    # t/deploy/922_monitoring.t runs it
-        next if $page eq $TLS && $section ne 'Set up by hand';
-        if ($block->{language} eq 'text' && @steps && !defined $steps[-1]{output}) {
-            $steps[-1]{output} = $block->{text};
-            next;
-        }
-        my $text  = join ' ', split ' ', $block->{before};
-        my $where = ($text =~ /\*\*(?:\d\. )?on (db\d|all three machines|each machine in turn)\b/gi)[-1];
-        die "$page: no machine would run this block:\n$block->{text}" if $block->{language} ne 'sh' || !$where;
-        push @steps, {
-            page       => $page,
-            section    => $section,
-            commands   => $block->{text},
-            machines   => [$where =~ /^db/ ? $where : @NAMES],
-            is_in_turn => $where eq 'each machine in turn',
-            may_repeat => $block->{text} eq "cairn health\n" || scalar($text =~ /repeat this [^.]*until/),
-            status     => $text =~ /exits with status (\d)/ ? $1 : 0,
-            boot       => $text =~ /Switch (db\d) on\b/     ? $1 : undef,
-        };
-    }
-    return @steps;
-}
+my @pages = map { "docs/guides/$_.md" }
+    qw(three-machines volumes monitoring access backup restore upgrade repair nodes);
+my @guides = my ($guide, $volumes, $monitoring, $access, $backup, $restore, $upgrade, $repair, $nodes) =
+    map { Cairn::Walkthrough->new($_) } @pages;
+my $install = Cairn::Walkthrough->new('docs/guides/install.md',
+    machine => 'db4', replace => { 'make deb' => 'make -C cairn deb; cd cairn' });
 
-my @steps        = map { read_steps($_) } @PAGES, $TLS;
-my $all_commands = join '', map { $_->{commands} } @steps;
-for my $page (@PAGES) {
+my $all_commands = join '', map { $_->{text} } grep { $_->{test} } map { examples_of($_) } glob 'docs/guides/*.md';
+for my $page (@pages) {
     my @others = grep { $all_commands !~ /(?<!\S)\Q$_\E(?!\S)/ } inline_commands($page);
     is(join(', ', @others), '', "every command in the text of $page is also in a block");
 }
 
-sub run_step {
-    my ($step, @names) = @_;
-    as_root($step->{boot}, 'systemctl default') if $step->{boot};
+# --- Checks
 
-    my $results;
-    my $attempt = sub {
-        $results = as_reader($step->{commands}, @names);
-        return !grep { $_->[0] ne $step->{status} || !shows($_->[1], $step->{output} // '') } values %$results;
+sub health_is {
+    my ($exit, $pattern) = @_;
+    return prints('set +e; cairn health; echo "exit $?"', qr/\A$pattern(?s:.*)^exit $exit$/m, 'db1');
+}
+
+sub is_healthy   { return health_is(0, qr/ok: $_[0] nodes, 128 partitions/) }
+sub is_installed { return prints("dpkg-query -Wf '\${db:Status-Status} ' @_", qr/\A(installed )+\z/) }
+sub output_has   { my ($pattern) = @_; return sub { like($_[0], $pattern, 'with the right output') } }
+
+# A check that the command prints something else than it does now.
+sub changes {
+    my ($command, @names) = @_;
+    my %before = map { $_ => as_root($_, $command) } @names;
+    return sub {
+        my (undef, @of_block) = @_;
+        isnt(as_root($_, $command), $before{$_}, "then, on $_, this differs: $command") for @of_block;
     };
-    my $passed = $step->{may_repeat} ? eval { wait_until('the step', sub { $attempt->() or !sleep 0.3 }, 90) } : $attempt->();
-    $step->{has_run} = 1;
-    note $results->{ $names[0] }[1] if $step->{output};
-    return if ok($passed, "$step->{section}, on @names: " . ($step->{commands} =~ s/\n.*//sr));
-
-    diag "$step->{page}:\n$step->{commands}expected status $step->{status} and:\n", $step->{output} // '';
-    diag "$_ has status $results->{$_}[0] and:\n$results->{$_}[1]" for @names;
-    diag "log of $_:\n", as_root($_, 'tail -n 10 /run/*.service.log || true') for @NAMES, 'db4';
-    die "the later steps depend on this one\n";
 }
 
-# Runs these sections of a page, in the order given. Without any, runs those that have not run yet.
-sub follow {
-    my ($page, @sections) = @_;
-    my @of_page = grep { $_->{page} eq $page } @steps;
-    my @queue   = @sections ? () : grep { !$_->{has_run} } @of_page;
-    for my $section (@sections) {
-        my @found = grep { $_->{section} eq $section } @of_page or die "$page has no commands under '$section'";
-        push @queue, @found;
-    }
-    while (my $step = shift @queue) {
-        if ($step->{is_in_turn}) {
-            my $check = shift @queue;
-            run_step($step, $_), run_step($check, @{ $check->{machines} }) for @{ $step->{machines} };
-        } else {
-            run_step($step, @{ $step->{machines} });
-        }
-    }
-}
+my $is_stopped   = prints('pgrep -cx cairnd', qr/\A0$/);
+my $has_packages = prints('ls', qr/^cairn-client_.*^cairn-server_/ms, @NAMES);
 
 sub on_db1    { return as_reader($_[0], 'db1')->{db1}[1] }
 sub node_pids { return join ' ', map { as_root($_, 'pgrep -x cairnd || true') } @_ }
@@ -119,7 +68,8 @@ sub node_pids { return join ' ', map { as_root($_, 'pgrep -x cairnd || true') } 
 # --- The guide, and what it claims but does not show
 
 my $count = 0;
-$count += @{ $_->{machines} } * ($_->{commands} =~ tr/\n;&//) for grep { $_->{page} eq $GUIDE && $_->{section} =~ /^[123]\./ } @steps;
+$count += @{ $_->{machines} } * ($_->{text} =~ tr/\n;&//)
+    for map { $guide->section($_) } '1. Install the packages', '2. Form the cluster', '3. Mount the keys as files';
 is($count, 8, 'steps 1 to 3 of the guide have eight commands');
 
 # Runs a command that must fail with this message, and must leave the machine as it was.
@@ -133,8 +83,13 @@ sub is_refused {
     is(as_root($name, $state), $before, 'and nothing has changed');
 }
 
-start_machines(@NAMES, 'db4');
-follow($GUIDE, 'A cluster on three machines', '1. Install the packages');
+sub prepare_machines {
+    start_machines(@NAMES, 'db4');
+    $guide->follow('A cluster on three machines', 'make' => $has_packages);
+    $guide->follow('1. Install the packages', 'apt' => is_installed(qw(cairn-server cairn-client cairn-fuse)));
+}
+
+prepare_machines();
 
 is_refused('db1', 'cairn init', qr/needs root/, 'init without sudo');
 is_refused('db1', 'sudo cairn init --address db2', qr/db2:7400 leads to 10\.77\.0\.2, which is not this machine/, "another machine's address");
@@ -148,7 +103,28 @@ as_root('db1', 'echo "zone = a" >>/etc/cairn/cairnd.conf');
 is_refused('db1', 'sudo cairn init', qr/has been edited/, 'an edited configuration');
 as_root('db1', q(sed -i '$d' /etc/cairn/cairnd.conf));
 
-follow($GUIDE);
+my $psql = 'sudo -iu postgres psql -At';
+$guide->follow('2. Form the cluster', 'invite' => is_healthy(3));
+$guide->follow('3. Mount the keys as files',
+    'mount' => prints('stat -c %U /mnt/app; pgrep -ax cairn-fuse', qr/\Areader\n.*\bhard\b/));
+$guide->follow('4. Check the cluster');
+$guide->follow('5. Mount at boot',
+    'fstab' => prints('findmnt --fstab -no OPTIONS /mnt/app; stat -c %U /mnt/app', qr/\Ahard,.*nofail.*\nreader$/));
+$guide->follow('6. Query the keys with SQL',
+    'apt'       => prints("$psql -c 'TABLE pg_available_extensions'; dpkg -l 'postgresql-*-cairn'", qr/^cairn_fdw.*^ii/ms),
+    'user add'  => prints('sudo -iu postgres cairn user show', qr/\Aapp$/m, 'db2'),
+    'sql setup' => prints("$psql -c 'SELECT key FROM kv'", qr{\Aapp/motd$}),
+    'INSERT'    => prints(qq($psql -c "INSERT INTO kv (key, value) VALUES ('secret', 'x')" || echo "exit \$?"),
+        qr/^ERROR: .*permission denied.*^exit 1$/ms));
+$guide->follow('7. Lose a machine',
+    'poweroff'    => $is_stopped,
+    'db3 is down' => sub {
+        my $result = as_reader(qq($psql -c "SELECT value FROM kv WHERE key = 'app/motd'"), 'db2')->{db2};
+        like($result->[1], qr/\Adb3 is down$/m, 'SQL sees the new value');
+    });
+$guide->follow('8. Keep history, and back up', 'history keep' => sub {
+    like(on_db1('rm /mnt/app/mode; cairn undo --last app/mode; cat /mnt/app/mode'), qr/^live\z/m, 'an rm can be undone');
+});
 
 for my $name (@NAMES) {
     is(as_root($name, 'ps -o user=,args= -C cairnd') =~ s/ +/ /gr, "cairn /usr/bin/cairnd --config /etc/cairn/cairnd.conf\n",
@@ -193,32 +169,87 @@ like(on_db1('cairn status'), qr/\A(?!.*db5)/s, 'the cluster has not admitted it'
 
 # --- Routine work
 
-follow($MONITORING, 'Check the cluster', 'Probes and metrics', 'Open the web page');
+my $has_new_key = changes('cksum /etc/cairn/node.key', @NAMES);
+$access->follow('Renew certificates', 'invite' => all_of(sub { $has_new_key->($_[0], @NAMES) },
+    changes('cksum /home/reader/.config/cairn/client.key', 'db1'), is_healthy(3)));
+$access->follow($_) for 'Recovering access', 'The audit trail';
+
+$monitoring->follow('Monitoring', 'cairn status' => output_has(qr{^db3 .*^node db2 .*PRIM.*GROUP.* app/\n.*node=db1}ms));
+$monitoring->follow('Probes and metrics');
+$monitoring->follow('Open the web page', 'viewer' => prints(
+    'curl -sS -H "Authorization: Bearer $(cat viewer.token)" http://127.0.0.1:7480/metrics',
+    qr/^cairn_build_info\{node="db1",.*\} 1$/m));
 SKIP: {
     if (system('command -v prometheus >/dev/null') != 0) {
-        @steps = grep { $_->{page} ne $MONITORING } @steps;
+        @guides = grep { $_ != $monitoring } @guides;
         skip 'prometheus is not installed (mk/deps.sh monitoring)', 1;
     }
-    follow($MONITORING);
+    my $curl = 'curl -sS --cacert /etc/cairn/ca.crt';
+    $monitoring->follow('Scrape with Prometheus',
+        'http-tls' => all_of(prints("$curl https://\$(hostname):7480/readyz", qr/^ok/), is_healthy(3)),
+        'user add' => prints("cd .config/cairn; $curl --cert prometheus.crt --key prometheus.key https://db2:7480/metrics",
+            qr/^cairn_build_info\{node="db2",.*\} 1$/m),
+        'job_name' => prints('curl -sS http://127.0.0.1:9090/api/v1/status/config', qr/job_name: cairn/));
     as_root('db1', 'systemctl stop prometheus');
 }
-follow($USERS);
 
-follow($BACKUP, 'Take a backup', 'Back up every night');
-my ($user, $job) = as_root('db1', 'cat /etc/cron.d/cairn-backup') =~ /^(?:\S+ ){5}(\S+) ([^%]*)\n\z/;
-as_root('db1', "setpriv --reuid $user --regid $user --init-groups --reset-env sh -c '$job'");
-like(on_db1('cairn restore --list /backup/cairn'), qr/^\s*2\s/m, "the job works in cron's environment");
+# --- Backups
+
+my $list     = 'cairn restore --list /backup/cairn';
+my $has_mode = prints('cairn get app/mode', qr/\Alive\z/, 'db1');
+$backup->follow('Take a backup', 'cairn backup' => prints($list, qr/^\s*1\s/m));
+$backup->follow('Back up every night', 'cron' => sub {
+    my ($user, $job) = as_root('db1', 'cat /etc/cron.d/cairn-backup') =~ /^(?:\S+ ){5}(\S+) ([^%]*)\n\z/;
+    as_root('db1', "setpriv --reuid $user --regid $user --init-groups --reset-env sh -c '$job'");
+    like(on_db1($list), qr/^\s*2\s/m, "the job works in cron's environment");
+});
+$backup->follow('Verify backups');
 on_db1('cairn del app/mode');
-follow($BACKUP, 'Verify backups', 'Restore');
-is(on_db1('cairn get app/mode'), 'live', 'a deleted key is restored');
-follow($BACKUP);
-follow($EXPORT);
+$restore->follow('Restore into a live cluster', '--merge' => $has_mode);
+$backup->follow('Back up the past', '--at' => prints("$list; cairn snapshot list", qr/^\s*3\s.*nightly/ms));
+$restore->follow('Restore the whole cluster',
+    'verify'       => output_has(qr/^3 backups, .*: intact/m),
+    'mv -T'        => all_of($is_stopped, prints('sudo ls /var/lib/cairn | grep db', qr/\Adb\d\.before-restore\n\z/)),
+    'bootstrap'    => prints('cairn get app/mode || echo "exit $?"', qr/^exit 3$/m, 'db1'),
+    '--users'      => $has_mode,
+    'history list' => output_has(qr{app/}),
+    '--full'       => sub {
+        my %series = on_db1($list) =~ /^ *(\d+) .* (\S+) *$/mg;
+        isnt($series{4} // $series{3}, $series{3}, 'a new series has begun');
+    });
 
-follow($UPGRADE);
+# --- An upgrade
+
+$upgrade->follow('Upgrade the nodes',
+    'cairn backup' => prints('cairn verify before-upgrade', qr/intact/),
+    'rm -f'        => prints('ls | grep -c deb$', qr/\A0$/),
+    'make'         => $has_packages,
+    'apt'          => changes('stat -c %z /usr/bin/cairnd', @NAMES),
+    'restart'      => all_of(changes('pgrep -x cairnd', @NAMES), is_healthy(3)));
+as_root('db2', q(cd /; runuser -u postgres -- createdb app
+    runuser -u postgres -- psql app -c "CREATE EXTENSION cairn_fdw VERSION '1.4'"));
+$upgrade->follow('Upgrade the clients',
+    'cairn-fuse'  => all_of(map({ changes($_, 'db1') } 'stat -c %z /usr/bin/cairn-fuse', 'pgrep -nf ":/ap[p]"'),
+        prints('cat /mnt/app/mode', qr/\Alive\z/)),
+    'postgresql-' => changes('stat -c %z /usr/lib/postgresql/*/lib/cairn_fdw.so', 'db2'),
+    'ALTER'       => prints("$psql app -c 'TABLE pg_available_extensions'", qr/^cairn_fdw\|([\d.]+)\|\1\|/m));
 
 # --- Volumes
 
-follow($VOLUMES);
+my $locks = 'cairn locks volumes/ticker/lock';
+$volumes->follow('Mount on every machine',
+    'user add' => prints('sudo env CAIRN_CLIENT_FILE=/etc/cairn/volumes/client.env cairn user show', qr/\Avolumes$/m, @NAMES),
+    'fstab'    => prints('findmnt -no FSTYPE /mnt/volumes', qr/cairn/));
+$volumes->follow('A service that fails over',
+    'usage: with-lock' => prints('with-lock own.lock flock -n -E 9 own.lock true || echo "exit $?"', qr/^exit 9$/),
+    'ticker.service'   => prints('test -x /usr/local/bin/ticker; cat /etc/systemd/system/ticker.service', qr/^ExecStart/m),
+    'install -d'       => prints($locks, qr/^held .* db3$/m, 'db1'),
+    'enable'           => prints($locks, qr/^waiting .* db2$/m, 'db1'));
+$volumes->follow('Lose the machine', 'poweroff' => $is_stopped);
+$volumes->follow('The order at boot',
+    'docker' => prints('cat /etc/systemd/system/docker.service.d/*.conf', qr{\A\[Unit\]\nRequiresMountsFor=/mnt/volumes$}));
+$volumes->follow('Upgrade a mount', 'umount' => all_of(changes('pgrep -nf ":/volume[s]"', 'db2'),
+    prints('tail -n 1 /mnt/volumes/ticker/log', qr/^db3\|/, 'db1')));
 is(as_root('db2', 'systemd-analyze verify --recursive-errors=no /etc/systemd/system/ticker.service 2>&1'), '',
     'systemd accepts the unit') if -x '/usr/bin/systemd-analyze';
 as_root($_, 'systemctl disable --now ticker') for qw(db2 db3);
@@ -245,43 +276,72 @@ isnt(node_pids('db3'), '', 'an installation after a removal starts the node');
 
 # --- Changes and accidents
 
-follow($MEMBERSHIP, 'Restart a node', 'Stop a node for long maintenance');
-follow($RECOVERY, 'The node crashes repeatedly', 'The node exits with `ERR_CORRUPT` and a log segment');
-as_root('db3', 'rm -r /var/lib/cairn/db3');
-follow($RECOVERY, 'A data directory is lost');
-follow($MEMBERSHIP, 'Add a node', 'Zones, weights and rebalancing', 'Drain a node', 'Remove a node');
+my $of_db4 = 'cairn partition list | grep -c db4';
+$nodes->follow('Restarting, adding and replacing nodes');
+$nodes->follow('Restart a node', 'restart' => all_of(changes('pgrep -x cairnd', 'db3'), is_healthy(3)));
+$nodes->follow('Stop a node for long maintenance',
+    'pause'  => prints('cairn health', qr/moves are paused/),
+    '--undo' => prints('cairn health', qr/\Aok(?!.*paused)/s));
+$repair->follow('The node crashes repeatedly',
+    'mv -T' => all_of(prints('sudo ls /var/lib/cairn/db3', qr/^store\nstore\.damaged-1$/m), is_healthy(3)),
+    'rm -r' => prints('sudo ls /var/lib/cairn/db3 | grep store', qr/\Astore\n\z/));
+$repair->follow('The node exits with `ERR_CORRUPT` and a log segment',
+    'inspect' => all_of($is_stopped, output_has(qr/segment/)));
+as_root('db3', 'rm -r /var/lib/cairn/db3/*; mkdir /var/lib/cairn/db3/store');
+$nodes->follow('A data directory is lost',
+    'rm -rf' => prints('sudo ls /var/lib/cairn/db3', qr/No such file/),
+    'invite' => is_healthy(3));
 
-# Adds db4 again, with its data gone, to a cluster that the page says stays degraded.
-sub add_to_degraded {
-    my ($output) = @_;
-    my ($health) = grep { $_->{section} eq 'Add a node' && $_->{commands} eq "cairn health\n" } @steps;
-    local @$health{qw(status output)} = (1, $output);
-    as_root('db4', 'ip link set eth0 up; rm -rf /var/lib/cairn/db4');
-    follow($MEMBERSHIP, 'Add a node');
+sub add_db4 {
+    my ($check_health) = @_;
+    as_root('db4', 'ip link set eth0 up; rm -rf /var/lib/cairn/db4 /home/reader/*.deb; dpkg --remove cairn-client');
+    $nodes->follow('Add a node',
+        'scp'    => prints('ls', qr/^cairn-server_/m, 'db4'),
+        'apt'    => is_installed(qw(cairn-server cairn-client)),
+        'invite' => $check_health);
 }
 
+add_db4(is_healthy(4));
+$nodes->follow('Zones, weights and rebalancing', 'apply' => prints('cairn topology show', qr/^node db4 .*weight=2$/m));
+$nodes->follow('Drain a node', 'drain' => prints($of_db4, qr/\A0$/), '--undo' => prints($of_db4, qr/\A[1-9]/));
+$nodes->follow('Remove a node',
+    'node remove' => is_healthy(3),
+    'disable'     => prints('systemctl is-enabled cairnd; sudo ls /var/lib/cairn/db4', qr/^disabled\n.*No such file/));
+
+on_db1('cairn snapshot create earlier');
 as_root('db3', 'systemctl poweroff');
-add_to_degraded("degraded: 4 nodes, 128 partitions\ndb3: unreachable…");
-follow($MEMBERSHIP, 'Replace a lost machine');
+add_db4(health_is(1, qr/degraded: 4 nodes, 128 partitions.*^db3: unreachable/ms));
+$nodes->follow('Replace a dead node', 'node remove' => is_healthy(3));
+on_db1('scp .config/cairn/ca.key db2:');
+is(as_reader('sudo install -m 600 ca.key /etc/cairn; sudo cairn invite db3 | wc -c', 'db2')->{db2}[0], 0,
+    "with the CA's key, root can invite on another node");
 
 as_root($_, 'systemctl poweroff') for qw(db2 db4);
-follow($RECOVERY, 'A majority is lost');
-like(on_db1('cat rescued.jsonl'), qr{"app/mode"}, 'the stale read has rescued the keys');
+health_is(5, qr/down: 3 nodes, 128 partitions.*^128 of 128 partitions have no majority: /ms)->();
+$repair->follow('A majority is lost',
+    'rescued'       => prints('cat rescued.jsonl', qr{"app/mode"}),
+    'cp -a'         => all_of($is_stopped, prints('sudo diff -r /var/lib/cairn/db1{,.before-recovery}; echo same', qr/\Asame$/)),
+    '--accept-loss' => health_is(1, qr/degraded: 1 node, 128 partitions.*^128 of 128 partitions have fewer than 3 replicas, /ms),
+    'umount'        => prints('cat /mnt/app/mode', qr/\Alive\z/),
+    'snapshot list' => output_has(qr/^earlier /m));
 is(on_db1('echo again >/mnt/app/motd; cairn get app/motd'), "again\n", 'the recovered cluster takes writes');
-add_to_degraded("degraded: 2 nodes, 128 partitions\n…fewer than 3 replicas, some only 2…");
+add_db4(health_is(1, qr/degraded: 2 nodes, 128 partitions.*fewer than 3 replicas, some only 2/s));
 
 is(shut_down(), 0, 'the machines are gone');
 
 # --- By hand
 
-start_machines(@NAMES, 'db4');
-follow($GUIDE, 'A cluster on three machines', '1. Install the packages');
-follow($TLS);
-on_db1('scp cairn/build/deb/cairn-{server,client}_*.deb db4:; ssh db4 sudo apt install -y "./cairn-*.deb"');
+prepare_machines();
+$install->follow('Set up by hand',
+    'cert ca'     => prints('openssl verify -CAfile ca.crt -verify_hostname $(hostname) $(hostname).crt', qr/OK/, @NAMES),
+    'bootstrap'   => prints('sudo ls /var/lib/cairn/$(hostname)', qr/^log$/m),
+    'client.env'  => is_healthy(3),
+    'user remove' => prints('cairn user list', qr/\Aadmin \(no token\)\n +administrator\n\z/));
+$install->follow('Installing', 'apt' => prints('cairn health', qr/^ok: 1 node/));
 as_reader('sudo cairn init --set partitions=1', 'db4');
 is_refused('db4', 'sudo cairn init --address 10.77.0.4', qr/see "Starting over"/, 'init with another address');
-my ($start_over) = grep { $_->{before} =~ /^## Starting over/m } code_blocks('docs/operations/setup.md');
-is_deeply(as_reader($start_over->{text}, 'db4')->{db4}, [0, ''], 'the machine starts over');
+$install->follow('Starting over',
+    'mv -T' => all_of(output_has(qr/\A\z/), $is_stopped, prints('ls .config', qr/\Acairn\.old\n\z/)));
 is_refused('db4', 'sudo cairn init --set partitions=1 --set http=0.0.0.0:7480', qr/start cairnd` failed/,
     'an option that only the service rejects');
 like(on_db1('cairn invite db4 | ssh db4 sudo cairn join --no-wait'), qr/^db4 has joined/m, 'such a cluster can invite too');
@@ -291,7 +351,7 @@ DEBIAN_FRONTEND=noninteractive dpkg --purge cairn-server
 SH
 is(as_root('db4', 'ls /etc/cairn'), "backup.env\nstandby.env\n", "a purge with the data removes the node's key");
 
-is(join('', map { "$_->{page}: $_->{commands}" } grep { !$_->{has_run} } @steps), '', 'every block has run');
+$_->done for @guides, $install;
 is(shut_down(), 0, 'these machines are gone too');
 
 done_testing;

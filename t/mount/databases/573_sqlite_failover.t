@@ -34,7 +34,7 @@ use Cairn::Short qw(pick);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
-my $PAGE          = 'docs/start/volumes.md';
+my $PAGE          = 'docs/guides/volumes.md';
 my $LAYER_SECONDS = 5;
 
 my @hosts  = qw(a b c);
