@@ -1,112 +1,139 @@
 #!/usr/bin/perl
-# The pages of docs/interfaces/cookbook tell the truth: their commands run as they stand, in the order of the page, in one shell beside a cluster as `cairn dev up` makes
-# it, and print what the page says. Where a page shows something that follows by itself (a file that is mirrored), it is looked at until it is so.
+# Runs the recipes of docs/guides/cookbook.md in one shell, beside a cluster from `cairn dev up`.
+# It adds what the page only describes: clients during the migration, and the death of a server.
 #
 # Tier: gate
 use strict;
 use warnings;
-use Cwd qw(getcwd);
-use File::Basename qw(basename);
 use File::Temp qw(tempdir);
-use IPC::Open2 qw(open2);
 use Test::More;
-use Time::HiRes qw(sleep time);
-use Cairn::Cluster qw(run_command bin free_ports);
+use Cairn::Cluster qw(run_command wait_until bin free_ports);
+use Cairn::Mount ();    # keeps rescued files out of the host's directory
+use Cairn::Pages qw(read_page);
 use Cairn::Postgres;
+use Cairn::Shell;
 
-my @pages = grep { basename($_) ne 'README.md' } glob 'docs/interfaces/cookbook/*.md';
-my $index = do { local (@ARGV, $/) = 'docs/interfaces/cookbook/README.md'; <> };
-my $dir = tempdir('cairn-cookbook-XXXXXX', DIR => '/tmp', CLEANUP => 1);
-my ($home, $owner) = (getcwd(), $$);
+# Examples that must print exactly what the page shows. An ellipsis alone stands for a version.
+package ExactExamples {
+    use parent 'Cairn::Examples';
+
+    sub run_step {
+        my ($self, $step, %options) = @_;
+        my $pattern = join '.*', map { quotemeta } split /…/, $step->{output}, -1;
+        $pattern = '\d+\n' if $step->{output} eq "…\n";
+        return $self->SUPER::run_step($step, %options, repeat => qr/\A(cat|dig) [^>]*\z/, with => sub {
+            my ($exit, $output) = $options{with}->(@_);
+            return ($output =~ /\A$pattern\z/ ? $exit : "$exit with other output", $output);
+        });
+    }
+}
+
+my $dir   = tempdir('cairn-cookbook-XXXXXX', DIR => '/tmp', CLEANUP => 1);
+my $owner = $$;
 my ($postgres, $doomed);
-my $cairn = bin('cairn');
-$cairn = "$home/$cairn" if $cairn !~ m{^/};
+
+sub mounts { return read_page('/proc/mounts') =~ m{ (\Q$dir\E/\S+) }g }
 
 END {
     if ($$ == $owner) {
-        my $status = $?;
-        run_command([$cairn, 'umount', $_], timeout => 60) for grep {-d} glob "$dir/{web?,dns}";
-        run_command([$cairn, 'dev', 'destroy', '--dir', "$dir/.cairn"], timeout => 60);
+        local $?;
+        run_command([ 'fusermount3', '-uz', $_ ]) for mounts();
+        run_command([ bin('cairn'), 'dev', 'destroy', '--dir', "$dir/.cairn" ]);
         $_->destroy for grep { defined } $postgres, $doomed;
-        chdir '/';
-        $? = $status;
     }
 }
 
-# What stands behind a prompt, with the lines of a here-document, and what is printed under it.
-sub commands {
-    my ($page) = @_;
-    open my $in, '<', $page or die "$page: $!";
-    my $text = do { local $/; <$in> };
-    my @found;
-    for my $block ($text =~ /^```console\n(.*?)^```$/msg) {
-        my $until;
-        for my $line (split /^/, $block) {
-            if (defined $until) {
-                $found[-1]{command} .= $line;
-                undef $until if $line eq "$until\n";
-            } elsif ($line =~ s/^\$ //) {
-                push @found, { command => $line, output => '' };
-                ($until) = $line =~ /<<'(\w+)'/;
-            } else {
-                $found[-1]{output} .= $line;
-            }
-        }
-    }
-    return @found;
-}
-
-my ($shell_in, $shell_out);
-sub ask {
-    my ($command) = @_;
-    my $said = '';
-    print $shell_in "$command\necho; echo \"--- \$?\"\n";
-    local $SIG{ALRM} = sub { die "no end after 60 s: $command" };
-    alarm 60;
-    while (defined(my $line = readline $shell_out)) {
-        last if $line =~ /^--- \d+$/;
-        $said .= $line;
-    }
-    alarm 0;
-    return $said =~ s/\n\z//r;
-}
-
-# Looking twice changes nothing.
-sub is_look { return $_[0] =~ /^(cat|ls|wc|dig|cairn (ls|get)) / && $_[0] !~ />/ }
-
-# Versions, which put prints, are what they are.
-sub is_so {
-    my ($command, $said, $expected) = @_;
-    return $command =~ /cairn put/ && $expected =~ /^\d+\n$/ ? $said =~ /^\d+\n$/ : $said eq $expected;
-}
-
-my ($exit, undef, $err) = run_command([$cairn, 'dev', 'up', '--mount', '--dir', "$dir/.cairn"], timeout => 120);
-is($exit, 0, 'a cluster with a mount') or BAIL_OUT($err);
-my ($endpoints) = do { local (@ARGV, $/) = "$dir/.cairn/env"; <> } =~ /CAIRN_ENDPOINTS='(.*)'/;
-$doomed   = Cairn::Postgres->new(endpoints => $endpoints);    # two-servers.md kills it
+my ($exit, undef, $err) = run_command([ bin('cairn'), 'dev', 'up', '--dir', "$dir/.cairn" ], timeout => 120);
+is($exit, 0, 'a cluster') or die $err;
+my ($endpoints) = read_page("$dir/.cairn/env") =~ /CAIRN_ENDPOINTS='(.*)'/;
+$doomed   = Cairn::Postgres->new(endpoints => $endpoints);
 $postgres = Cairn::Postgres->new(endpoints => $endpoints);    # for psql, which `make run` provides
-@ENV{qw(HOST_A HOST_B)} = map { $_->{folder} } $doomed, $postgres;
-($ENV{DNS_PORT}) = free_ports(1);    # reserved on 127.0.0.1, so the page uses 127.0.0.2
-for my $page (@pages) {
-    my $name = basename($page);
-    like($index, qr/\]\(\Q$name\E\)/, "$name stands in the index");
-    subtest $name => sub {
-        my @commands = commands($page);
-        cmp_ok(scalar @commands, '>', 3, 'has commands');
-        my $pid = open2($shell_out, $shell_in, 'bash', '--norc', '-c', "cd '$dir' && . .cairn/env && exec bash --norc 2>&1");
-        $shell_in->autoflush(1);
-        for my $item (@commands) {
-            my ($command, $expected) = @{$item}{qw(command output)};
-            my ($until, $said) = time + 20;
-            do {
-                sleep 0.1 if defined $said;
-                $said = ask($command);
-            } while (!is_so($command, $said, $expected) && is_look($command) && time < $until);
-            ok(is_so($command, $said, $expected), (split /\n/, $command)[0]) or diag "printed: $said\nthe page says: $expected";
-        }
-        print $shell_in "kill \$(jobs -p) 2>/dev/null; wait; exit\n";
-        close $shell_in;
-        waitpid $pid, 0;
-    };
+my ($dns_port) = free_ports(1);    # reserved on 127.0.0.1, so the page uses 127.0.0.2
+my $shell = Cairn::Shell->new(HOST_A => $doomed->{folder}, HOST_B => $postgres->{folder});
+my $page  = ExactExamples->new('docs/guides/cookbook.md', shell => $shell, replace => { 5300 => $dns_port });
+
+sub sh { return ($shell->run($_[0]))[1] }
+
+sub soon_prints {
+    my ($command, $expected, $name) = @_;
+    my $output;
+    eval { wait_until($name, sub { ($output = sh($command)) eq $expected }) };
+    is($output, $expected, $name);
 }
+
+sh("cd '$dir' && . .cairn/env");
+
+# --- Keys and files
+$page->run('cairn sync config', check => sub { is(sh('cat web/app.conf'), "workers=8\n", 'both files have changed') });
+$page->run('register', check => sub {
+    soon_prints('cairn ls services/web/', "services/web/10.0.0.1:80\n", 'only the live instance has a key');
+});
+$page->run('hourly');
+$page->run('cat >worker', check => sub {
+    is(sh('cat jobs/done/*'), "2\n" x 6, 'all jobs are done');
+    is(sh('find jobs/new jobs/running -type f'), '', 'and none is left');
+});
+$page->run('cairn watch');
+sh('echo a b c | tee jobs/running/9.ann >jobs/running/8.bob; touch -d "1 hour ago" jobs/running/8.bob');
+$page->run('-mmin', check => sub {
+    soon_prints('cat jobs/done/8; ls jobs/running', "3\n9.ann\n", 'only the old job runs again');
+});
+$page->run('jsonl');
+$page->run('dnsmasq');
+sh('systemctl() { echo "$@" >reloaded; }');
+$page->run('inotifywait', check => sub {
+    soon_prints('cairn put hosts/new "" >/dev/null; cat reloaded', "reload my-service\n", 'a change reloads the service');
+});
+$page->run('cairn umount', check => sub { is_deeply([ mounts() ], [], 'nothing is mounted') });
+
+# --- A migration, while a client on each server pays 2 in each transaction
+$page->run('cairn sql setup', check => sub {
+    is($postgres->value('SELECT sum(balance) FROM account'), -5, 'server B sees the rows');
+});
+sh(<<'END');
+pay() {
+    until [ -e stop ]; do
+        psql -h "$2" -q -c 'UPDATE account SET balance = balance + 1 WHERE id = 1;
+                            INSERT INTO account (balance) VALUES (1)' 2>>errors.log &&
+            echo "$1" >>paid.log
+    done
+}
+touch paid.log
+pay A $HOST_A & pay B $HOST_B &
+END
+
+sub payments { return scalar(() = read_page("$dir/paid.log") =~ /$_[0]/g) }
+
+sub keeps_paying {
+    for my $server (@_) {
+        my $goal = payments($server) + 3;
+        ok(wait_until('payments', sub { payments($server) >= $goal }, 60), "the client of $server commits");
+    }
+}
+
+keeps_paying('A', 'B');
+
+# The page leaves out the notices of ALTER TABLE.
+sh('export PGOPTIONS="-c client_min_messages=error"');
+$page->run('cat >migrate.sql', exit => 3, check => sub { keeps_paying('A', 'B') });
+$page->run('balance < 0', check => sub { keeps_paying('A') });
+sh('unset PGOPTIONS');
+like($postgres->value('UPDATE account SET balance = 7 WHERE id = 2'),
+    qr/ERROR: .*the definition of foreign table "account" is outdated/, 'server B cannot write the old column');
+$page->run('cairn_refresh', check => sub { keeps_paying('B') });
+sh('touch stop; wait');
+is($postgres->value('SELECT sum(balance) FROM account'), 2 * payments('[AB]') . '.00', 'no acknowledged write is lost');
+
+# --- An application whose server dies
+$page->run('desk.py');
+my $log = "[(1, 'printer'), (2, 'mouse')]\n";
+sh('exec 3> >(PGHOST=$HOST_A,$HOST_B /usr/bin/python3 desk.py >desk.log); echo mouse >&3');
+soon_prints('cat desk.log', $log, 'the application works on server A');
+my $pid_file = $doomed->select->value('SHOW data_directory') . '/postmaster.pid';
+kill 'QUIT', read_page($pid_file) =~ /\A(\d+)/;
+wait_until('server A to end', sub { !-e $pid_file });
+sh('echo screen >&3; exec 3>&-');
+soon_prints('cat desk.log', $log . "[(1, 'printer'), (2, 'mouse'), (3, 'screen')]\n", 'and continues on server B');
+
+$page->done;
 done_testing;
