@@ -1,7 +1,7 @@
 #!/bin/sh
 # The tour of `make run`: starts a cluster with a mount and a private PostgreSQL, then uses each
 # interface. It prints each command before running it, stops at the first failure, and leaves
-# everything running. t/deploy/900_tour.t checks that docs/start/tour.md shows the same commands.
+# everything running. t/deploy/900_tour.t checks that docs/guides/tour.md shows the same commands.
 # CAIRN_BIN is the directory of installed programs to use instead of those in build/.
 set -eu
 dir=${1:-.cairn}

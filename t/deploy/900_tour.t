@@ -1,6 +1,6 @@
 #!/usr/bin/perl
-# Runs the commands of README.md and docs/start/tour.md, and fails if either has one that no test runs.
-# It runs the tour twice in a scratch directory, compares its commands and output with the pages, and
+# Runs the commands of README.md and docs/guides/tour.md, and fails if either has one that no test runs.
+# It runs the tour twice in a scratch directory, compares its commands and output with the guide, and
 # checks that `make stop` leaves nothing running.
 #
 # Tier: gate
@@ -9,7 +9,8 @@ use warnings;
 use Test::More;
 use File::Temp qw(tempdir);
 use Cairn::Cluster qw(run_command bin);
-use Cairn::Pages qw(read_page code_blocks inline_commands shows);
+use Cairn::Examples;
+use Cairn::Pages qw(read_page inline_commands);
 
 my $dir = tempdir('cairn-tour-XXXXXX', DIR => '/tmp') . '/t';
 my $done;
@@ -72,35 +73,43 @@ sub check_make {
     ok($checked{$command} //= $target && $targets{$target} && $targets{$target}->(), "$page: a test covers `$command`");
 }
 
-for my $page ('README.md', 'docs/start/tour.md') {
-    my @shown;
-    for my $block (code_blocks($page)) {
-        if ($block->{language} eq 'console' && $block->{text} =~ /\A\$ /) {
-            push @shown, exchanges($block->{text});
-        } elsif ($block->{language} eq 'sh' && $block->{text} =~ /\Amake /) {
-            check_make($page, s/\s+#.*//r) for split /\n/, $block->{text};
-        } elsif ($block->{language} eq 'sh' && $block->{text} =~ m{\A\. \.cairn/env\n}) {
-            my ($exit, $listed, $err) = run_command(['sh', '-ec', $block->{text} =~ s/\.cairn/$dir/gr]);
-            is($exit, 0, "$page: the commands for the reader's own shell succeed") or diag $listed, $err;
-            like($listed, qr/tour\/row\s*\|\s*from SQL/, "and see the tour's keys");
-        } elsif ($block->{language} eq 'sh' && $block->{text} =~ /\Asudo apt /) {
-            my (undef, @guide) = grep { $_->{language} eq 'sh' } code_blocks('docs/start/three-machines.md');
-            is($block->{text}, join('', map { $_->{text} } @guide[0 .. 3]), "$page: the setup is the guide's, which t/906 runs");
-        } else {
-            fail("$page: no test runs this block:\n$block->{text}");
-        }
-    }
-    check_make($page, $_) for inline_commands($page);
+my $guide  = Cairn::Examples->new('docs/guides/tour.md');
+my $readme = Cairn::Examples->new('README.md', replace => { '.cairn' => $dir });
 
-    cmp_ok(scalar @shown, '>=', 4, "$page shows commands of the tour");
-    my @left = @executed;
-    for (@shown) {
-        my ($command, $output) = @$_;
-        shift @left while @left && $left[0][0] ne $command;
-        my $real = shift @left;
-        ok($real && shows($real->[1], $output), "$page: `$command` ran, with the output shown") or diag $out;
-    }
-    is(scalar @shown, scalar @executed, "$page shows the whole tour") if $page ne 'README.md';
+sub file { return eval { read_page("$dir/mnt/tour/$_[0]") } }
+
+# The guide's commands have run in mk/tour.sh, so their output comes from its transcript.
+sub replay {
+    my ($command) = @_;
+    my ($ran, $output) = @{ shift @executed // ['nothing'] };
+    return "$ran\n" eq $command ? (0, $output) : (1, "the tour ran: $ran");
+}
+
+$guide->run($_, with => \&replay) for 'mkdir -p', 'UPDATE', 'may.csv', 'INSERT', 'history keep';
+$guide->run('cairn run', with => \&replay, check => sub {
+    like(file('users/1'),       qr/"Ann"/, 'the edit is undone');
+    like(file('sales/may.csv'), qr/Oslo/,  'and so is the removal');
+});
+$guide->run('cairn locate', with => \&replay, check => sub {
+    is(file('hello'), 'written after its primary was killed', 'the last write is stored');
+});
+is_deeply(\@executed, [], 'the guide shows the whole tour');
+$guide->run('. .cairn/env',
+    with  => sub { (run_command([ 'sh', '-ec', $_[0] =~ s/\.cairn/$dir/gr ]))[ 0, 1 ] },
+    check => sub { like($_[0], qr/tour\/row\s*\|\s*from SQL/, "the reader's shell sees the tour's keys") });
+$guide->done;
+
+for my $part ('make run', 'make check') {
+    $readme->run($part, with => sub { (0, $_[0]) }, check => sub {
+        check_make('README.md', s/\s+#.*//r) for split /\n/, $_[0];
+    });
+}
+$readme->run('psql');
+$readme->run('cairn undo', check => sub { like(file('users/1'), qr/"Ann"/, 'the whole directory is back') });
+$readme->done;
+
+for my $page ('README.md', 'docs/guides/tour.md') {
+    check_make($page, $_) for inline_commands($page);
 }
 
 like($out, qr/^from the command line$/m, 'the put is read as a file');
