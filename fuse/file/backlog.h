@@ -1,4 +1,10 @@
-/* Closed files that are not stored yet. backlog.c has the rules; see also data_await_closed. */
+/* Closed files that are not stored yet. backlog.c has the rules; see also data_await_closed.
+ *
+ * What `write` has accepted is stored, superseded by a replacement or removal, or saved. Changes
+ * become *overdue* when their close fails, five seconds after a close that did not wait, or when
+ * their lock ends. They then never go into another file of that name. An overdue replacement is
+ * also *pinned*: it may replace only the version that its writer saw. So are changes *in doubt*,
+ * whose outcome the nodes have forgotten. */
 #ifndef FUSE_BACKLOG_H
 #define FUSE_BACKLOG_H
 

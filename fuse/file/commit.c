@@ -17,7 +17,11 @@
  * A put of bytes that `write` has accepted has no deadline. The client library sends it again under
  * the same number until the nodes' session table gives its outcome, while the operations that wait
  * for it time out by themselves (data.c). The outcome is unknown only if the nodes have forgotten
- * it. The changes are then *in doubt*, and are stored only over the version that the put named. */
+ * it. The changes are then *in doubt*, and are stored only over the version that the put named.
+ *
+ * An append is repeated after a conflict, which a busy host could win every time. So after four
+ * failures the mount sets a bit in the file's time, as a rename does (ops/rename.c). Other mounts
+ * then wait until its put has removed the bit. */
 #include "task.h"
 
 #include <errno.h>

@@ -13,7 +13,25 @@
  * P4  From level 15, a file is never locked both under a guess and under a random number. Before a
  *     mount uses the latter, it stores a *mark* for the file id. It then checks that the file still
  *     exists, or else that the derived number has no table. A mount that guesses stores its lock,
- *     and then checks that there is no mark. Each writes before it reads, so one sees the other. */
+ *     and then checks that there is no mark. Each writes before it reads, so one sees the other.
+ *
+ * The number is stored in one transaction with an empty list of attributes, which reserves it. That
+ * changes the file's version, because a rename that has read the record before must not drop the
+ * number. A mount that is editing the file finds the same bytes, and stores its changes.
+ *
+ * If a mount has created the file, the number is derived from its file id, which is random. Any
+ * other file gets a random number, because its id can be guessed from its key. A user who could
+ * predict a number could collect a ticket for it without being allowed to read the file. Numbers
+ * have 30 bits, and a file whose derived number is taken gets a random one too. That happens to one
+ * file in a thousand when a million files have numbers. The number is also random if an older
+ * mount, an import, a restore or an undo gives it.
+ *
+ * A lock that P2 or P4 refuses fails with ENOLCK. The mount that P2 excepts uses a private table. A
+ * mark is an empty table whose key is derived from the whole file id, and it is never removed.
+ *
+ * A user without a grant on the internal keys gets no ticket from a removed file. To reach the
+ * derived number's table, its mount creates the list. If that exists, the lock fails with ENOLCK.
+ */
 #include "lock_place.h"
 
 #include <errno.h>

@@ -21,7 +21,19 @@
  *     only if there is padding, because it may have to wait for a commit (P5).
  * P7  The kernel writes a mapped page back whole, and does not say when it was changed. If the page
  *     was loaded before the data moved on to another client's version, it would undo that client's
- *     changes. So it is a conflict, as if the data had not moved on: it is saved and not stored. */
+ *     changes. So it is a conflict, as if the data had not moved on: it is saved and not stored.
+ *
+ * For P1, an open that needs other data is refused once, so that its retry gets another knode.
+ * While a draft shares a reader's knode, lookups return another one, unless a writer may have
+ * mapped the pages.
+ *
+ * The kernel ignores the reply that follows a raise by P6. A new mode or owner therefore comes with
+ * a lookup, which shows the old size.
+ *
+ * Only a reply can lower the kernel's size, and an append's position begins at that size. If it is
+ * too large when an O_APPEND descriptor takes a lock, ops/revisit.c corrects it. For the same
+ * reason, the kernel is made to ignore a reply that describes another version than the one to which
+ * the knode's owner appends. */
 #include "pages.h"
 
 #include <errno.h>

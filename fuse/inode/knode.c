@@ -19,7 +19,35 @@
  *     its name. A bind mount of a single file would otherwise be refused for ever (ops/refusal.c).
  *
  * A struct dentry lasts until the directory's lock has been free or ours since the name was last
- * returned. rename(2) holds that lock from its first lookup on, so none can be using the name then. */
+ * returned. rename(2) holds that lock from its first lookup on, so none can be using the name then.
+ *
+ * The kernel retries only calls that have a path, which is the reason for N3. A request for a
+ * directory or an open file may come through a descriptor, and then has no retry. The kernel uses
+ * symbolic links and absent names without asking for attributes. The state of a knode is the same
+ * for native, 32-bit and io_uring callers, and in containers.
+ *
+ * The mount uses /proc/TID/syscall only as positive proof. If it cannot read the file or does not
+ * recognize the call, it takes the safe choice. So coherence, permissions and the single winner of
+ * a race never depend on it. There are three such proofs:
+ *
+ *   - If the caller is not in rename, hard links and moved directories keep one knode. An open file
+ *     with hard links does so without the proof, if the knode's other names, up to eight, are still
+ *     its links.
+ *   - If the call is on a descriptor, fstat on O_PATH succeeds on a lost knode, instead of getting
+ *     ESTALE.
+ *   - If the call creates no name, the kernel may cache an absent name (G6 in names/grant.c).
+ *
+ * Four simpler designs fall short:
+ *
+ *   - Without timeouts for names, N2, N3, N5 and N6 would disappear, but every component of every
+ *     path would cost a request to the mount.
+ *   - If the mount always waited and never refused, two hosts that unlink different files of a
+ *     quiet directory would block each other for 0.7 s. Also, an open cannot be answered if the
+ *     file's successor has another type or other permissions.
+ *   - FUSE_NOTIFY_INC_EPOCH needs Linux 6.16, and invalidates every dentry, which detaches
+ *     submounts.
+ *   - One knode for each name satisfies N1 without `/proc`. But shared mappings through two hard
+ *     links would differ, and a working directory would not follow a move. */
 #include "knode.h"
 
 #include <inttypes.h>

@@ -1,5 +1,10 @@
 /* The kernel's inodes ("knodes"), and the names under which the kernel may have them. knode.c has
- * the rules. */
+ * the rules.
+ *
+ * A struct inode stands for a file, a struct knode for one FUSE node id, and a struct dentry for a
+ * name under which the kernel may have a knode. On x86-64 they take 376, 248 and 72 bytes, plus the
+ * path and the name. A file usually has one of each. With hash tables and the allocator's overhead,
+ * that is about 0.9 KiB. */
 #ifndef FUSE_KNODE_H
 #define FUSE_KNODE_H
 

@@ -13,7 +13,10 @@
  * R6  Before Linux 6.13, an evicted inode takes its invalidation along, and an earlier reply can
  *     create it again with the old attributes. Such a reply shows as a lookup that FORGET leaves,
  *     so the invalidation is then repeated as in R1. Nothing waits for that, because the recall is
- *     already acknowledged: the old attributes can show until the next repetition. */
+ *     already acknowledged: the old attributes can show until the next repetition.
+ *
+ * A recall can wait about 0.7 s by R2, or 100 ms by R4. N5 in knode.c keeps both waits from
+ * recurring while a directory stays busy. */
 #include "revoke.h"
 
 #include <errno.h>

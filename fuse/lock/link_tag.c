@@ -8,7 +8,8 @@
  *
  * The tag is a hash of the directory's id and the name, so it survives a rename of the directory. A
  * mount knows no id of its root, and hashes the whole key there. A database and its companions have
- * one tag. If two names have the same tag by chance, both are protected. */
+ * one tag. If two names have the same tag by chance, both are protected. A process's lock has no
+ * tag, and protects all links. */
 #include "link_tag.h"
 
 #include <string.h>

@@ -16,6 +16,11 @@
  * answer after two seconds is repeated under another id. The first record that is stored becomes
  * the session, and the later ones are deleted.
  *
+ * At most 8 starts are in flight. A suspended session is closed as soon as the mount has no lock
+ * object. The mount also gives its session up if a table lacks a granted lock, or if the nodes deny
+ * its heartbeats. The first happens if somebody deletes the table. A client that removes a file
+ * does that when all of the file's holders have been silent for 12 seconds.
+ *
  * Invariants:
  * S1. A lost session never returns: its record is created once, and heartbeats require it to exist.
  * S2. An outage alone ends no session that has locks. */

@@ -1,5 +1,21 @@
 /* File locks that hold between hosts: those that this mount has, waits for, and may lose.
- * docs/internals/file-locks.md gives an overview of this directory. */
+ * docs/internals/safety.md#file-locks explains why a lock has one holder.
+ *
+ * An uncontended flock takes these steps:
+ *
+ *   1. file/lock_place.c finds the file's *place*, which gives the key of its lock table.
+ *   2. The request joins the queue of that place's *lock object*, and gets its turn (queue.c).
+ *   3. The object writes a table that has the lock, on the condition that there was none
+ *      (object.c).
+ *   4. The handler reloads the file (ops/file_lock.c).
+ *   5. If the mount's *session* is confirmed (lock_session.c), the lock is granted and the kernel
+ *      gets its reply.
+ *
+ * A file's table is the key .cairn-locks/HASH/. A mount's session is .cairn-locks/mount-NUMBER/,
+ * and has its host and pid. A line of a table counts only while the record of its session exists.
+ * All releases since 0.1.0 use these records, so their mounts exclude each other. A waiter's line
+ * names the session `ffffffffffffffff`, which never exists. Mounts before 0.4.0 therefore discard
+ * it. */
 #ifndef FUSE_LOCKS_H
 #define FUSE_LOCKS_H
 

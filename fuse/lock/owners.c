@@ -19,7 +19,14 @@
  * An owner may be about to leave, so the check waits for it. That wait is short, because the caller
  * may have the kernel's lock on a directory. Like a request for a lock, the check ends the sessions
  * of dead hosts. It refuses early only after a heartbeat that is newer than the call. So all calls
- * after an owner's death have the same result, and `rm -r` leaves no part of a database. */
+ * after an owner's death have the same result, and `rm -r` leaves no part of a database.
+ *
+ * A recent heartbeat would prove too little, because it counts as recent for four seconds after its
+ * host's death.
+ *
+ * The check also precedes an open for writing. A lock of the writer's own does not exempt a store,
+ * unless it conflicts with SQLite's. Such a store ignores other hosts' regions, because programs
+ * that lock a mapped file may share it. */
 #include "owners.h"
 
 #include <errno.h>

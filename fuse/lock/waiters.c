@@ -7,12 +7,12 @@
  * blocked: that would deadlock a process that holds a shared lock and needs a second one.
  *
  * A distant mount cannot add its line while near ones change the table more than once in a round
- * trip. It then *knocks*: an unconditional SETATTR puts its session into the table's mtime. That
- * fails the next conditional write, whose mount reads the table, and adds a line on behalf of the
- * distant one.
+ * trip. From feature level 15, it *knocks* after 200 ms of that: an unconditional SETATTR puts its
+ * session into the table's mtime. That fails the next conditional write, whose mount reads the
+ * table, and adds a line on behalf of the distant one.
  *
  * The lines exclude nobody, so losing one is harmless, and its mount adds it again. Any write drops
- * the lines of mounts whose heartbeat is overdue. */
+ * the lines of mounts whose heartbeat is more than 4 seconds old. */
 #include "base/lock_line.h"
 #include "client/file_access.h"
 #include "object.h"

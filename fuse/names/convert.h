@@ -3,7 +3,11 @@
  * To *convert* a file is to store the same bytes in chunks, so that its record holds only a
  * reference without a tail (base/reference.h). That is an ordinary put on the condition of the
  * version that was read. It keeps the file's id, times, attributes and expiry. So a conversion
- * can be stopped at any point, and the next one continues with the files that are left. */
+ * can be stopped at any point, and the next one continues with the files that are left.
+ *
+ * Another mount with unstored edits must not take a conversion for a conflict. It compares the
+ * bytes of a small file, and recognizes a converted tail by the upload id, which has a hash of the
+ * replaced reference. */
 #ifndef FUSE_CONVERT_H
 #define FUSE_CONVERT_H
 

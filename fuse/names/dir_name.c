@@ -1,7 +1,11 @@
 /* The directory is verified after the name is resolved, not before and not in parallel. If its marker
  * still has the version that was seen earlier, the directory has stayed at its path. So the record
  * was read from it, and not from one that took its name. Under a lease both answers come from the
- * cache. */
+ * cache.
+ *
+ * The marker's id alone would prove too little, because the directory may have left and come back.
+ * If the version differs, the mount reads again, up to four times: other hosts also change the
+ * version, when they write the directory's time. */
 #include "dir_name.h"
 
 #include <errno.h>

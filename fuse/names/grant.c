@@ -15,7 +15,11 @@
  *     write is answered. The absence could not be revoked in that time, so such a lookup gets none.
  *
  * Listings are not cached in the kernel (FOPEN_CACHE_DIR). That cache has no timeout, and a listing
- * from it would not renew the names, which then cost a LOOKUP each. */
+ * from it would not renew the names, which then cost a LOOKUP each.
+ *
+ * The margin of G1 is 0.1 s, and "lately" means the last ten seconds. An open file may still have a
+ * timeout from before it was opened. A recall that changes only attributes, such as a directory's
+ * time, expires no name. */
 #include "cache_private.h"
 
 #include <string.h>

@@ -8,7 +8,14 @@
  * A file may have left a directory before that was renamed. Its note is then under the directory's
  * former path, so the search is repeated from there before the file counts as gone.
  *
- * If this mount moves the inode in the meantime, locating starts again. */
+ * If this mount moves the inode in the meantime, locating starts again.
+ *
+ * A note can lead into a directory that has been renamed since, and that the reader has never seen.
+ * So a mount's note also has the ids of the new key's ancestors. For notes without them, which SQL
+ * and undo write, the reader uses the ids that it knows at that path.
+ *
+ * A directory's rename can bring a file back to a key at which it once left a note. When the search
+ * reaches a key for the second time, it therefore asks for the ancestors' notes first. */
 #include "locate.h"
 
 #include <errno.h>

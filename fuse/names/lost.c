@@ -4,7 +4,12 @@
  * concluded without it. Lost partitions are surveyed until they answer again.
  *
  * The survey reads instead of judging by the connections, because nodes forward requests for those
- * that this host cannot reach, and a node that it does reach may be cut off from the others. */
+ * that this host cannot reach, and a node that it does reach may be cut off from the others.
+ *
+ * While a partition is lost, lookups ask the others first. A name is a directory if they show a
+ * marker or a key below it, and the marker's partition is up. If they show only the name's own key,
+ * it is presumed to be a file; that is not cached, and no name is changed because of it. In any
+ * other case the lookup waits for all partitions. */
 #include "lost.h"
 
 #include <stdlib.h>

@@ -7,7 +7,29 @@
  *     ones, because each node recalls the same name and only the first recall finds the entry.
  * C4  Names whose last component is empty or is shown in pieces are never cached, and a directory
  *     that has one is never complete.
- * C5  Nothing is cached from a read that overlapped an outage, because it may have been stale. */
+ * C5  Nothing is cached from a read that overlapped an outage, because it may have been stale.
+ *
+ * The contents of small files are cached by version. They need no lease, because the entry says
+ * which version is current. A directory whose parent cannot be leased, such as the root of a prefix
+ * mount, has its marker cached under its own lease.
+ *
+ * The records under .cairn-links/ and .cairn-xattrs/ need a lease on their own directory, because a
+ * lease on the file's directory covers only the record that refers to them. The kernel gets no
+ * timeout for a hard link, so each use reaches the mount.
+ *
+ * Creating the file `a/b/c` updates its directory's time, which is stored in the marker `a/b/`.
+ * That would recall every holder of `a/`, although most have never used `a/b`. A name lease covers
+ * only the keys `a/b` and `a/b/`. That suffices for a directory with a marker, but not for a file
+ * or an absent name, which depend on the keys below the name.
+ *
+ * For a lookup, a mount first asks for the directory lease, on the condition that the node has
+ * granted fewer than four leases in that directory. If that is refused, it takes a name lease. If
+ * the name turns out to need more, or the directory is listed, it asks again without the condition.
+ *
+ * A holder of the directory lease counts the recalls for times of subdirectories that it has not
+ * cached. When they exceed its cached entries in that directory by more than two, it changes to
+ * name leases. Likewise, a holder returns a tree lease when the recalls for names that it has not
+ * cached exceed its cached entries in that tree by more than 16. */
 #include "cache_private.h"
 
 #include <errno.h>

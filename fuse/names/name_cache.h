@@ -1,5 +1,5 @@
 /* The mount's cache of names, attributes and small files. Cache leases keep it coherent
- * (docs/internals/cache-leases.md); nothing is cached by time.
+ * (docs/internals/safety.md#cache-leases); nothing is cached by time.
  *
  * Operations ask through resolve_start (resolve.h), cache_record and cache_value, and send their
  * requests through cache_submit and cache_submit_transaction, which refill the cache. A write that

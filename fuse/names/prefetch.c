@@ -1,6 +1,11 @@
 /* Reads ahead for programs that work through a tree, a directory or its files. Everything goes
  * through the cache, under a lease or by version, so a wrong guess costs work but never shows an old
- * answer. Errors are ignored: the program's own request will meet them. */
+ * answer. Errors are ignored: the program's own request will meet them.
+ *
+ * The mount reads ahead in four cases. Listing a directory after its parent or a sibling leases the
+ * parent's tree and scans up to 8,192 keys of it. Four misses in a directory list it. Reading files
+ * in name order fetches the following small ones in a batch. Along a new path, the lease for the
+ * next component is acquired during the lookup of the current one. */
 #include "cache_private.h"
 
 #include <stdlib.h>

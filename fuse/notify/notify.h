@@ -2,7 +2,21 @@
  * rest of the mount sees of this directory, apart from the hooks in struct mount.
  *
  * The kernel raises events only for local system calls. So a child process repeats each change as a
- * system call, which the mount answers from memory. docs/internals/notify.md has the rules. */
+ * system call, which the mount answers from memory.
+ *
+ *   event                       call                                      on
+ *   IN_CREATE                   mknod or mkdir, after a lookup's ENOENT   a stand-in
+ *   IN_MODIFY, IN_CLOSE_WRITE   open, fallocate, close                    each knode of the file
+ *   IN_MODIFY alone             utimensat of the modification time        each knode
+ *   IN_ATTRIB                   utimensat of both times                   each knode
+ *   IN_DELETE                   unlink or rmdir                           a stand-in
+ *
+ * notify_route.c explains stand-ins. The child is a process without /dev/fuse, and makes one call.
+ * A thread that waits for a reply would keep a killed mount alive. If the child is killed, another
+ * repeats its call. The mount runs the child from a thread of its own, so that no recall queues
+ * behind it. The search for a file's last close skips the child.
+ *
+ * The simulator has no inotify, and leaves this directory out. */
 #ifndef FUSE_NOTIFY_H
 #define FUSE_NOTIFY_H
 

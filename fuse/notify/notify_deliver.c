@@ -9,8 +9,16 @@
  * change that explains it is still to come. One that came and went unreported still gets IN_DELETE,
  * because a watcher may have listed it meanwhile.
  *
- * A watch is on an inode, so it stays with a directory that is replaced. A directory with another id
- * therefore gets IN_DELETE and IN_CREATE, after which a recursive watcher watches the new one. */
+ * A watch is on an inode, so it stays with a directory that is replaced. A directory with another
+ * id therefore gets IN_DELETE and IN_CREATE, after which a recursive watcher watches the new one.
+ * Changes come without ids, so the mount reads a marker after it was put or deleted.
+ *
+ * A false ENOENT or a stand-in detaches the dentry, with whatever is mounted on it. So IN_CREATE is
+ * raised only if the kernel has no entry, and IN_DELETE only after a lookup in the cluster has
+ * found the name absent. The exceptions are a replaced directory and a new one, whose IN_CREATE a
+ * recursive watcher needs. If the kernel has the new one already, and nothing is mounted inside,
+ * the child's lookup detaches the dentry. The reply to `mkdir` has the real knode, which attaches
+ * it again. */
 #include "notify_private.h"
 
 #include <errno.h>

@@ -1,8 +1,9 @@
 /* Two watches keep the tree current: one on the directory's keys, and one on the inodes of hard
  * links, whose changes do not appear under their names.
  *
- * A watch outlives outages. If it ends, as when it has fallen behind, the directory is listed again,
- * and each key whose version differs counts as changed. So does every file with hard links. */
+ * A watch outlives outages. If it ends, as when it has fallen behind, the directory is listed
+ * again, and each key whose version differs counts as changed. So does every file with hard links.
+ * At 65,536 queued names the mount stops reading its watches. */
 #include "notify_private.h"
 
 #include <stdlib.h>

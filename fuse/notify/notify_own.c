@@ -2,7 +2,8 @@
  *
  * A name that a local call has made or removed counts as told. A write is recognized by its key and
  * version, as a *stamp* in a table of fixed size. A stamp that is overwritten there, or a version
- * that the mount never learns, costs a second event, and never hides another client's change. */
+ * that the mount never learns, costs a second event, and never hides another client's change. The
+ * reply to a transaction has no versions, so a renamed file is reported again. */
 #include "notify_private.h"
 
 #include "base/hash.h"

@@ -4,7 +4,10 @@
  * The child gets the knodes that the kernel has, because watches are on those, and because another
  * answer would detach the name's dentry. If there is none, or if the call would harm it, the child
  * gets a *stand-in*: an inode that the rest of the mount does not know. No reply has a timeout, so
- * any other process looks the name up again and never sees a stand-in. */
+ * any other process looks the name up again and never sees a stand-in.
+ *
+ * A stand-in also takes the IN_CLOSE_WRITE of a file that the child must not open: a symbolic link,
+ * a special file, or an executable file, which could not be started at that moment. */
 #include "notify_private.h"
 
 #include <errno.h>

@@ -1,5 +1,13 @@
 /* The author text that each write of the mount carries (base/author.h). Its claim is the local user
- * whose process caused the write. Its labels are those of all writers whose changes it stores. */
+ * whose process caused the write. Its labels are those of all writers whose changes it stores.
+ *
+ * The claim is "uid:N". A deferred store has the uid of the last process that changed the file, and
+ * a directory's time that of the last one that changed its entries. Lock records have no claim,
+ * because they are never kept.
+ *
+ * A description keeps the label of its opener. Each change of an open file adds its label to the
+ * file's unstored changes, and the put has all of them. A directory's time has a label only if all
+ * who moved it had the same one. */
 #ifndef FUSE_CLAIM_H
 #define FUSE_CLAIM_H
 

@@ -3,7 +3,11 @@
  * other ones by then.
  *
  * A protected knode has no entry timeout, so each caller has found the file during its own call. If
- * the file is gone by the next request, that call counts as having happened just before. */
+ * the file is gone by the next request, that call counts as having happened just before.
+ *
+ * An open of such a knode needs the version that its lookup found. A lookup therefore refreshes any
+ * outdated contents that the mount holds. If the kernel used a cached name, the open is refused
+ * once. A refusal protects its name for a second. */
 #include "refusal.h"
 
 #include <stdlib.h>

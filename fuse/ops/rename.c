@@ -14,7 +14,18 @@
  * Every write is conditional on what was read, and a directory's keys are covered by a range
  * condition. So of several hosts that move a file one succeeds, and no entry stays behind in a
  * renamed directory. After a failed condition the operation starts again at "find". The transaction
- * also leaves forwarding notes, which other hosts follow and which refuse their late creates. */
+ * also leaves forwarding notes, which other hosts follow and which refuse their late creates.
+ *
+ * A writer on another host could make a directory's rename fail every time. So after two failures
+ * the mount sets a bit in the time of the directories' markers and of recently written files. For
+ * three seconds, other mounts then wait before they enter these directories or store these files.
+ * Other clients ignore that bit, so a node that sees a third attempt also parks other sessions'
+ * writes under both prefixes, until the rename commits or two seconds have passed
+ * (request/txn/reservations.h). A rename that fails clears the bits.
+ *
+ * Mounts of 0.1.0 know no ids. A rename therefore also keeps two things in the record's flags: the
+ * number under which they find locks and extended attributes, and a hash of the old key, by which
+ * they recognize a renamed log. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>

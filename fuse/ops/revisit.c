@@ -2,7 +2,10 @@
  * lookup of the new name returns that knode. Likewise, only a reply can lower a file's size, at
  * which the next append's position begins. So a child process, the *visitor*, calls lstat on the
  * path, and its lookups get the knode and the directories that the kernel has above it. A file
- * that was removed or has hard links has no such path, and is reached through /proc/PID/fd. */
+ * that was removed or has hard links has no such path, and is reached through /proc/PID/fd.
+ *
+ * A thread could not safely be the visitor: it would keep `/dev/fuse` open while it waits, and a
+ * killed mount would hang for ever. */
 #include "revisit.h"
 
 #include <stdlib.h>

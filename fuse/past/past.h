@@ -1,5 +1,15 @@
 /* The past as read-only files: `.cairn-snap` and `.cairn-history` in every directory, and mounts
- * with `-o at`. This header is all that the rest of the mount sees of this directory. */
+ * with `-o at`. This header is all that the rest of the mount sees of this directory.
+ *
+ * The inodes of the past have their own table, and bit 63 of the node id tells them from those of
+ * the present. Names are resolved and directories listed by names/resolve.c and names/dir.c, with a
+ * snapshot. A listing brings the attributes along. Without one, a lookup takes a get and a scan. A
+ * process whose working directory is below `.cairn-snap/WHEN` stays at one time.
+ *
+ * History follows paths, not file ids: a renamed directory's past is under its old name.
+ *
+ * `access(W_OK)` and `test -w` go by the old mode, although writes fail with EROFS. With
+ * default_permissions the kernel sends no ACCESS. Only `-o at`, a read-only mount, gives EROFS. */
 #ifndef FUSE_PAST_H
 #define FUSE_PAST_H
 

@@ -1,4 +1,32 @@
-/* SQLite databases in WAL mode: one mount writes, or several read. database.c has the rules. */
+/* SQLite databases in WAL mode: one mount writes, or several read. database.c has the rules.
+ *
+ * The first INSERT into a database `db` takes these steps:
+ *
+ *   1. SQLite takes a read lock on `db`. That is an ordinary file lock.
+ *   2. It opens `db-wal` and `db-shm`, and tests byte 128 of `db-shm`. The mount *attaches*: it
+ *      takes a read lock of its own on `db`, and refreshes `db` and `db-wal`.
+ *   3. The bytes and locks of `db-shm` are local from then on. SQLite finds no other connection,
+ *      and rebuilds the index from the log.
+ *   4. SQLite locks the writer's byte of `db-shm`. Before the mount grants that, it upgrades its
+ *      own lock on `db`, and is then the *owner*. It also takes a lock of its own on `db-wal`.
+ *   5. SQLite writes a frame and syncs `db-wal`, which is one write to the cluster.
+ *
+ * Ownership could instead begin at the first write to `db-wal`. But SQLite reports a failed write
+ * as an I/O error, and retries a refused lock under its busy_timeout. A refused opener fails at its
+ * first lock on `db`, before it has opened the log. So it cannot checkpoint or remove the log when
+ * it closes.
+ *
+ * A host that has given the database up cannot come back while a connection is open. The owner may
+ * have checkpointed and removed the log, and SQLite would then find nothing wrong with its cached
+ * pages.
+ *
+ * A local lock is granted only while the session is confirmed. So a host that is cut off starts no
+ * transaction after another host may have committed. A connection that closes removes `db-shm`
+ * before `db-wal`, but it does both under its own write lock on `db`. A sync of SQLite's log also
+ * refreshes the database, because a commit does not touch that file.
+ *
+ * The lock on the log (D7) takes three writes for each ownership. A rollback journal would cost as
+ * much in each transaction, which is why it gets that lock only if it has hard links. */
 #ifndef FUSE_DATABASE_H
 #define FUSE_DATABASE_H
 

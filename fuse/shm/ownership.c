@@ -16,7 +16,11 @@
  *     are then discarded, so the cluster never has an index of the log.
  * M5. Other mounts leave the files alone (lock/owners.c), but other clients know nothing of locks.
  *     If one has changed or removed a database's file, the ownership is lost before the next sync
- *     returns. */
+ *     returns.
+ *
+ * The mount's own lock is a line in an ordinary lock table. So the session, the rivals and the
+ * fence work as for any lock, and released mounts respect it. For M5, file/versions.c marks a file
+ * whose bytes have given way to another client's. */
 #include "ownership.h"
 
 #include <errno.h>

@@ -24,7 +24,15 @@
  * it as a region, the second store is a conflict (file/pages.c, P7).
  *
  * The lock has a table of its own. So it is independent of the processes' locks, and a fault never
- * queues behind a lock request that is waiting for that page. */
+ * queues behind a lock request that is waiting for that page.
+ *
+ * Berkeley DB takes no file lock, so the only sign of its mapping is a request for a page, whose
+ * caller `/proc/TID/syscall` shows in a fault. The mount does not read `/proc/PID/maps`, because
+ * that can wait for the very fault that it is serving. R1 takes the lock before the first page is
+ * served, so that two short programs take turns too.
+ *
+ * Keeping the pages coherent between hosts would not be enough. A futex wakes no process on another
+ * host, and LMDB also maps its data file. */
 #include "region.h"
 
 #include <errno.h>

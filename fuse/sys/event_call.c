@@ -1,6 +1,7 @@
 /* These calls create and remove names, often as root, and others choose the paths. So they must
  * never reach another file system: not through a symbolic link, a mount inside this one, or a mount
- * point that has been unmounted or covered. */
+ * point that has been unmounted or covered. The child therefore checks the mount point's device,
+ * and resolves paths with `openat2`, which follows no symbolic link and enters no other mount. */
 #include "event_call.h"
 
 #include <errno.h>
