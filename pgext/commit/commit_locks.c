@@ -2,7 +2,17 @@
  *
  * A lock check covers all writes to its partition (cairn.h, "Row locks"). So each written partition
  * gets at least one, and a row needs no lock of its own unless a check fails. The check also
- * carries the commit's *declaration*: the unique indexes and table definitions that it has obeyed. */
+ * carries the commit's *declaration*: the unique indexes and table definitions that it has obeyed.
+ *
+ * A partition without a lock gets a check with token 0, so the cost does not depend on the number
+ * of rows. If a check fails because of another owner's lock, the wrapper acquires the locks of all
+ * its writes and commits again. Waiting inside the commit would hide that wait from the deadlock
+ * detector and from lock_timeout.
+ *
+ * An autocommit write that reads nothing relies on this check alone. So does a bulk write in
+ * autocommit mode, if nothing runs between it and its commit. For any other write that is not
+ * enough: a holder could lock a deleted parent, add a child and commit after the transaction has
+ * looked for children. */
 #include "pgext/commit/commit.h"
 #include "pgext/lock/cluster_lock.h"
 #include "pgext/publish/table_copy.h"

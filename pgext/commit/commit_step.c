@@ -1,4 +1,43 @@
-/* commit_step.c: see commit_step.h. */
+/* commit_step.c: see commit_step.h.
+ *
+ *   outcome                  next step                              if that does not help
+ *   ready                    send the next server's writes
+ *   committed                finish
+ *   unknown                  ask the cluster for the outcome        08007, or 40003 for a part
+ *   undelivered              send again
+ *   row changed              recompute the changed rows' writes     run the statement again
+ *   upsert outdated          run the statement again
+ *   contended                run the statement again
+ *   duplicate                23505
+ *   lock lost                replace the locks, if all are on       release all locks, and run the
+ *                            unique values                          statement again
+ *   lock held                wait for all written rows' locks       pause
+ *   index changed            check the writes against new indexes   pause
+ *   definition changed       read the published definitions; an     pause
+ *                            error if the writes do not fit
+ *   lock check failed        the three remedies above, in turn      as for a lost lock
+ *   migrating                release all locks and run again, if    wait for the publisher
+ *                            the statement has locks and can
+ *   has links                resend a bulk load as one request
+ *   too large, unsupported   send the writes in parts               the outcome's error
+ *   failed                   the outcome's error
+ *
+ * After a remedy or a pause of 20 ms, the writes are sent again. Only an autocommit statement in
+ * READ COMMITTED can run again; any other transaction fails with 40001 instead. Recomputing,
+ * running again and pausing end at commit_timeout, also with 40001. Waits for row locks do not
+ * count towards it.
+ *
+ * One lock condition stands for four tests. The primary names the first that fails, in the field
+ * `refusal` of its response:
+ *
+ *   1. A token is no longer valid: lock lost.
+ *   2. A unique index that the writer has not declared covers a put: index changed.
+ *   3. The writer has declared an outdated generation of a published definition: definition
+ *      changed.
+ *   4. Another owner has locked a written key: lock held.
+ *
+ * The reason is not in the log or the session table, and no guarantee depends on it. Nodes of 0.3.0
+ * name none, and a resent request may get none. The outcome is then "lock check failed". */
 #include "pgext/commit/commit_step.h"
 
 unsigned commit_note_step(unsigned tried, enum commit_step step)

@@ -10,7 +10,10 @@
  *     was not committed.
  * I3: Writes that depend on a lost lock are never sent again.
  * I4: After a cancel, the commit only finds out what has happened.
- * I5: A remedy that has not helped is not tried again, and waiting ends at the deadline. */
+ * I5: A remedy that has not helped is not tried again, and waiting ends at the deadline.
+ *
+ * To handle a new kind of refusal, add an outcome here, its rule to commit_step.c, and a case to
+ * the test. Do not retry anywhere else. */
 #ifndef PGEXT_COMMIT_STEP_H
 #define PGEXT_COMMIT_STEP_H
 

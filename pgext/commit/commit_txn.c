@@ -6,7 +6,9 @@
  * Writes that are too large for one transaction are sent in *parts*, each a transaction of its own.
  * The commit's loop treats a part as it does a further server. No part leaves a duplicate under a
  * unique index: it proves the locks on the values, and a row gives its value up before another
- * takes it.
+ * takes it. A part has up to 32 MiB, and also declares the indexes. Before the first part, the
+ * wrapper looks up all written values again, to find the rows that pass a value to another row.
+ * Those are sent first. If such a row also takes a value, the commit is refused.
  *
  * The requests are built from the write buffer for each try, in a memory context that lasts for the
  * call. */

@@ -2,7 +2,9 @@
  *
  * The size comes from a stale listing of the first files. If there are more, it is scaled by the
  * estimated number of keys. ANALYZE reads all lines, because they can only be found from the start
- * of a file. The planner then takes the length of a line from relpages and reltuples. */
+ * of a file. The planner then takes the length of a line from relpages and reltuples. Without
+ * ANALYZE, the planner assumes that a file whose name ends in .gz holds eight times its size in
+ * text. */
 #include "pgext/files/file_table.h"
 #include "pgext/plan/estimate.h"
 #include "pgext/table/file_option.h"

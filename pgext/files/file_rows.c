@@ -12,7 +12,10 @@
  *
  * I1: Whether a line is a row does not depend on the columns that a statement uses.
  * I2: No error is caught except those of built-in input functions (member_errors_are_caught), so an
- *     invalid line needs no subtransaction. */
+ *     invalid line needs no subtransaction.
+ *
+ * Input functions take the date order and the time zone from global variables. If a table sets
+ * date_order or time_zone, the scan replaces those variables while it decodes a row. */
 #include "pgext/files/file_rows.h"
 #include "pgext/row/column_default.h"
 #include "pgext/row/document.h"

@@ -6,7 +6,8 @@
  *   resolve  hard links and single keys, whose sizes are not known yet, get their metadata
  *   fetch    a *window* of the batch gets its values; a large value yields only its reference
  *
- * A large value is then read through a content, which reads several chunks ahead.
+ * A large value is then read through a content, which reads several chunks ahead. A window has up
+ * to 1,024 files or 4 MiB, and a content reads six chunks ahead.
  *
  * I1: Memory is bounded by one window and one content. A scan that returned values would hold a
  *     page of each partition, and a page can be one value of 8 MiB.

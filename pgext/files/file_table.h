@@ -1,4 +1,7 @@
-/* file_table.h: the callbacks of file tables, which file_table.c puts in place of the usual ones. */
+/* file_table.h: the callbacks of file tables, which file_table.c puts in place of the usual ones.
+ *
+ * To the other modules, a file table is a raw table that is not updatable, whose key is the path.
+ */
 #ifndef PGEXT_FILE_TABLE_H
 #define PGEXT_FILE_TABLE_H
 

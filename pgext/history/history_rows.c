@@ -2,7 +2,11 @@
  * cairn_diff.
  *
  * They see only what is committed, and ignore cairn.as_of. Each collects its rows in a tuplestore.
- * What it opens in the client library is closed with a memory context, so also after an error. */
+ * What it opens in the client library is closed with a memory context, so also after an error.
+ *
+ * All history functions that take a table read the journal. cairn_diff also reads both values of
+ * each row that differs. cairn_history also reads the keys at `since`, and the value of each
+ * version. */
 #include "pgext/cairn_fdw.h"
 #include "pgext/cluster/as_of.h"
 #include "pgext/history/history_args.h"

@@ -7,7 +7,10 @@
  * or app.log-20260102.gz, belongs to the series of app.log.
  *
  * I1: The sample is bounded. It covers SERIES_MAX series of each extension. It reads the start of
- *     each of their files, or of evenly spaced ones if that would fetch too much. */
+ *     each of their files, or of evenly spaced ones if that would fetch too much.
+ *
+ * IMPORT FOREIGN SCHEMA adds file tables beside the table with a row per file. That one keeps the
+ * directory's name, because scripts written for earlier releases query it. */
 #include "pgext/import/import_files.h"
 #include "pgext/row/document.h"
 #include "pgext/files/header_name.h"

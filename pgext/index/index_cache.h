@@ -4,7 +4,10 @@
  * or dropped an index. It then takes one node's copy, so it does not wait for the control group.
  * It asks only for the indexes of the tables that it has used.
  * The list can be outdated, which may cost a query time but never changes its result. To get the
- * current list, call index_cache_refresh first. */
+ * current list, call index_cache_refresh first.
+ *
+ * The wrapper reads the control group to create or drop an index, before it reports a duplicate,
+ * and when a commit may have overlooked an index. */
 #ifndef PGEXT_INDEX_CACHE_H
 #define PGEXT_INDEX_CACHE_H
 

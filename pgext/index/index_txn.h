@@ -1,8 +1,12 @@
 /* index_txn.h: the transaction's changes of indexes, and the list of indexes as it sees them.
  *
- * docs/internals/index-ddl.md describes the protocol. A new index is in the cluster from its CREATE
- * INDEX on, under a provisional name. Drops and renames are only here until index_commit.c sends
- * them. */
+ * The list of indexes is one key of the control group, which no transaction of rows can include. A
+ * new index is in the cluster from its CREATE INDEX on, under a provisional name. Drops and renames
+ * are only here until index_commit.c sends them.
+ *
+ * The real name stays free, so an index and its replacement can exist together. A dropped index is
+ * in the list until the rows have been committed. So the commit declares it, although the
+ * transaction has not enforced it. */
 #ifndef PGEXT_INDEX_TXN_H
 #define PGEXT_INDEX_TXN_H
 

@@ -4,7 +4,16 @@
  * holds only with them. An error after that has SQLSTATE 40003 (commit_order.c).
  *
  * I1: A rollback never removes an index that has been committed, even if the answer was lost. The
- *     nodes discard an index only under its provisional name. */
+ *     nodes discard an index only under its provisional name.
+ *
+ * A crash between the commit of the rows and that of the indexes leaves the old indexes with the
+ * new rows. Those can include duplicates under a unique index that the transaction has dropped. The
+ * client has not been told of a success, and PostgreSQL has not recorded the migration.
+ *
+ * Below feature level 15, the nodes cannot rename. COMMIT removes the dropped indexes, and replaces
+ * each new one by a copy under its real name. The provisional index guards the values until all
+ * writers enforce the copy, so the rows are not checked again. The nodes build the copy in the
+ * background, and scan meanwhile. */
 #include "pgext/index_ddl/index_commit.h"
 #include "pgext/index/index_cache.h"
 #include "pgext/index/index_txn.h"

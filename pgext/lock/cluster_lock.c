@@ -4,7 +4,14 @@
  *     or its place in the queue.
  * I2: Numbers grow towards the end of the list, and levels never decrease. The locks of a
  *     subtransaction are therefore one range of numbers.
- * I3: A granted lock is never requested again. A new token would hide that the old one was lost. */
+ * I3: A granted lock is never requested again. A new token would hide that the old one was lost.
+ *
+ * A transaction block makes sure that a second node vouches for its locks
+ * (request/lock/lock_handover.c), because the first may be restarted. That costs up to two messages
+ * without a response. Any transaction that has held locks for a second repeats this once a second,
+ * whenever it starts a statement or requests a lock. It then replaces the connections that have
+ * closed. If all those nodes are restarted while the backend is idle, no node can tell it from a
+ * dead one, whose locks must be free within 15 seconds. */
 #include "pgext/lock/cluster_lock.h"
 #include "pgext/lock/wait_graph.h"
 

@@ -1,6 +1,22 @@
 /* cluster_lock.h: the transaction's row locks in the cluster, which exclude other PostgreSQL
  * servers. key_lock.c acquires them after the local locks, and commit_locks.c proves that they are
- * still held. With row_locks 'local', or nodes older than 0.3.0, there are none. */
+ * still held. With row_locks 'local', or nodes older than 0.3.0, there are none.
+ *
+ * An UPDATE by key sends the lock request and the read together. The grant has a *token* and the
+ * key's version. If the read saw another version, the wrapper reads again. The release after COMMIT
+ * has no response.
+ *
+ * A bulk write that cannot leave its locks to the commit locks each row before it writes it, and
+ * sends up to 1,024 requests together. Each grant has the key's version, so an unchanged row is not
+ * read again. After max_locks_per_transaction rows, a statement does that even if the table has
+ * BEFORE triggers. A trigger can then run while the statement already holds the locks on later
+ * rows.
+ *
+ * Two kinds of lock are *deferred* to the end of the statement, before its AFTER triggers. TRUNCATE
+ * defers all its locks until the end of a scan, and then scans again for rows that have got new
+ * keys. If it leaves its locks to the commit, its deletes are conditional, and a conflict starts
+ * those steps. A bulk UPDATE of keys or unique columns defers the upgrade from NO KEY UPDATE to
+ * UPDATE, because the weaker lock already keeps its rows from changing. */
 #ifndef PGEXT_CLUSTER_LOCK_H
 #define PGEXT_CLUSTER_LOCK_H
 

@@ -13,7 +13,11 @@
  * A *permit* lets a transaction keep max_locks_per_transaction more. It is itself an advisory lock,
  * which bounds the permits in the server without shared memory of our own. All permits together
  * fill a quarter of the lock table, and one transaction gets at most half of them. A bulk write
- * takes none, so that they remain for job queues and for transactions of many small statements.
+ * takes none, so that they remain for job queues and for transactions of many small statements. The
+ * allowance for contended keys is 32 locks. Locking clauses, and the first
+ * max_locks_per_transaction rows that any statement writes, can take permits (`objsubid` 25442).
+ * The server has one for every four process slots. With default settings that is 30 permits, and
+ * 1,024 locks for one transaction.
  *
  * The cluster's lock is kept beyond these limits too. Only a bulk write that its commit follows at
  * once leaves it to that commit, which needs no request for each row.
@@ -21,7 +25,8 @@
  * On a local table, a request waits only if it conflicts with a holder of the row. Our local lock
  * can also be busy because of a waiter: the lock manager puts a request behind those, and a session
  * keeps its local lock while it waits in the cluster. Where that is possible, the cluster's lock
- * decides alone, and the row is held without a local lock.
+ * decides alone, and the row is held without a local lock. A session that holds a row without the
+ * local lock never waits for that lock, whose holder may be waiting for it.
  *
  * I1: `held` lists exactly the locks that this module holds. Their levels never decrease towards
  *     its end.

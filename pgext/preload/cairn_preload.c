@@ -6,7 +6,12 @@
  * depends on nothing except the server, and the Debian package leaves it behind when it is removed.
  *
  * The removed package also leaves cairn_fdw.so as a symbolic link to this library, for settings
- * that name cairn_fdw itself. Loading cairn_fdw then calls _PG_init a second time. */
+ * that name cairn_fdw itself. Loading cairn_fdw then calls _PG_init a second time.
+ *
+ * The package installs this library as a copy that dpkg does not own, because a removal script
+ * cannot reset the setting in a stopped PostgreSQL server or its standby. If both files are gone, a
+ * superuser can still run `cairn sql setup --undo-preload`, which connects with the setting
+ * overridden. */
 #include "postgres.h"
 
 #include "fmgr.h"

@@ -5,7 +5,22 @@
  * I2: A session adopts a generation only with the definition that this generation names by its
  *     hash, or with one that it has read under that lock.
  * I3: In the second case, it has learned of the generation before that read. Other writers of the
- *     key take no lock, and raise the generation after their write. */
+ *     key take no lock, and raise the generation after their write.
+ *
+ * Nothing has to be undone if the publisher rolls back or dies. Its lock ends, and the entry in the
+ * list of generations stays. A publisher that has lost its lock in a failover cannot commit.
+ *
+ * A writer that the nodes have refused reads the entry and the definition in one round trip. If the
+ * hashes are equal, it adopts the generation. Otherwise a publisher is at work, or has given up.
+ * The writer then waits for a shared lock on the key, reads both again, and releases the lock. Any
+ * later publisher raises the generation again, so the pair stays valid until the next refusal. The
+ * writer then compares the columns that its transaction has used with the definition, and checks
+ * its buffered rows against constraints that it lacks. If they fit, it sends the commit again.
+ *
+ * A waiting writer may hold a row that the migration needs. An autocommit statement therefore
+ * releases its locks and runs again, and then waits before it takes any. Any other transaction
+ * becomes the victim of the deadlock, because a migration waits four times deadlock_timeout before
+ * it can be one. */
 #include "pgext/publish/published.h"
 #include "pgext/lock/cluster_lock.h"
 #include "pgext/row/segment.h"

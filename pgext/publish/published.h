@@ -1,11 +1,19 @@
 /* published.h: what a session knows of the published definition of each table that it uses.
- * docs/internals/published.md describes the protocol.
+ * docs/internals/safety.md#published-definitions describes the protocol.
  *
  * The definition of the table `orders` with the prefix `shop/o/` is the ordinary key
  * `shop/.sql-tables/orders`. So it is outside the table's rows, and the grants, history and backups
  * of `shop/` cover it. Each copy of the table has a *stamp* in its option `published`: the
  * published name, a slash, and a hash of the definition. ALTER appends a plus sign, which stays
- * until the copy is published or refreshed. */
+ * until the copy is published or refreshed.
+ *
+ * A copy with the plus sign is compared with the published definition although its hash is equal.
+ * Only the statements of the altering transaction are exempt, and its COMMIT is not. So it does not
+ * matter what other servers have published and reverted since.
+ *
+ * ALTER TABLE of an outdated copy sets the stamp's hash to ffffffff. So the copy stays outdated
+ * even if its old definition is published again. An outdated copy that ALTER has made equal to the
+ * definition gets that definition's hash instead. */
 #ifndef PGEXT_PUBLISHED_H
 #define PGEXT_PUBLISHED_H
 

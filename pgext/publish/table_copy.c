@@ -2,7 +2,16 @@
  *
  * A table without a stamp costs no round trip. Its first scan asks for its generation together with
  * its rows, and its commits declare it. So it is compared once a definition with its name and
- * prefix exists. */
+ * prefix exists. Those commits declare the key that the table's name would have, with generation 0.
+ * So the first publication refuses them once. A scan asks again when a response shows that the list
+ * has changed, and reads the definition only if there is an entry.
+ *
+ * A reader never waits. If the definition's lock is busy, the old definition is still the committed
+ * one, and the reader's snapshot is older than the migration. It asks again in its next statement.
+ *
+ * Each session also reads a definition at its first use, and then at most every 10 seconds. That is
+ * the only check below feature level 15. It also notices a key that was changed without raising the
+ * generation, as by a program of 0.3.0. */
 #include "pgext/publish/table_copy.h"
 #include "pgext/cluster/as_of.h"
 #include "pgext/index/index_cache.h"

@@ -1,5 +1,5 @@
 /* table_copy.h: keeps statements on an outdated copy of a published table from giving wrong
- * results. docs/internals/published.md describes the protocol.
+ * results. docs/internals/safety.md#published-definitions describes the protocol.
  *
  * A statement is compared with the definition as the session knows it (published.h,
  * copy_compare.h). A scan compares again when a response shows that a generation has changed.

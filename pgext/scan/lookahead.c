@@ -3,7 +3,7 @@
  * A nested loop scans its inner side once for each outer row, which costs one round trip per row.
  * So a custom node is placed between the loop and its outer side. It reads many outer rows at once
  * and has the inner scan prefetch all their keys together. Then it returns the rows one by one, and
- * the loop's lookups find their results already there.
+ * the loop's lookups find their results already there. A batch has up to 1,024 outer rows.
  *
  *   Nested Loop
  *     -> Custom Scan (Cairn Lookahead)     reads rows ahead and computes their keys

@@ -1,7 +1,10 @@
 /* ordered_scan.h: returns a scan's rows in the order of an index instead of the keys.
  *
  * fdw_scan.c takes the stored rows from here if the plan has NODE_IS_ORDERED. The result is right
- * without the index too, but each batch then examines the whole table. */
+ * without the index too, but each batch then examines the whole table.
+ *
+ * The scan serves LIMIT behind a lock, a filter or a join, and `min` and `max`. Each batch asks for
+ * eight times as many rows as the one before. */
 #ifndef PGEXT_ORDERED_SCAN_H
 #define PGEXT_ORDERED_SCAN_H
 

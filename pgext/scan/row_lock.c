@@ -18,7 +18,12 @@
  * I1: COMMIT checks the version of every row that was written or returned by a locking clause. A
  *     lock that was not kept, or an outdated second read, can therefore only cause a conflict.
  * I2: Nothing checks a row that is skipped. So a lease read may confirm a version or supply a newer
- *     one, but only a linearizable read may report that the row is gone. */
+ *     one, but only a linearizable read may report that the row is gone.
+ *
+ * The second read costs nothing for one key whose lock was free before any snapshot was taken.
+ * UPDATE and DELETE send one request for up to 1,024 rows. With a BEFORE trigger or a volatile SQL
+ * or PL function, and for locking clauses, each row takes a request, while the transaction keeps
+ * its locks and for 1,024 rows after a changed one. */
 #include "pgext/cairn_fdw.h"
 #include "pgext/scan/row_lock.h"
 #include "pgext/lock/cluster_lock.h"

@@ -4,14 +4,21 @@
  * keeps them in memory and validates them. If they have not changed, they were the table's state at
  * one instant, and are returned from memory. Otherwise, or if there are too many, they are dropped
  * and the scan starts again with a read snapshot. The nodes' responses often make the validation
- * unnecessary. See docs/internals/validated-reads.md.
+ * unnecessary. See docs/internals/safety.md#validated-reads.
  *
  * fdw_scan.c calls small_read_try before the scan's first run, small_read_next for each row, and
  * small_read_end when the scan is closed, also after an error.
  *
  * I1: No row is returned before all are validated, and none is read afterwards.
  * I2: Only rows that the statement would fetch anyway are read, because converting a row can raise
- *     an error. So the plan must fetch all rows, or a known number of them, exactly once. */
+ *     an error. So the plan must fetch all rows, or a known number of them, exactly once.
+ *
+ * The scan gives up beyond 2,048 rows or 4 MiB, and does not try if the planner expects more rows.
+ * After a failure, the session's next query on that table goes straight to a read snapshot. The
+ * number of such queries doubles with each further failure, up to 64.
+ *
+ * Under a LIMIT, the scan counts the rows that pass the conditions in advance. So it does not try
+ * if a volatile function, such as set_config, could change a stable condition between two rows. */
 #include "pgext/scan/scan_state.h"
 
 #include "access/htup_details.h"

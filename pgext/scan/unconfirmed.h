@@ -1,7 +1,15 @@
 /* unconfirmed.h: keeps an outdated row from causing a false error.
  *
  * A simple UPDATE or DELETE by key reads its row from a primary that may be deposed. COMMIT checks
- * the row's version, but a statement that fails never gets there. So the error path checks it. */
+ * the row's version, but a statement that fails never gets there. So the error path checks it.
+ *
+ * An UPDATE or DELETE by key reads its row without a majority's confirmation only if nothing but
+ * the write depends on it. No COMMIT would check a row that was returned, skipped or refused. So
+ * the read is linearizable if the statement has RETURNING, a check option, or computes more than
+ * sums and differences of columns. The same holds if the table has triggers, CHECK constraints,
+ * generated columns or `on_invalid 'skip'`. If the row still causes an error, such as an overflow
+ * or a duplicate, a linearizable read checks its version. An outdated row turns the error into
+ * 40001. */
 #ifndef PGEXT_UNCONFIRMED_H
 #define PGEXT_UNCONFIRMED_H
 

@@ -8,7 +8,10 @@
  * I2: No stored member is changed or removed, because other tables, servers and mounts show the
  *     same keys. What old rows need goes into options, which pg_dump and cairn_publish keep.
  * I3: The same statements give the same options on every server that has keep_fields.
- * I4: A change of options is taken as meant: it has no equivalent on a local table. */
+ * I4: A change of options is taken as meant: it has no equivalent on a local table.
+ *
+ * I3 holds because, with keep_fields, no option depends on the stored rows or on the published
+ * definition. */
 #include "pgext/schema/alter.h"
 #include "pgext/table/file_option.h"
 #include "pgext/schema/index_alter.h"

@@ -6,7 +6,15 @@
  *
  * ALTER publishes by itself if the old and the new definition cannot be used side by side. Without
  * that, either the altered table would be unusable, or other servers' writes would be lost. It
- * also publishes a new constraint, which would otherwise bind only this server. */
+ * also publishes a new constraint, which would otherwise bind only this server.
+ *
+ * To find out whether two definitions can be used side by side, ALTER compares them for a statement
+ * that uses every column. It publishes in a subtransaction.
+ *
+ * The first ALTER TABLE of a current copy locks the definition, raises its generation with no hash,
+ * and commits a barrier. So the rows that a migration checks or copies cannot change before it
+ * commits. cairn_publish repeats the last two steps with the new hash. ALTER TABLE of an outdated
+ * copy takes none of these steps. */
 #include "pgext/publish/copy_compare.h"
 #include "pgext/publish/publish.h"
 #include "pgext/publish/published.h"

@@ -23,6 +23,12 @@
  *                        range with `numbers`, whose keys the nodes form.
  *   text                 Only the fixed prefix of a pattern narrows the range.
  *
+ * An integer range with two bounds is a Multi Get for up to 128 values. For up to 2,048 it is a
+ * scan of numbered keys, and beyond that a plain scan. That limit is 8,192 if the table is
+ * *crowded*: it has over ten times as many rows as the upper bound, so a scan would mostly find
+ * longer numbers. Numbered keys are not used in an OR, with an index, in SERIALIZABLE or below
+ * feature level 15. A crowded table then has a Multi Get for up to 1,024.
+ *
  * I1: Every key that can match is in the set. The set may contain others. The planner decides for
  *     which clauses it is exact (pushdown.c, I1).
  * I2: Keys and ranges are in ascending order and do not overlap. */

@@ -1,5 +1,33 @@
 /* key_note.h: tells a row whose key has changed from one that was deleted or updated.
- * docs/internals/key-notes.md has the protocol. */
+ *
+ *   A: UPDATE t SET id = 8 WHERE id = 9     leaves the note (t/9, t/8, commit time)
+ *   B: UPDATE t SET n = 6                   has read t/9, waits for its lock, and finds it gone
+ *
+ * B must fail if the row has a new key, and skip the row if it was deleted. It skips a row only if
+ * the *key notes* prove that it is deleted or unwanted. They need feature level 15.
+ *
+ * Every SQL transaction that takes a row from its key leaves a note in that key's partition. A
+ * transaction with over 1,024 such rows leaves one *range note* for each table and partition
+ * instead. It says that any row between two keys may have moved. Each part of a commit that is not
+ * atomic leaves range notes too. Deletes and other writes leave nothing. History ignores key notes.
+ *
+ * A statement asks only about rows that have changed or are gone:
+ *
+ *   1. It asks whether any note covers the key. Usually none does, and it is done.
+ *   2. It asks its read snapshot for a commit time. That is the time of the row, or the time up to
+ *      which the partition had settled all transactions, whichever is later.
+ *   3. It asks for the key's first note after that time. Without one, the row has not moved.
+ *   4. If it wants the row at the new key, it fails. Otherwise it repeats step 3 with the new key
+ *      and the note's time, up to 16 times.
+ *
+ * A range note makes it fail, and so does a new key that the user may not read.
+ *
+ * Two readers have no snapshot, and take the time from PostgreSQL's clock. One is a statement with
+ * `isolation 'downgrade'`. The other is a commit that recomputes rows which it had not locked. It
+ * allows for a clock error of ten seconds, and runs the statement again if it finds a note.
+ *
+ * Mounts and undo leave only forwarding notes. A statement follows those by the row's file id, if
+ * the row is gone and has no key note. */
 #ifndef PGEXT_KEY_NOTE_H
 #define PGEXT_KEY_NOTE_H
 

@@ -3,7 +3,11 @@
  * A bulk load is any transaction whose buffered writes reach 8 MiB. The streamed writes stay
  * invisible to other clients until load_commit. write_buffer.c reports each write and rollback,
  * and must call load_abandon when it discards the buffer, to free the library's handle. If
- * streaming fails, the statement continues and COMMIT sends the writes again from the buffer. */
+ * streaming fails, the statement continues and COMMIT sends the writes again from the buffer.
+ *
+ * A bulk load checks for duplicates as it runs in a transaction block, and otherwise at its end. It
+ * keeps about 200 bytes per row and 40 MB of values in memory. The rest is in a temporary file,
+ * which serves later statements of the transaction. */
 #ifndef PGEXT_LOAD_H
 #define PGEXT_LOAD_H
 

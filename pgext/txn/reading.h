@@ -4,7 +4,10 @@
  * reading_join when a scan begins, and reading_snapshot before it reads. All scans that run under
  * one PostgreSQL snapshot on one connection share the read snapshot, and must not close it. If the
  * cluster has no snapshots, READ COMMITTED reads the latest data and the higher levels raise an
- * error. */
+ * error.
+ *
+ * A parallel worker has its own connection, so it can share neither the snapshot nor the write
+ * buffer. */
 #ifndef PGEXT_READING_H
 #define PGEXT_READING_H
 

@@ -7,7 +7,10 @@
  * I1: The conditions cover at least what was read. They may cover more, which can only cause a
  *     needless conflict: bounds that are too long are widened, and so are too many ranges.
  * I2: Everything is in one memory context, a child of TopTransactionContext. Its callback frees the
- *     objects of the client library. */
+ *     objects of the client library.
+ *
+ * COMMIT reads each range's metadata twice: for the condition, and to find hard links. Ranges
+ * beyond the cluster's limit of 256 are merged with their closest neighbors. */
 #include "pgext/cairn_fdw.h"
 #include "pgext/txn/serial.h"
 #include "pgext/row/segment.h"

@@ -8,7 +8,10 @@
  * I3: A row whose value changes is locked FOR UPDATE, like one whose key changes. The nodes cannot
  *     check that at COMMIT, because they take any put for an update that keeps the keys.
  * I4: A table that lacks an indexed column may write only rows whose value every table reads alike.
- *     It could neither lock nor look up any other. */
+ *     It could neither lock nor look up any other.
+ *
+ * The lock of I3 is taken before the AFTER triggers run. The check of the value first acquires it
+ * for any row that still lacks it. */
 #include "pgext/unique/unique_check.h"
 #include "pgext/index/index_cache.h"
 #include "pgext/index/index_txn.h"

@@ -1,5 +1,5 @@
 /* unique_check.h: enforces the cluster's unique indexes for a transaction's writes.
- * docs/internals/unique.md describes the protocol.
+ * docs/internals/safety.md#unique-indexes describes the protocol.
  *
  * The write buffer drives the checks, so they cover every kind of write. Each statement checks its
  * writes when it ends, and COMMIT checks what is left. COMMIT also names the indexes that it has

@@ -5,7 +5,10 @@
  * to do: a lookup would silently skip the other keys.
  *
  * I1: The transaction waits for the exclusive lock only while it has no lock on the index. Otherwise
- *     two transactions with many values would deadlock. */
+ *     two transactions with many values would deadlock.
+ *
+ * A widened column compares more digits than the index has. The lock is still named by the value as
+ * the index rounds it, so that tables with and without the column take the same one. */
 #include "pgext/unique/unique_lock.h"
 #include "pgext/lock/cluster_lock.h"
 

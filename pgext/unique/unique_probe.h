@@ -5,7 +5,15 @@
  * I1: The value is locked first, and looked up afterwards. If it has no holder, the lock stays, so no
  *     other transaction can commit the value.
  * I2: If it has a holder, the lock is released. So nobody waits for a row while holding its value,
- *     or the reverse, and statements that change nothing cannot deadlock. */
+ *     or the reverse, and statements that change nothing cannot deadlock.
+ *
+ * After I2 has released the value's lock, the wrapper asks for the row's lock. If the grant is
+ * immediate and has the version that the lookup saw, nobody was changing the row. Otherwise it
+ * waits, and looks the value up again. DO NOTHING makes these requests for a whole batch in one
+ * round trip.
+ *
+ * Connections of one transaction share its locks. So a check also searches the uncommitted writes
+ * of the other connections whose nodes report the same cluster id. */
 #ifndef PGEXT_UNIQUE_PROBE_H
 #define PGEXT_UNIQUE_PROBE_H
 

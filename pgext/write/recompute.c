@@ -17,7 +17,11 @@
  *
  * A row that has changed once is *busy*: it may change again while a large commit is being sent. So
  * all other writes are sent first. Only then are the busy rows read, and the nodes prepare their
- * partitions before the others. */
+ * partitions before the others.
+ *
+ * A busy row must stay unchanged only for one read, one small write and the prepare of its
+ * partition. The order of the partitions is lost if the commit meets another transaction's locks or
+ * writes a hard link, and on nodes of 0.1.0. */
 #include "pgext/write/modify_state.h"
 #include "pgext/write/recompute.h"
 #include "pgext/plan/effects.h"
