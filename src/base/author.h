@@ -1,4 +1,4 @@
-/* The author of a write, as history records it (docs/internals/history-reads.md).
+/* The author of a write, as history records it.
  *
  * The *user* is the principal that a node authenticated. The *claim* is text of the form
  * "KIND:NAME" that the client supplies and nobody verifies. Either may be empty.
@@ -12,7 +12,16 @@
  * 0.2.0. A node splits the text before it reports a change, so clients see the claim unchanged.
  *
  * LABELS is one label, unless a mount has stored the changes of several writers in one write. It is
- * then a list with commas, in which AUTHOR_OTHERS stands for the writers that it does not name. */
+ * then a list with commas, in which AUTHOR_OTHERS stands for the writers that it does not name.
+ *
+ * The node that authenticates the client puts the author into the command. When it forwards a
+ * write, it sends the name in Session.user, which nodes ignore in a client's request. A transaction
+ * has its author only in the decision. Below LEVEL_0_3, the client and the node both cut the label
+ * off.
+ *
+ * Commands carry the author even if no rule covers the key. That costs 10 bytes plus the two names,
+ * and nothing for a write without an author. In return, a write needs no knowledge of the rules,
+ * which may change while it is in flight. */
 #ifndef BASE_AUTHOR_H
 #define BASE_AUTHOR_H
 

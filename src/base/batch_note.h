@@ -11,8 +11,9 @@
  * An *arrival* has the file's new key as its key, and the old key in its value. It removes the note
  * that the file once left there, and tells history where the file came from.
  *
- * A *key note* (docs/internals/key-notes.md) needs LEVEL_0_4. Its id is BATCH_KEY_NOTE_ID, or
- * BATCH_RANGE_NOTE_ID if its two keys are the bounds of a range. It has no ancestors and no arrival.
+ * A *key note* (pgext/txn/key_note.h) needs LEVEL_0_4. Its id is BATCH_KEY_NOTE_ID, or
+ * BATCH_RANGE_NOTE_ID if its two keys are the bounds of a range. It has no ancestors and no
+ * arrival.
  *
  * BATCH_DIRECTORY_NOTE is needed in every partition. As in a range condition, its key is the
  * partition's group number, in 4 bytes. Its value is:

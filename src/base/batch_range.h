@@ -17,7 +17,14 @@
  *       16    2 size of `from`
  *       18    … from, to; an empty bound means unbounded
  *
- * Nothing here allocates. Unpacked bounds point into the item. */
+ * Nothing here allocates. Unpacked bounds point into the item.
+ *
+ * One transaction may announce 16,384 keys and 64 MiB per partition. The user must be allowed to
+ * list the whole range. Otherwise the result would reveal changes of hidden keys. Nodes of 0.1.0
+ * refuse the item as malformed.
+ *
+ * The client starts no new attempt of such a transaction in the last 200 ms (at most a fifth of the
+ * timeout). Its answer might come too late, which would turn a conflict into an unknown outcome. */
 #ifndef BASE_BATCH_RANGE_H
 #define BASE_BATCH_RANGE_H
 

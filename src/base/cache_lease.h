@@ -1,6 +1,6 @@
 /* Constants and encodings of the cache lease protocol, shared by nodes and caching clients. Under a
  * cache lease, a node recalls a client's cached entry before a change to it becomes visible.
- * docs/internals/cache-leases.md describes the protocol.
+ * docs/internals/safety.md#cache-leases describes the protocol.
  *
  * A *name* is a directory entry, written as a full path. The key "a/b/c" involves three names: "a"
  * in the directory "", "a/b" in "a/", and "a/b/c" in "a/b/". Writing the key changes the last name.

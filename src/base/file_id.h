@@ -1,6 +1,37 @@
-/* File ids, and the tokens by which forwarding notes are found. docs/internals/file-identity.md has
- * the rules. Nodes and clients must compute the same numbers, and both are stored, so the functions
- * must never change. */
+/* File ids, and the tokens by which forwarding notes are found. Nodes and clients must compute the
+ * same numbers, and both are stored, so the functions must never change.
+ *
+ * A path is a key, so the store alone cannot tell a file from another one that takes its name
+ * later. From feature level 13, a record may therefore store a 64-bit id and a change time. A
+ * record without an id has a *derived* one: a hash of its key and version. The derived id includes
+ * the version because a rename stores it under the new key. A hash of the key alone would give the
+ * next file under the old name the same inode number as the renamed one.
+ *
+ * A put or setattr stores an id by the first rule that matches (written_id in store/store.c):
+ *
+ *   it carries an id                                        that id
+ *   a put to an absent key, or over a hard link's record    none
+ *   a put that sets flags                                   none (0.1.0's rename over a file)
+ *   a put over a record without id, mode, owner or flags    none
+ *   any other put, and any setattr                          the old id; a derived one is stored now
+ *
+ * So plain keys never grow, and a plain put still need not read the record that it replaces. The
+ * price is that a plain key has a new id after each overwrite, like a file that is replaced by a
+ * rename.
+ *
+ * The change time is whatever the last write gave, and absent if it gave none. Readers then use the
+ * time of the write. While a wrong clock keeps commit times ahead of the date, a SETATTR without a
+ * change time stores the primary's date.
+ *
+ * CAIRN_IF_ID is the condition that the key has a given id, stored or derived. Through a hard link
+ * it applies to the linked inode, which holds the id. A link's own record has a copy, so that a
+ * listing need not read the inode.
+ *
+ * In the API, ids are beside the attributes and not among them. A program that copies attributes
+ * therefore copies no ids. A restore or an import keeps the id of a key that exists, and gives any
+ * other key a new one. A standby has the ids of its source. Otherwise only renames carry an id: the
+ * mount's, the first `ln`, and an SQL UPDATE of the key. SQL stores a derived id too, unless the
+ * transaction changes over 1,024 keys or writes over 8 MiB. */
 #ifndef BASE_FILE_ID_H
 #define BASE_FILE_ID_H
 

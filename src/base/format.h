@@ -15,7 +15,7 @@
  *
  * History (LEVEL_0_2) adds kinds of state and a longer meta record without a new number. Both are
  * written only once a cluster of that level has a rule or a snapshot, and older builds stop at the
- * level in the node's topology (docs/internals/history-store.md).
+ * level in the node's topology (store/history/store_history.h).
  *
  * Chunk files (LEVEL_0_4) raise only the number in the store's identity. That covers the log's
  * records too, because a node opens its store before its log.

@@ -1,6 +1,6 @@
 /* The records behind hard links. A hard link (a "name" in identifiers) is a record that refers to a
  * linked inode (a "content"), which holds the file's data. client/files/names.c maintains these
- * records, and docs/internals/architecture.md describes the design.
+ * records.
  *
  *   .cairn-links/NUMBER          the linked inode: the file's value and attributes
  *   .cairn-links/NUMBER.names    the link count, as decimal text
@@ -23,7 +23,21 @@
  *   below 2^62     an inode's version with the offset, which depends on NUMBER
  *   from 2^63      a link's own version
  *
- * With their offsets, versions of two inodes are equal with a probability of 2^-48. */
+ * With their offsets, versions of two inodes are equal with a probability of 2^-48.
+ *
+ * A scan skips .cairn-links/ unless it starts there, so a DELETE of many rows cannot remove an
+ * inode that still has links.
+ *
+ * All links show the inode's version, and --if-version refers to it. It continues from the version
+ * of the file that was first linked. A key that becomes a link to another file (`ln`, `mv`) shows
+ * that file's version, which may be lower than its earlier one, or by chance the same. The history
+ * log shows the link's own version for the creation of a link.
+ *
+ * A watch on a link reports when the link is created, removed or pointed at another inode. A write
+ * to the inode is reported under the inode's key. Reporting it under every link would require a
+ * list of links in each inode and a write to each link.
+ *
+ * Hard links need feature level 10 (LEVEL_NAMES). Below that level, `ln` fails with EPERM. */
 #ifndef BASE_NAME_H
 #define BASE_NAME_H
 

@@ -1,6 +1,6 @@
 /* A patch describes a value by how it differs from an earlier one: its new size and the written
  * ranges. From LEVEL_0_4 on, a put with the condition PATCH has a patch as its value, in the
- * request and in the log. docs/internals/patches.md says what the nodes do with it.
+ * request and in the log. store/store_patch.c says what the nodes do with it.
  *
  *   offset size field
  *        0    4 the new size of the value, at most LIMIT_VALUE_BYTES
@@ -10,7 +10,25 @@
  *        …      the bytes
  *
  * The ranges are in ascending order, do not overlap, and end within the new size. The old value is
- * cut to the new size or extended with zeroes, and then the ranges are written. */
+ * cut to the new size or extended with zeroes, and then the ranges are written.
+ *
+ * Patches are private to Cairn's own programs (FILE_ACCESS_PATCH in client/file_access.h). The
+ * mount uses them for writes in place, so one page in a 4 MB SQLite WAL is a request and a log
+ * entry of 4 KB. A patch has a put's attributes, author, fence, session number and deadline, and it
+ * follows hard links. Grants are checked, and cache leases recalled, by its key. A quota weighs the
+ * resulting size.
+ *
+ * It fails with these errors:
+ *
+ *   - ERR_CONDITION_FAILED if the version differs, or the key is absent.
+ *   - ERR_UNSUPPORTED below LEVEL_0_4, if the value is stored in chunks, or if it would grow by
+ *     more bytes than the patch has. The caller then puts the whole value.
+ *   - ERR_USAGE from the library, or ERR_BAD_REQUEST from a node, if the ranges break the rules
+ *     above or number more than 4,096.
+ *   - ERR_BAD_REQUEST if the key is internal, and no linked inode.
+ *
+ * References are not patched. A write to a large value uploads a chunk of 1 MiB, and the reference
+ * adds only 28 KiB for each GiB. */
 #ifndef BASE_PATCH_H
 #define BASE_PATCH_H
 

@@ -19,7 +19,12 @@
  *
  * After a round that leaves a read unconfirmed, the nodes confirm this handle's reads for a growing
  * time. Lack of memory only leaves reads unconfirmed. files/path_lookup.c and scan/stream.c own the
- * rounds, and the core owns the cached reports. */
+ * rounds, and the core owns the cached reports.
+ *
+ * The client confirms lookups and the first pages of a linearizable scan. The nodes confirm later
+ * pages, counts and queries, and everything in a cluster below feature level 14. They also take
+ * over for 10 ms to 2 s after the client has failed to find a majority. If each node confirmed its
+ * own primaries, the frames would grow with the square of the nodes. */
 #ifndef CLIENT_READ_QUORUM_H
 #define CLIENT_READ_QUORUM_H
 

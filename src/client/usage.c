@@ -1,4 +1,8 @@
-/* See usage.h. Each *lane* reads the pages of one partition after another. */
+/* See usage.h. Each *lane* reads the pages of one partition after another.
+ *
+ * There are eight lanes. The client keeps a row for each name that the nodes send, and for each
+ * directory in which such names fork. It prints the directories in between from those rows, so its
+ * memory does not grow with the depth. */
 #include "client/usage.h"
 
 #include "client/client_private.h"

@@ -1,11 +1,21 @@
 /* Write guards let a caller hold back, refuse or date its writes after it has submitted them. The
  * mount uses them so that a former holder of a lock cannot write. Not part of the public interface;
- * docs/internals/write-guards.md has the protocol and what it assumes of clocks.
+ * docs/internals/safety.md#write-guards has the protocol and what it assumes of clocks.
  *
  * The library asks a write's guard before every send and resend. For a transaction that is the
  * request that commits it, and for a large value the put that publishes it. Reads, chunks and
  * staged pieces are sent without asking. A write that waits for its guard still ends at its
- * timeout. */
+ * timeout.
+ *
+ * The guard answers go, wait, refuse, or give up, which ends the call as its timeout would. With go
+ * it can give a deadline. The request carries the deadline in Session.not_after_us, and a forwarded
+ * step of a transaction in StepRequest.not_after_us. Below feature level 15 the library sends no
+ * deadline. The guard still stops writes from leaving.
+ *
+ * A guarded write that times out or is cancelled while an attempt may still be applied leaves a
+ * *doubt*. The library inquires about it in the background, and the mount releases no lock
+ * meanwhile. Without an answer, as from a lost partition, the doubt ends after 12 seconds, when the
+ * write's deadline has passed. Below feature level 15 it ends after five minutes. */
 #ifndef CLIENT_WRITE_GUARD_H
 #define CLIENT_WRITE_GUARD_H
 

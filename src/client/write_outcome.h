@@ -7,7 +7,21 @@
  *
  * If an open write is too old to be resent, or its guard (write_guard.h) does not let it go, the
  * client *inquires*: it sends VERB_OUTCOME, which returns the stored result or else bars the
- * write's number for good. */
+ * write's number for good.
+ *
+ * Nodes of all releases answer an inquiry. If there is a result, the client fetches it by resending
+ * the write. Otherwise the write continues under a new number, waits for its guard, or ends with
+ * ERR_GUARDED. The client also inquires about an open write without a deadline if a later attempt
+ * is refused, as by a quota. After ten minutes it resends the write, and reports
+ * CAIRN_UNKNOWN_OUTCOME if no result is stored.
+ *
+ * The *client time* is the cluster's time when the write was first sent, and is at most a minute
+ * older than the first lost attempt.
+ *
+ * With `timeout_ms = UINT32_MAX`, the library repeats a request until it is answered or cancelled.
+ * A node gets 10 seconds for each attempt, or 60 for a staged transaction. The library reconnects
+ * to a node at least once a second. Errors such as a full disk or a denied permission still end the
+ * request. */
 #ifndef CLIENT_WRITE_OUTCOME_H
 #define CLIENT_WRITE_OUTCOME_H
 

@@ -7,7 +7,9 @@
  *
  * A few writes that stay unanswered, as those to a lost partition do, must not stop all others. So
  * a session whose window is blocked in that way is *retired*: its writes are resent under their old
- * id, and new writes get a new id. Numbers keep growing across sessions. */
+ * id, and new writes get a new id. Numbers keep growing across sessions. The window counts as
+ * blocked when it has been full for half a second, although at least an eighth of it is answered.
+ */
 #ifndef CLIENT_WRITE_SESSION_H
 #define CLIENT_WRITE_SESSION_H
 

@@ -9,10 +9,25 @@
  *
  * One measure covers both counts and bytes: the *cost* of a partition is its size plus
  * PARTITION_BYTES. So small partitions are balanced by number, and one that is a hundred times as
- * large as the others counts as a hundred.
+ * large as the others counts as a hundred. Counting only partitions would let one large partition
+ * fill a node. Counting only bytes would move small partitions for no benefit.
  *
  * Every move copies a partition, so a difference of less than one partition is left alone. Sizes
- * that drift apart cause no move until the nodes differ by an eighth. */
+ * that drift apart cause no move until the nodes differ by an eighth.
+ *
+ * From feature level 15, the control group survives the loss of any one zone if every partition
+ * does. The same holds for any one host, and for the number of nodes. After it has placed the
+ * partitions, the plan tries five replicas, or seven or nine if the partitions have that many. It
+ * takes fewer until the group is safe. If no size is, it takes the nodes of partition 1. For
+ * example, with three replicas and nodes in the zones a, b, c and c, the group has three members,
+ * because zone c would hold half of four.
+ *
+ * The group gives up no replica if the remaining reachable ones would be no majority. A group that
+ * is safe changes only when the partitions are rebalanced, so an outage never resizes it.
+ *
+ * The first placement ignores zones and hosts, because each founder derives it by itself. Ordinary
+ * moves correct it. Below level 15 the group always has five replicas, or one on every node,
+ * because a primary of an earlier release would undo anything else. */
 #include "cluster/plan.h"
 
 #include "base/check.h"

@@ -6,7 +6,23 @@
  * and plan_move for an operator. They edit the caller's copy of the topology in place; no replica
  * moves until the caller has published that copy. Only plan_move can refuse. With too few nodes or
  * zones, the other two settle for fewer or less separated replicas. A node's *weight* is its
- * relative share of the data, and the *epoch* is the topology's version. */
+ * relative share of the data, and the *epoch* is the topology's version.
+ *
+ * Membership changes need feature level 6. Below that, a joining node waits and the commands are
+ * refused.
+ *
+ * The cluster rebalances when a node joins, leaves, is replaced or returns after that; when a
+ * weight, zone or host changes; when the number of replicas is raised; and on
+ * `cairn topology apply`. A restart moves partitions only if one of these changes was still waiting
+ * for the absent node. New replicas go to nodes that answer. `cairn partition move` refuses a
+ * target in the zone or on the host of another replica.
+ *
+ * `cairn topology plan` starts from where partitions are meant to be, so it does not show moves in
+ * progress. `cairn partition list` does: it marks replicas as `coming` and `going`. The sizes in a
+ * plan are bytes on disk, without the writes since the last flush.
+ *
+ * `cairn topology pause` also holds the partitions of nodes that are leaving. Replica snapshots in
+ * transit are completed. `cairn status` shows that moves are paused. */
 #ifndef CLUSTER_PLAN_H
 #define CLUSTER_PLAN_H
 

@@ -1,5 +1,6 @@
-/* What the nodes of a standby cluster share with `cairn restore --follow`, the *restorer*. The
- * design is in docs/internals/standby.md.
+/* What the nodes of a standby cluster share with `cairn restore --follow`, the *restorer*. A
+ * standby is an ordinary cluster of feature level 14 or higher, and the restorer turns the layers
+ * of a backup into its transactions.
  *
  * The cluster's *role* is part of its topology, and decides which requests the nodes refuse. The
  * *mark* is a key that says which backup layer the data equals. Every transaction of the restorer
@@ -18,7 +19,28 @@
  *       68    4 seconds of lag from which the standby counts as late
  *       72    8 a number by which a restorer recognizes its own write
  *       80    8 the last recovery of the standby that the mark accounts for, as in the topology's
- *               versions_above. 0.3.0 neither reads nor writes this field */
+ *               versions_above. 0.3.0 neither reads nor writes this field
+ *
+ * A layer is one transaction. So the data always equals the mark's layer, a crash needs no
+ * recovery, and of two restorers only one applies a layer. The alternative is to write a layer
+ * piecemeal, and to serve all reads from a named snapshot of the last whole one. But watches, cache
+ * leases, lookups and queries would each need a second path that follows the snapshot. With a
+ * transaction they work unchanged.
+ *
+ * The role *loading* is for a layer that does not fit in one transaction:
+ *
+ *   1. The restorer sets a flag in the mark, and asks for the role.
+ *   2. It waits until every node that answers has that topology. These nodes also end their open
+ *      reads.
+ *   3. It commits the layer in parts. The last part clears the flag.
+ *   4. It asks for the role *readable*.
+ *
+ * Each change of role has a higher *turn*, so a delayed request cannot undo a later one. A node
+ * that missed step 2 sees a newer epoch on the frames that replicate the parts, and refuses readers
+ * until it has that topology. The coordinator of a read snapshot checks this again when all
+ * primaries have answered, so no snapshot has part of a layer, whichever node its client has asked.
+ * The coordinator of history refuses forwarded requests too, which removes a named snapshot that is
+ * still pending. */
 #ifndef BASE_STANDBY_H
 #define BASE_STANDBY_H
 

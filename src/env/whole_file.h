@@ -1,5 +1,5 @@
 /* Files that are written once, in one piece, and never changed: the chunk files of the log and of
- * the store (docs/internals/chunk-files.md). All calls block, and work with any env. */
+ * the store (store/large/chunk_files.h). All calls block, and work with any env. */
 #ifndef ENV_WHOLE_FILE_H
 #define ENV_WHOLE_FILE_H
 

@@ -1,5 +1,5 @@
-/* Writes the payloads of chunks to files of their own, which the store later hard-links. A chunk
- * is thus written to the disk once (docs/internals/chunk-files.md).
+/* Writes the payloads of chunks to files of their own, which the store later hard-links. A chunk is
+ * thus written to the disk once (store/large/chunk_files.h).
  *
  *   log_append -> held -> a writer: create, write, sync, sync the directory -> pending -> a batch
  *
@@ -14,6 +14,16 @@
  *       began before that. Removals and reads share one thread.
  *   F4  A file is never rewritten, because the store may share it. If a file cannot be created, for
  *       whatever reason, the payload goes into the segment. So does a payload that fills a hole.
+ *
+ * Zeroes pad the file to a multiple of 4 KiB. There are four writers, and up to four files that
+ * wait share the sync of the directory. Files are written past the page cache, which takes less
+ * than half of the CPU time. The first read of a chunk after its flush therefore goes to the disk.
+ * A start reads the log's files, as it reads the segments, and removes those that no record names.
+ *
+ * No file is created if at most 256 inodes are free, or if less than two log segments would stay
+ * free. The store follows the same rule, but lack of space does not keep it from linking a file
+ * that the log has. chunk_files_refused counts the refusals of both. If the disk fails a write or a
+ * sync, the node stops, as for any other file.
  *
  * Thread: the loop, except for write_work and remove_work. */
 #include "log/log_private.h"

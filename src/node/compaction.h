@@ -8,7 +8,11 @@
  * One node of a cluster compacts at a time, so that only one disk has the extra load. Nodes report
  * in their greetings whether they are queued or running. A queued node starts when no other node
  * runs, and none with a lower id is queued. If late greetings let two start, the one with the
- * higher id gives way. Nothing but speed depends on this, because a compacting node serves. */
+ * higher id gives way. Nothing but speed depends on this, because a compacting node serves.
+ *
+ * The node flushes first, so that recent deletes have freed their pages, and waits until no replica
+ * is being received or removed. A compaction that gives way, to a change of replicas or to writes,
+ * has up to five attempts. Nodes that cannot reach each other may compact at once. */
 #ifndef NODE_COMPACTION_H
 #define NODE_COMPACTION_H
 

@@ -1,9 +1,12 @@
-/* A node's part in a standby cluster (docs/internals/standby.md): it changes the cluster's role on
- * request, acts on that role, and reports the lag.
+/* A node's part in a standby cluster (cluster/standby.h): it changes the cluster's role on request,
+ * acts on that role, and reports the lag.
  *
  * membership/admin.c calls node_change_role on the primary of the control group. Every node calls
  * node_follow_role when its store is open, and with each new topology. request/request_standby.c
- * has the refusals. */
+ * has the refusals.
+ *
+ * Nodes keep each key's expiry, but treat no key as due while the cluster is a standby. Otherwise a
+ * late layer would let a key expire that the source has renewed. */
 #include <inttypes.h>
 #include <stdlib.h>
 

@@ -1,4 +1,20 @@
-/* What a node knows that decides whether it runs the sweep (client/repair/sweep.h). */
+/* What a node knows that decides whether it runs the sweep (client/repair/sweep.h).
+ *
+ * The node that leads the control group runs the passes, and logs event=swept with the fields
+ * `freed`, `waiting` and `held`. It runs no pass if the last one left nothing to do and the digests
+ * of its own partitions have not changed since. So an idle cluster sends no request. The node
+ * counts passes in memory and measures days by its monotonic clock. A restart therefore delays the
+ * sweep, and a wrong date has no effect on it.
+ *
+ * Once an hour, each node looks at its connections. It writes the key .cairn-locks/sweep-hold/,
+ * with a TTL of three days, if one of them belongs to a mount before 0.4.0, or if a program other
+ * than a mount has stored a list over it. While that key exists, passes log `held=yes` and free
+ * nothing, and their count starts again.
+ *
+ * Such a *hold* depends on a connection. It ends if such a client is connected to no node for three
+ * days, or if the program connects again and stores no further list for that long. Two days later,
+ * the sweep frees the attributes of a file that such a mount has open and that has no name, as with
+ * O_TMPFILE. Files that have a name keep theirs. */
 #ifndef NODE_SWEEP_VIEW_H
 #define NODE_SWEEP_VIEW_H
 

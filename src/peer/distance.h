@@ -6,12 +6,16 @@
  * other node's disk, and needs no agreement between the clocks. A stamp that was held for long is
  * not echoed, because the clocks may run at slightly different rates.
  *
- * The estimate is the lowest sample of the last few seconds. A busy machine delays many frames but
- * not all of them, so it does not look distant. round_trip.h differs in that: it estimates how long
- * an answer usually takes, with the delays.
+ * The estimate is the lowest sample of the last 2.5 to 5 seconds. A busy machine delays many frames
+ * but not all of them, so it does not look distant. round_trip.h differs in that: it estimates how
+ * long an answer usually takes, with the delays.
  *
  * Each frame also carries the sender's opinion of the link, which node/monitor/slow_network.h forms
- * and uses. Nodes before 0.3.0 send zeroes, and ignore the fields. A zeroed struct knows nothing. */
+ * and uses. Nodes before 0.3.0 send zeroes, and ignore the fields. A zeroed struct knows nothing.
+ *
+ * cairn_round_trip_us is the median of a node's links. A node that leads nothing gets an echo twice
+ * a second, because the comparison of clocks needs one. Measuring begins when all nodes run 0.3.0.
+ */
 #ifndef PEER_DISTANCE_H
 #define PEER_DISTANCE_H
 

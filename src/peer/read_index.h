@@ -1,6 +1,6 @@
 /* Confirms linearizable reads for many groups at once. A *round* is one request to a peer and its
  * answer. It confirms the waiting reads of all groups (ReadIndex, Raft dissertation §6.4, batched
- * over groups; see docs/internals/architecture.md).
+ * over groups; see docs/internals/architecture.md#a-get).
  *
  * A round serves each group with waiting reads in one of these ways:
  * - The primary is here. The peer's replica confirms the leadership in a message of its own.
@@ -22,7 +22,11 @@
  * and read_index_ask at the end of each turn (one iteration of the event loop). A read is confirmed
  * only by a round sent after the read arrived. If a connection is lost or a round stays unanswered
  * for 1 s, reads at a primary wait for a later round. Follower reads in that round fail with
- * ERR_NOT_PRIMARY. */
+ * ERR_NOT_PRIMARY.
+ *
+ * A primary asks only as many followers as it needs for a majority, and distant ones last. It asks
+ * the others if an answer is late. An answer is late after three times the median round trip, but
+ * at least 5 ms and at most 500 ms. */
 #ifndef PEER_READ_INDEX_H
 #define PEER_READ_INDEX_H
 

@@ -1,4 +1,4 @@
-/* The generations of published table definitions (docs/internals/published.md).
+/* The generations of published table definitions (docs/internals/safety.md#published-definitions).
  *
  * The list is the setting "generations" of the control group (request/settings.h), and
  * request/index/verb_generation.c changes it. All numbers are little-endian. A packed list is its
@@ -14,7 +14,18 @@
  *
  * The declaration of a commit (request/lock/unique_guard.h) can continue with a zero of 8 bytes,
  * and then an entry for each table that the commit writes. If that has a prefix, it concerns only a
- * definition with the same prefix. */
+ * definition with the same prefix.
+ *
+ * From feature level 15, each definition has an entry: the key, the table's prefix, a *generation*,
+ * and the hash of the definition that is being published. The generation is a time of the cluster.
+ * A primary refuses a commit's part unless the declared generation is the list's or a later one, or
+ * the declared hash is the list's. A table without an entry passes. So a current copy commits
+ * without having asked for anything. With `row_locks 'local'`, the condition has a special token
+ * and checks only the declaration.
+ *
+ * The list has at most 128 KiB, which is about 2,000 tables, and a user who is no administrator can
+ * fill a quarter of it. A full list forgets its oldest entries if they are over an hour old, and
+ * refuses to publish otherwise. Other writes of a key then create no entry. */
 #ifndef QUERY_GENERATION_LIST_H
 #define QUERY_GENERATION_LIST_H
 

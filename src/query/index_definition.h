@@ -13,7 +13,7 @@
  *       12    … name, owner, prefix and program, each as a size of 4 bytes and then its bytes
  *             … with flag 8: the absent value of each field, in the same form
  *
- * The program (README.md) has only fields and a shape. Its shape_from is 0, because the shape
+ * The program (query_program.h) has only fields and a shape. Its shape_from is 0, because the shape
  * always begins after the prefix. Backups store this form too. */
 #ifndef QUERY_INDEX_DEFINITION_H
 #define QUERY_INDEX_DEFINITION_H

@@ -15,7 +15,16 @@
  *
  * Entries are derived data, and never leave their node. Raise INDEX_ENTRY_FORMAT whenever any
  * record gets another entry, also through a change of json_scan.c or query_row.c. Nodes then
- * rebuild their indexes. */
+ * rebuild their indexes.
+ *
+ * Truncated texts tie, so a lookup reads all records that share them. There is one wide class for
+ * long texts, and one for each number of digits after the point. Times count as numbers of seconds.
+ *
+ * A field that the node cannot convert has the class *undecided*. Examples are `"5"` in an integer
+ * field, and the members of a large value or a hard link. A lookup returns such a record if it
+ * relies on that field, and if the fields before it match. A key part is known even in a large
+ * value. A varchar trims spaces beyond its length. So a long text that ends in a space is
+ * undecided. The entry of a `char(n)` has no trailing spaces at all. */
 #ifndef QUERY_INDEX_ENTRY_H
 #define QUERY_INDEX_ENTRY_H
 

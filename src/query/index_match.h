@@ -2,7 +2,12 @@
  * function, and SQL's planner predicts their choice with it.
  *
  * The result depends on the form of the program and on the number of its constants. Their values
- * matter only if one is null, or has no place in an index (index_value_fits). */
+ * matter only if one is null, or has no place in an index (index_value_fits).
+ *
+ * A program can use a field of an index if it neither rounds nor trims a value of the index's type.
+ * A filter can use typed fields other than dates, times and `char(n)`. A typed program can use an
+ * untyped index for text, booleans and plain numerics, and for an integer if its condition excludes
+ * NULL. Values of other JSON types then count as undecided. */
 #ifndef QUERY_INDEX_MATCH_H
 #define QUERY_INDEX_MATCH_H
 

@@ -2,7 +2,11 @@
  * t/999 and t/1000. The integer is decimal, with '-' if it is negative, and without leading zeros.
  *
  * Such keys do not sort like their numbers: t/10010 lies between t/1001 and t/2000. So a scan names
- * the interval beside its range of keys, and the nodes look each key up. No function allocates. */
+ * the interval beside its range of keys, and the nodes look each key up. No function allocates.
+ *
+ * The interval has at most 8,192 integers, and the scan may have a program too. Pages, grants and
+ * the merge work as in any scan. Validation, and the wait for prepared transactions, ignore the
+ * other keys of the range. Nodes cannot ignore the interval, so it needs feature level 15. */
 #ifndef QUERY_KEY_NUMBERS_H
 #define QUERY_KEY_NUMBERS_H
 

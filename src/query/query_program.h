@@ -1,8 +1,22 @@
 /* A query's program: what a scan asks the nodes to compute for each record. README.md describes its
- * meaning and its packed form. The enums have the values of their counterparts in cairn.h.
+ * meaning. The enums have the values of their counterparts in cairn.h.
  *
  * A client fills in a struct query_program and packs it. Only a program that query_program_unpack
- * has returned may be run, in the client too, so there is one place that validates. */
+ * has returned may be run, in the client too, so there is one place that validates.
+ *
+ * In the packed form, all numbers have 32 bits, little-endian. A string or a list is its length,
+ * and then its bytes or elements. query_value.h has the form of a constant, and base/limits.h the
+ * limits.
+ *
+ *   head         format (1 or 2); flags (1 exact, 2 projects, 4 keeps ties); N; shape_from; shape
+ *   fields       source, type, key segment, size, scale, required, path
+ *   steps        operator, field, list of constants in ascending order
+ *   groups       field
+ *   aggregates   function, field
+ *   order        field, descending, nulls first
+ *
+ * A program has format 2 if it judges records by a `char(n)` or a rounded time, whose `scale` nodes
+ * before 0.4.0 would overlook. They ignore such a program. */
 #ifndef QUERY_QUERY_PROGRAM_H
 #define QUERY_QUERY_PROGRAM_H
 

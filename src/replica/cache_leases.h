@@ -1,4 +1,5 @@
-/* The node's side of cache leases. docs/internals/cache-leases.md explains why these rules suffice.
+/* The node's side of cache leases. docs/internals/safety.md#cache-leases explains why these rules
+ * suffice.
  *
  * A *holder* is a client that caches what it reads and holds leases on names, directories or trees.
  * When a log entry changes a key under a lease, the node sends the holder a *recall*. The replicas
@@ -20,7 +21,22 @@
  *
  * The node embeds one struct cache_leases, which owns the holders and recalls. cache_leases.c keeps
  * the holders and the index of their leases. lease_gate.c turns entries into recalls.
- * request/cache/verb_cache_lease.c serves the clients. node/lease_grace.h handles restarts. */
+ * request/cache/verb_cache_lease.c serves the clients. node/lease_grace.h handles restarts.
+ *
+ * A node grants 256 leases on one directory and 16,384 on its names, and serves 4096 holders of
+ * each user. Further clients read without caching. Once a holder has 128 unsettled recalls, the
+ * node merges new ones into one prefix for each partition.
+ *
+ * Replicas acknowledge by log index, so an entry that waits also holds up the later entries of its
+ * partition. A holder is *overdue* when it has owed a request or an acknowledgement for 0.1 s. A
+ * primary parks writes under an overdue holder's leases instead of proposing them. A write that
+ * arrives before the holder is overdue does hold up its partition.
+ *
+ * A client that needs more than 0.3 s for a recall, or lets a write wait until the lease expires,
+ * gets no lease for ten seconds.
+ *
+ * The metrics holders_asked, holders_lapsed, leases_granted and lease_renewals count what happens
+ * at a node, and cairn_keep_stats what happens at a client. */
 #ifndef REPLICA_CACHE_LEASES_H
 #define REPLICA_CACHE_LEASES_H
 

@@ -2,7 +2,13 @@
  * acknowledged. cache_leases.h defines the terms and the invariants.
  *
  * A key costs one hash lookup for each of its directories. Only the holders that are found there
- * are visited. */
+ * are visited. On a node without leases, an entry costs one comparison.
+ *
+ * A transaction over several partitions recalls its keys when it is prepared, and reads then wait
+ * for its outcome. The entry of a staged transaction does not list its keys. Each replica
+ * summarizes the staged pieces as up to eight directories, and recalls those. If it has missed a
+ * piece, for example before a restart, it recalls everything. The removal of an expired key recalls
+ * it like any delete. */
 #include "base/check.h"
 #include "replica/cache_leases.h"
 #include "replica/staged_prefixes.h"

@@ -3,7 +3,8 @@
  * No data is at risk during a move, and at full speed it would compete with clients for CPU and
  * disk. A busy node therefore sends at a lower, *gentle* rate. Replica snapshots and log reads for
  * moves share one token bucket. On an idle node the bucket fills at the general rate for replica
- * snapshots. Groups that lack a member are not throttled.
+ * snapshots. Groups that lack a member are not throttled. Adapting the rate to the clients' latency
+ * would need a threshold that suits every machine.
  *
  * A slow move must still finish. Only its *backlog* is throttled: the replica snapshot, and the
  * entries that the log held when the first of them was read. If later entries were throttled too,
@@ -11,6 +12,11 @@
  * of all other moves. The log is kept for a move, so the move returns to the full rate when the log
  * grows long. Otherwise the log would be cut and the move would restart. A move that has had to
  * restart is no longer throttled.
+ *
+ * A node is busy from 100 operations a second. The gentle rate is --move-bytes-per-second, and the
+ * full one --image-bytes-per-second. The log is long at a quarter above --log-bytes. A replica
+ * snapshot that has taken over five minutes gets the full rate too. Clients notice a move even at
+ * the lower rate, especially if nodes share processors and a disk.
  *
  * The node owns the bucket and calls move_pace_update on every tick. node/repair/images.c and
  * replica_send.c call move_pace_admits before they read a piece, and move_pace_spend to charge it.

@@ -1,6 +1,6 @@
-/* Writes with a deadline (docs/internals/write-guards.md). A holder of a lock gives its writes one,
- * and relies on this: a read that begins after the deadline sees the write, unless the write is
- * never applied.
+/* Writes with a deadline (docs/internals/safety.md#write-guards). A holder of a lock gives its
+ * writes one, and relies on this: a read that begins after the deadline sees the write, unless the
+ * write is never applied.
  *
  * Invariants
  *   D1  A primary proposes no write after its deadline (replica_propose_queued).
@@ -9,7 +9,15 @@
  *       its no-op has committed or excluded all earlier entries.
  *
  * Reads do not wait before the deadline. An entry may wait for the recall of a cache lease, whose
- * holder may in turn wait for one of its own reads. */
+ * holder may in turn wait for one of its own reads.
+ *
+ * The primary checks the deadline when it takes the write from its queue into the log, which is
+ * after every wait. The deadline is not stored, so the log has no new format. A late write gets its
+ * result if the session table has one, and otherwise ERR_OVERDUE. Its number then stays unused, and
+ * the client library asks its guard again.
+ *
+ * D2 covers gets, scans, lookups, lease reads and reads at followers. A transaction keeps its keys
+ * in other partitions locked until it is settled. */
 #include "base/hlc.h"
 #include "replica/replica_private.h"
 

@@ -7,12 +7,34 @@
  *
  * A successor is added before the member that it replaces is removed, even if that member is
  * absent. The absent member then still votes when it returns, so the permanent loss of any one node
- * at any step leaves a majority. README.md has the steps for each group size.
+ * at any step leaves a majority.
  *
  * The node passes each new topology to replica_follow_target and calls replica_steer periodically.
  * A new replica starts as a *learner*, which receives entries but does not vote, and becomes a
  * member when it has nearly caught up. A step that cannot be proposed now is not an error: a later
- * call derives it again. */
+ * call derives it again.
+ *
+ * From feature level 15, `cairn topology replicas` writes one topology that has the new number and
+ * names the new replicas. Each primary then adds its members one at a time. It waits until two new
+ * replicas have caught up if it can reach both, so that a group has an even size only briefly.
+ * While a group has four members, two of them may share a zone, so `cairn health` does not promise
+ * that zone until the fifth is added. The founding record keeps the first number, from which each
+ * node derives the first topology.
+ *
+ * A move takes these steps, by the size of the group:
+ *
+ *   replicas   members during a move   permanent loss of one node at any step
+ *   1          1, 2, 1                 stops the group
+ *   2          2, 3, 2                 stops the group, except while it has 3 members
+ *   3          3, 4, 3                 leaves a majority once absent members return
+ *   5          5, 6, 5                 the same, also for two nodes
+ *
+ * If a group of three removed first, it would have two members. If one of those were then lost for
+ * good, the absent member's return would not restore a majority.
+ *
+ * A primary that must leave hands over first. A member is removed first only if the group has the
+ * maximum of 9 members, or if its successor is on the same node, which means that the old replica
+ * no longer exists. A primary of release 0.1.0 still removes an absent member first. */
 #include <stddef.h>
 
 #include "base/check.h"

@@ -4,7 +4,12 @@
  *
  * The owner takes a sample every SERVICE_CLOCK_SAMPLE_US. The time between two samples counts only
  * if the primary served at both, if the second came in time, and if the log did not stand still
- * with entries waiting. A zeroed struct is a clock at zero. */
+ * with entries waiting. A zeroed struct is a clock at zero.
+ *
+ * Time does not count while the process is stopped or blocked for more than 0.4 seconds, reaches no
+ * majority, or takes no requests. The count starts from zero when a primary is elected, even the
+ * same one, and when it cannot admit a heartbeat, as on a full disk. The verdict comes between 12
+ * and 12.7 seconds of service after the heartbeat. The clock takes 450 bytes for each replica. */
 #ifndef REPLICA_SERVICE_CLOCK_H
 #define REPLICA_SERVICE_CLOCK_H
 

@@ -1,12 +1,17 @@
 /* Keeps the payload of a guarded write that took too long to arrive
- * (docs/internals/write-guards.md).
+ * (docs/internals/safety.md#write-guards).
  *
  * A write's deadline is fixed when it leaves, so on a slow link a large one would always be late.
  * If the client allows it, the node that receives such a write keeps its payload and answers
  * ERR_OVERDUE. The client asks its guard again, and repeats the write without the payload.
  *
  * A payload is kept for a limited time, and the oldest makes room for a new one. The repetition of
- * a write whose payload is gone gets ERR_OVERDUE too, and the client then sends it whole. */
+ * a write whose payload is gone gets ERR_OVERDUE too, and the client then sends it whole.
+ *
+ * The client allows this for a write of more than 64 KiB (Session.payload), and a write is late if
+ * it arrives with less than a second left. The repetition uses the connection for small requests. A
+ * node keeps at most 64 MiB of such payloads, each for 30 seconds. Chunks and staged pieces need
+ * none of this, because only the request that publishes them is guarded. */
 #ifndef REQUEST_HELD_PAYLOADS_H
 #define REQUEST_HELD_PAYLOADS_H
 

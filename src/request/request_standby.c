@@ -1,4 +1,4 @@
-/* The requests that a standby cluster refuses (docs/internals/standby.md).
+/* The requests that a standby cluster refuses (cluster/standby.h).
  *
  * As with permissions, the node that receives a client's request decides, and requests between
  * nodes are not checked again, except those for a read snapshot or for history. The *restorer* is a
@@ -10,7 +10,10 @@
  *   others     reads               read and write
  *
  * request.c calls request_refuse_loading for each request, and the verbs call request_judge_writer
- * for each write. node/node_standby.c calls requests_refuse_readers when loading begins. */
+ * for each write. node/node_standby.c calls requests_refuse_readers when loading begins.
+ *
+ * The restorer can write only while the cluster is a standby, so a forgotten restorer cannot
+ * overwrite a promoted cluster. */
 #include "request/request_private.h"
 
 static const char loading_text[] =

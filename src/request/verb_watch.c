@@ -33,7 +33,12 @@
  *       the changes after its last flush, so the watcher must hold a later place by then.
  *   A4  "From now on" is answered by a primary that has a read lease, or that a majority has
  *       confirmed since the request arrived: every write acknowledged earlier is before that place,
- *       and every write sent later is after it. A watch asks for no lease. */
+ *       and every write sent later is after it. A watch asks for no lease.
+ *
+ * A replica is current if it is at most 3 seconds behind its partition. A3 lets a running watch
+ * survive a restart of all nodes, but does not advance a watcher that was stopped or disconnected
+ * during the flush. A node that received a partition as a replica snapshot has no earlier changes.
+ * Waiting watches do not count toward the 4,096 requests at which a connection is paused. */
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/reference.h"

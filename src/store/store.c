@@ -324,7 +324,7 @@ static uint64_t present_id(const struct present *present, struct span key)
                                        : file_id_derive(key, present->version);
 }
 
-/* Returns the file id that a put or setattr stores, or 0 (docs/internals/file-identity.md). */
+/* Returns the file id that a put or setattr stores, or 0 (base/file_id.h). */
 static uint64_t written_id(const struct command *command, const struct present *present)
 {
     enum { OF_A_FILE = ATTRIBUTE_MODE | ATTRIBUTE_UID | ATTRIBUTE_GID | ATTRIBUTE_FLAGS };

@@ -1,4 +1,5 @@
-/* Plans a put whose value is a patch (base/patch.h). docs/internals/patches.md has the design.
+/* Plans a put whose value is a patch (base/patch.h). The result is an ordinary record, so flushes,
+ * replica snapshots, indexes and released clients see no difference.
  *
  * The cost of a patch must not depend on the size of the value. So its checksum is derived from the
  * old one, and a large value is changed where it lies in the active generation. If anything else
@@ -9,7 +10,29 @@
  *   P2  Bytes are overwritten only if the key's node holds the only reference to their blob, no
  *       reader has borrowed them in this turn (I4), and no read snapshot has yet to save them.
  *   P3  A patch adds at most as many bytes as it has, because admission knows only its size.
- *   P4  Replicas differ in when they copy, but never in the record or the status that results. */
+ *   P4  Replicas differ in when they copy, but never in the record or the status that results.
+ *
+ * A value is changed in place from 64 KiB on. It is copied first in these cases:
+ *
+ *   - once after each flush, after a whole put (for the log's cache), and for each read snapshot;
+ *   - if a reader has borrowed such a value in the same partition and turn;
+ *   - for 64 patches after a watch has asked for such a value in the partition;
+ *   - for each patch, if history keeps the key and it has a TTL;
+ *   - whenever it has grown by a quarter.
+ *
+ * The ring of changes normally keeps old values for watches. It gives up a value that is patched in
+ * place, so a watch that starts in the past gets only the newest one.
+ *
+ * These costs still depend on the size of the value:
+ *
+ *   - A flush writes the whole value to LMDB, however many patches it has had. A node flushes when
+ *     its log is long, and after two seconds without any write (--flush-idle-ms).
+ *   - A watch with values receives the whole value for each change.
+ *   - An index on a JSON member parses the value after each patch, up to the first byte that is not
+ *     JSON.
+ *
+ * To compare the cost of patches and puts, run `build/t/patches ENDPOINTS KEY 0=TEXT
+ * times=3000`. It sends patches, or with `whole=1` puts. */
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/patch.h"

@@ -13,7 +13,10 @@
  * The daemon creates one such env for the node (daemon/daemon.c) and one for the gateway
  * (daemon/door_thread.c), and passes tls_env_base on. node/membership/trust.c supplies the *trust*:
  * the members' addresses and the revoked certificates (tls_trust.h). The creator owns both envs and
- * ends them in this order: tls_env_stop, free the env below, tls_env_free. */
+ * ends them in this order: tls_env_stop, free the env below, tls_env_free.
+ *
+ * TLS sessions are never resumed, so every connection checks the current certificate. That costs
+ * about a millisecond of CPU time on each side per new connection. */
 #ifndef WIRE_TLS_ENV_H
 #define WIRE_TLS_ENV_H
 

@@ -2,9 +2,18 @@
  * seconds. Changed files replace the context only if they can work (tls_check_node) and the new
  * certificate is not revoked. Otherwise the old context stays in use, and the log says why.
  *
+ * A node keeps its previous files, and logs why, if the new certificate does not match the key, is
+ * not for the node's host, is not issued by a CA in --tls-ca, has expired, is not valid yet, is
+ * revoked, or does not permit both server and client use. At the start there are no previous files.
+ * A node that finds a fault in its certificate then warns that
+ * `other nodes or clients may refuse it`. A renewal alone closes no connection.
+ *
  * tls_env.c owns the struct tls_files and calls tls_files_current for each new connection. The
  * daemon calls tls_files_check to validate its configuration. Once tls_files_open has succeeded,
- * there is always a context. */
+ * there is always a context.
+ *
+ * The gauge tls_expiry_time_seconds is the earliest expiry in the node's chain. The expiry warning
+ * names the CA if that expires first. */
 #ifndef WIRE_TLS_FILES_H
 #define WIRE_TLS_FILES_H
 

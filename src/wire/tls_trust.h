@@ -7,6 +7,12 @@
  * of a member. A plain certificate (tls_certificate_is_plain) is a client's whatever its name,
  * except in a cluster whose nodes use plain ones: see tls_trust_identify.
  *
+ * A certificate without an extended key usage permits the server use. It is plain if it also has no
+ * host among its subject alternative names. Nodes that use plain certificates log a warning when
+ * they start. While some node runs 0.1.0, a common name that is a member's host is enough. 0.1.0
+ * treats every server certificate, and every certificate without an extended key usage, as an
+ * administrator's.
+ *
  * tls_env.c calls tls_trust_identify for each connection, and again after the trust has changed. If
  * that fails for lack of memory, it closes the connection. A struct tls_trust owns copies of
  * everything that was added to it; tls_trust_fini frees them. */

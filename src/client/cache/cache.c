@@ -1,6 +1,6 @@
 /* Decides which of the caller's cached reads are still valid, from the leases of lease_holder.c and
- * the changes that they report. cairn.h has the interface, docs/internals/cache-leases.md the
- * argument.
+ * the changes that they report. cairn.h has the interface, docs/internals/safety.md#cache-leases
+ * the argument.
  *
  * The cache is a tree of names. Each name is also the directory below it; the root is only that. A
  * name carries the caller's entries, the leases on its directory, and a *stamp* for each way in
@@ -16,7 +16,33 @@
  * K5  An own write is sent only after the caller has confirmed the drops of its names.
  * K6  Names are freed only from the timer, and leave their stamps to their directory.
  * K7  A name lease, and a lease that is valid only for some partitions, cover only data that does
- *     not depend on the keys below the name. */
+ *     not depend on the keys below the name.
+ *
+ * A node reports that a change is settled with its next answer. A client that reads the name
+ * meanwhile therefore asks for an answer, at most every 5 ms.
+ *
+ * A directory is *complete* after the client has listed or created it: every other name in it is
+ * known to be absent. A recall carries the key, so a foreign write makes only that name unknown.
+ * The client remembers up to 8192 unknown names. When it forgets one, the directory stops being
+ * complete.
+ *
+ * Creating `a/b/c` can make the name `a/b` appear, and deleting it can make that name vanish. The
+ * holder of `a/` therefore gets a recall for "a key added below `a/b`". So that a busy subdirectory
+ * does not cause a recall for each write, the holder answers with a *suppression*, which stops the
+ * recalls of that kind for that name. Additions and removals are suppressed separately. A directory
+ * with a marker key depends on neither, and one without a marker only on removals. What does depend
+ * on a suppressed kind is not cached, unless a tree lease covers it. A suppression that prevents
+ * caching is lifted after five seconds.
+ *
+ * A holder can register its session with its leases. The nodes then send it no recalls for that
+ * session's writes. Instead, the client opens the change itself: it drops the affected entries,
+ * waits until the caller has confirmed that, and only then sends the write. After the reply, the
+ * caller may cache what it wrote, unless another change of the name overlapped.
+ *
+ * A write with an unknown outcome may land at any later time. The client then invalidates all its
+ * leases and acquires them again, with an exemption that starts after that write. Each node either
+ * has the write in its log already, so that the grant waits for it, or recalls it when it arrives.
+ * Staged transactions are never exempt. */
 #include "client/cache/cache.h"
 
 #include <limits.h>

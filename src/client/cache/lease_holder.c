@@ -1,4 +1,4 @@
-/* The client side of the cache lease protocol (docs/internals/cache-leases.md).
+/* The client side of the cache lease protocol (docs/internals/safety.md#cache-leases).
  *
  * The client asks every node for each lease. A lease is valid while so many nodes count for it that
  * every majority includes one of them. One long-poll request (VERB_PROMISE) waits at each node. Its
@@ -15,7 +15,37 @@
  * L5  A lease is also valid for one partition while a majority of its replicas count for it, and
  *     have reported since before the read that the topology names the group's true members.
  * L6  A lease that is valid for every partition is valid, however many nodes are missing. That says
- *     nothing of earlier reads, so it does not count as valid for L1. */
+ *     nothing of earlier reads, so it does not count as valid for L1.
+ *
+ * A node that returns counts again for everything that is cached, provided that the other nodes
+ * kept the lease valid meanwhile. Otherwise the lease covers only later reads.
+ *
+ * The renewal is sent five times a second, and its size does not depend on how much is cached. The
+ * client takes leases only once all nodes run 0.2.0. Name leases and L5 need 0.3.0 on all nodes.
+ *
+ * For L5, the client must know a group's true members, and its topology may be out of date. So it
+ * asks each node, with each renewal, in which groups it votes with members on exactly the
+ * topology's nodes. For one second, the node then neither proposes nor acknowledges a change of
+ * those groups' members. A majority of the old members intersects every majority after one change,
+ * so that change cannot commit meanwhile. A node stops confirming a group when the topology moves
+ * one of its replicas, so only the first second of a move is affected. A client asks only while too
+ * few nodes renew its leases. These confirmations cover only reads that began after them. So the
+ * client reads each name once more when the nodes have gone, and again when they return. While
+ * several nodes are missing and a replica moves, that partition has no confirmed majority.
+ *
+ * A client returns a lease that gets more than 16 recalls in a second. It does not ask again for
+ * one second, and doubles that up to a minute while the contention lasts. A contended tree lease
+ * gives way to directory leases. A lease that is unused for a minute is returned too.
+ *
+ * A mount keeps a contended lease while the hits in its directory outnumber the recalls, and the
+ * recalls' round trips add up to at most 80 ms in a second. Lookups without a lease count as hits,
+ * so a mount that arrives at a busy directory keeps its second lease. The mount does not see the
+ * kernel's hits. It estimates them from how soon the kernel asks for a name again after its
+ * timeout: 5,000 if within 10 ms, and five after 110 ms.
+ *
+ * A client measures its round trip to each node every ten seconds. By default, it returns a lease
+ * whose recalls make writers wait for more than 80 ms in a second. It asks a node for leases only
+ * after it has seen a round trip of at most 80 ms. */
 #include "client/cache/lease_holder.h"
 
 #include "base/level.h"

@@ -18,7 +18,8 @@
  * *Linking* creates the new link and raises the count in one transaction. A file that has no hard
  * links yet is converted in that transaction: its value moves to a new inode, and its own record
  * becomes a link. The inode's key is chosen to lie in the same partition, so the file's versions
- * keep increasing.
+ * keep increasing. Linking does not copy the chunks of a large value. An inode whose link count
+ * falls back to one remains a linked inode.
  *
  * Invariants
  * N1  The link count of an inode equals the number of links that refer to it. Every transaction

@@ -10,7 +10,10 @@
  *
  * If `to` is now and only a named snapshot keeps history, nothing can be read at now's commit time.
  * The diff then starts again with a read snapshot in its place. That can happen in any round,
- * because a named snapshot that is being created keeps all times for a moment. */
+ * because a named snapshot that is being created keeps all times for a moment.
+ *
+ * Of large values, the diff compares the chunks' checksums, and reads only the last chunk and the
+ * tail. A purged value counts as different. */
 #include <stdlib.h>
 
 #include "base/hash.h"

@@ -15,7 +15,9 @@
  * with the range's hard links if an attribute list may have changed.
  *
  * The log of a commit reports internal records under their own keys. There the search is needed
- * only if the user may not list them. It probes all records that the handle knows. */
+ * only if the user may not list them. It probes all records that the handle knows.
+ *
+ * PROBE costs a get and a request for each file with hard links or extended attributes. */
 #include "client/history/journal_links.h"
 
 #include <stdio.h>

@@ -5,7 +5,20 @@
  *   LINKS     Finds the internal records that belong to the keys (journal_links.h).
  *   ENTRIES   Merges the journals of the keys and of those records (journal_merge.h).
  *
- * Work is done in core_log_try, and in callbacks while a fetch is pending. */
+ * Work is done in core_log_try, and in callbacks while a fetch is pending.
+ *
+ * The pages of all partitions take about 4 MiB together. With `since` 0, each partition reports how
+ * far back it is complete. The client uses the latest of these times, and drops older entries. If
+ * trimming overtakes the reader, the log fails.
+ *
+ * For the newest N entries, the client first reads N entries of the keys themselves, in pages sized
+ * for N. It then searches only the period that those span. The scan of the range's metadata remains
+ * if an internal record changed in that period.
+ *
+ * The log of one transaction reports its changes wherever they are kept. Partitions trim at
+ * different times, so each also names the rules that no longer reach back to it. If an entry's key
+ * is under such a rule, the log fails with ERR_NO_HISTORY rather than show a part. Of keys that
+ * only a named snapshot keeps, it has just those for which the transaction was the first change. */
 #include <stdlib.h>
 
 #include "client/history/journal_links.h"

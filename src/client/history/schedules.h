@@ -1,5 +1,5 @@
 /* Blocking calls for the tools: snapshots that expire, snapshot schedules, and the cluster's record
- * of its backups. All three are in the history catalog; see docs/internals/history-snapshots.md.
+ * of its backups. All three are in the history catalog (request/history/verb_history_catalog.c).
  *
  * Each call returns 0 or an error, whose details cairn_last_error has. It is repeated until the
  * handle's timeout, and takes effect at most once. Until all nodes run 0.3.0, the calls return

@@ -1,5 +1,6 @@
-/* Undo: writes old records as new versions, in one transaction. docs/internals/history-undo.md
- * explains the rules. An undo runs these steps in order:
+/* Undo: writes old records as new versions, in one transaction. The nodes have no code for it, so
+ * permissions, history and cache leases apply as to any other write. An undo runs these steps in
+ * order:
  *
  *   open a read snapshot   the *current* state of all records comes from it
  *   undo_journal.c         read the log: which records changed, and who changed them afterwards
@@ -22,6 +23,13 @@
  * done so for long enough, it becomes *impatient*: a record that has changed during two attempts is
  * then *busy*, and counts as a conflict.
  *
+ * The undo starts again at most 24 times, and becomes impatient after two seconds or 16 attempts. A
+ * new plan sees the write that has failed the condition: with `by` or `commit` it is a conflict,
+ * and otherwise it is undone too, and stays in the history. A key that is created and deleted again
+ * during the undo meets the condition that it is absent, so it is restored without a conflict. No
+ * value is overwritten in that case. The exception of U1 does not apply to a key that is outside,
+ * is a hard link, or has extended attributes.
+ *
  * Invariants
  * U1  Every write is conditional on the record's version in the read snapshot, except that of a
  *     busy key if conflicts are overwritten.
@@ -35,7 +43,10 @@
  *     undone transaction has a receipt for creating it and it is unchanged.
  * U7  A file that came from outside, and cannot return there, is a conflict.
  *
- * At most one request, log, scan or load is awaited at a time. Its callback calls undo_resume. */
+ * At most one request, log, scan or load is awaited at a time. Its callback calls undo_resume.
+ *
+ * The read snapshot is necessary. If the current records were read one by one, a transfer that
+ * commits in between could be undone at one key and kept at the other. */
 #include <stdio.h>
 #include <stdlib.h>
 

@@ -3,7 +3,8 @@
  * splits a group.
  *
  * A large value that a rename has taken to another key is neither read nor copied. If the undo
- * deletes that key, the *donor*, its reference moves back.
+ * deletes that key, the *donor*, and the bytes are unchanged, its reference moves back. That needs
+ * feature level 15.
  *
  * A small load is sent in one frame. That saves round trips, and is the only way in which a user
  * without administrator rights may refer to a new internal record, or move a large value on nodes

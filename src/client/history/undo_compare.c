@@ -10,7 +10,12 @@
  * for the next one, but it leaves the keys as that one expects them. A file's first lock does too.
  *
  * That phase cannot judge a change between two selected ones. So two phases before it read the
- * metadata around such a change, to see whether it was only a first lock. */
+ * metadata around such a change, to see whether it was only a first lock.
+ *
+ * States are compared because history does not mark the transactions that are undos. Changes by
+ * others are no conflict if they all follow the last selected change, and the record has the value,
+ * mode and owner that this change left. A key that it left absent has nothing to compare. There,
+ * the latest change must have the undo's own claim. */
 #include "base/hash.h"
 #include "client/history/sequence_key.h"
 #include "client/history/undo_private.h"

@@ -13,7 +13,12 @@
  *   SESSION  the sessions of SQLite's locks in it, until one is alive
  *
  * The files and the table become conditions of the commit (struct undo_guard). So the undo plans
- * again if a program opens the database afterwards. */
+ * again if a program opens the database afterwards. Below feature level 15, only the files are
+ * conditions.
+ *
+ * A file has changed if its size or modification time has. Nothing leads from an inode to its
+ * names, so a hard link that is not undone shows only as a link count above the names in the plan.
+ */
 #include "base/hlc.h"
 #include "base/internal_key.h"
 #include "base/level.h"

@@ -5,7 +5,11 @@
  * marker has kept its file id, or the selected changes have removed it.
  *
  * An undo of the rename creates the marker with a new id. As in undo_compare.c, a creation with the
- * undo's own claim counts as that. */
+ * undo's own claim counts as that.
+ *
+ * The step runs only with `by` or `commit`. To notice a rename during the undo, the commit has a
+ * condition on the id of each such marker. For up to 32 directories without one, it requires that
+ * one of their keys still exists. */
 #include "client/history/journal_merge.h"
 #include "client/history/undo_private.h"
 

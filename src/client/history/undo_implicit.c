@@ -9,7 +9,9 @@
  *           of a large prefix.
  *   SHARED  If many directories remain, one log covers them all.
  *   OWN     Otherwise each outermost one reads its own.
- *   VERIFY  A scan of the past shows whether a suspected transaction has left no key. */
+ *   VERIFY  A scan of the past shows whether a suspected transaction has left no key.
+ *
+ * SAMPLE looks at a directory's first 16 keys. */
 #include "base/name.h"
 #include "client/history/journal_merge.h"
 #include "client/history/undo_private.h"

@@ -10,7 +10,12 @@
  *   PRESENT  scans below those directories, and below the files that return
  *   PAST     after a key was found below such a file, scans there at the file's old time
  *
- * A scan asks every partition, so a file is spared one if a log has shown no new key below it. */
+ * A scan asks every partition, so a file is spared one if a log has shown no new key below it.
+ *
+ * An undo of everyone's changes looks for obstacles only if it would delete a marker and a rule for
+ * its keys has or had exclusions, because excluded keys can then keep that directory. Skipping a
+ * conflict can leave a key that is in the way of another one, so these steps repeat until they find
+ * nothing new. */
 #include "client/history/undo_private.h"
 
 enum { BEGIN, RIVALS, PRESENT, PAST };

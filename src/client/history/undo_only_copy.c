@@ -10,7 +10,11 @@
  *   others were before, so their modification time must tell whether they are new.
  * - The file was renamed again, and both inside keys exist. A named snapshot alone does not say which
  *   of them has it now.
- * - The file came as a hard link, and its other names have been removed since. */
+ * - The file came as a hard link, and its other names have been removed since.
+ *
+ * The log of the inode settles the last case. The file is from outside if the inode is older than
+ * the undone changes, or if a first link created it from a key that is not inside. That log is read
+ * only for inodes that the main log and the old records do not explain. */
 #include "base/hlc.h"
 #include "client/history/journal_merge.h"
 #include "client/history/undo_private.h"

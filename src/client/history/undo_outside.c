@@ -8,8 +8,34 @@
  * *discarded*. Every other outside key that exists is *kept*, and so are its inode and its extended
  * attributes.
  *
+ * A file returns only if no other outside key returns to the same origin. The time of a directory
+ * is not compared. An undo of the undo can bring back any key with history. Without history, it can
+ * bring back a key that is deleted, and reverse an exchange of two unchanged files.
+ *
+ * A key is kept even when conflicts are overwritten. If the undo would change its inode or
+ * attribute list, it detaches that record (undo_reuse.c), and the inside keys get a copy. The
+ * exception is an inode that the undone transaction itself has changed.
+ *
  * The undo declares the return of a file as a rename, which is how its own undo finds the outside
- * key. Where a rename says too little, it leaves a receipt (undo_receipt.c). */
+ * key. Where a rename says too little, it leaves a receipt (undo_receipt.c).
+ *
+ * The other key of a rename is *outside* if the undo's log has no entry for it: it is not under the
+ * prefix, it has no history, or a rule excludes it. If it has no history:
+ *
+ *   - It counts as unchanged if its record has the rename's time, or is absent after the file left
+ *     it.
+ *   - If the file came from it, it gets the record that the new key had just after the rename. A
+ *     named snapshot does not keep that. It then gets the new key's present record or, if there is
+ *     none, that of the last key to which the log shows the file moving on.
+ *
+ * A later change of an outside key is a conflict even without `by`. If the key is merely gone, an
+ * undo of everyone's changes restores the file. A change of an excluded key is never a conflict,
+ * because editors write and delete their backup files all the time.
+ *
+ * Editors save a file by renaming a temporary file over it. An undo of everyone's changes therefore
+ * leaves the outside key deleted if it replaced a file in its own directory, and is known to have
+ * been absent at the undo's time. That is never known of an excluded key. Its modification time is
+ * no proof, because an old file may have been edited just before the rename. */
 #include "base/hlc.h"
 #include "client/history/undo_private.h"
 

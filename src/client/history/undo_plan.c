@@ -5,7 +5,31 @@
  *    finds more conflicts.
  * 3. undo_keep_markers keeps or restores the markers of directories that will have keys.
  * 4. undo_complete_plan derives the writes of inodes, link counts and attribute lists from those of
- *    the keys that refer to them, and says for each key what the report shows. */
+ *    the keys that refer to them, and says for each key what the report shows.
+ *
+ * A key is restored to its state before its first selected change. It has a conflict if another
+ * change follows that one. Records that must stay consistent form a *group*: both keys of a rename,
+ * and a file with its changed inode or attribute list. A conflict of one member is a conflict of
+ * the group, so skipping never loses or duplicates a renamed file. A group that needs no write has
+ * no conflict. If conflicts are skipped, a key whose old value was purged counts as a conflict.
+ * Otherwise it makes the undo fail.
+ *
+ * An expiry is nobody's change. A change of a marker's attributes conflicts only if the undo would
+ * change the marker's mode or owner, because every mount that adds a file sets its directory's
+ * time. For the same reason, an undo with `by` or `commit` restores those times only in its first
+ * attempt.
+ *
+ * Some kinds of record have rules of their own:
+ *
+ *   hard link        its own record is restored
+ *   link count       the current count, plus the links that the undo adds, minus those it removes
+ *   linked inode     restored if a restored link needs it; deleted when the count reaches 0
+ *   attribute list   restored with its file; emptied, not deleted, when its file is removed
+ *   sequence         not set back, unless it is the only key of the undo or was renamed
+ *   lock             never written; the past has no locks, and a present lock is left alone
+ *   expired key      counts as absent
+ *
+ * Link counts are computed and never restored, so links outside the prefix stay valid. */
 #include "base/internal_key.h"
 #include "client/files/names.h"
 #include "client/history/undo_private.h"

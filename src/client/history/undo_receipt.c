@@ -22,7 +22,12 @@
  * R3  A deleted key returns only from a marker that the transaction wrote, or from a twin whose log
  *     shows that the record came from that key.
  * R4  It gets the receipt's attribute list only if the transaction emptied that list, and the
- *     receipt's inode only if the transaction deleted that inode. */
+ *     receipt's inode only if the transaction deleted that inode.
+ *
+ * A directory needs a receipt because the note of its rename would need a range condition. A
+ * receipt is named after an inside key, ends in ".cairn-undo-" and 16 digits, and has a TTL of one
+ * second. History keeps it exactly as long as the transaction, whatever the rule excludes. A watch
+ * reports it, and a scan at that instant sees it. */
 #include <inttypes.h>
 #include <stdio.h>
 

@@ -3,7 +3,15 @@
  * A file's first lock or first extended attribute stores a *number* in its flags. The number names
  * its list of attributes, and also its lock. It is not data: a file with an empty list equals one
  * without a number, and a file that is restored in place keeps its number. If it lost that, another
- * host could take a lock that is still held. */
+ * host could take a lock that is still held.
+ *
+ * No file id is taken from the past. A record that is restored in place keeps its id, and a record
+ * that returns gets a new one. Writes carry no fence, so they lower none.
+ *
+ * An ordinary put keeps the mode and owner that it does not give. From feature level 14, the undo's
+ * put removes them (ATTRIBUTE_REPLACES), so a plain key becomes plain again. Below that level, the
+ * mode becomes 0644 (0755 for a marker) and the owner stays. A plain key gets the time of its old
+ * version as its modification time, until its next put. */
 #include <stdlib.h>
 
 #include "base/hash.h"

@@ -10,7 +10,23 @@
  * - it is the attribute list of a key that is again as the undone transaction left it. The writer
  *   that restored the key has then chosen that number, while the list was gone or that key's own.
  *
- * An equal file id is no proof. The creator chooses the id, and past links show the old one. */
+ * An equal file id is no proof. The creator chooses the id, and past links show the old one.
+ *
+ * An absent inode needs the proof from its log too, because a user can create and delete it, and
+ * keep the ticket. With the last proof, the undo only moves the list with its file, and writes
+ * nothing into it.
+ *
+ * Without a proof the record is *detached*, even for an administrator. So is one that the user
+ * cannot reach (undo_search.c). The undo restores its old state under a new number, as a separate
+ * file. Repeating such an undo writes those files again. With a named snapshot alone, a changed
+ * file whose links in the plan have all changed too is therefore separated from its links outside
+ * the prefix.
+ *
+ * The undo of a prefix or key also detaches a changed inode or attribute list to which only keys
+ * outside the plan refer, now or after the undo. Those keys are outside the prefix, or a rule
+ * excludes them. Restoring the record would change files that the report does not name. With `by`,
+ * the exception is a file that another author has renamed within the prefix, or unlinked. The undo
+ * also detaches a changed inode that has gained links by changes that it does not undo. */
 #include "base/internal_key.h"
 #include "client/history/undo_private.h"
 

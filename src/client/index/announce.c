@@ -1,9 +1,19 @@
 /* Raises the generations of the table definitions that a call has put, before its callback runs
- * (docs/internals/published.md). Every interface writes through calls, so none needs to know.
+ * (docs/internals/safety.md#published-definitions). Every interface writes through calls, so none
+ * needs to know.
  *
  *   for each key: get its value ──▶ raise its generation       then once: the barrier
  *
- * If that fails, the call's successful writes end with ERR_UNKNOWN_OUTCOME. */
+ * If that fails, the call's successful writes end with ERR_UNKNOWN_OUTCOME.
+ *
+ * A definition is any key in a directory .sql-tables. Only a publisher's own write raises nothing
+ * here: the handle knows the hash with which it has raised the generation. Any other writer holds
+ * no lock, and another one may overtake it. So an existing entry gets no hash, and a refused writer
+ * adopts a generation only with a definition that it has read after learning of it.
+ *
+ * A missing entry is created, with the hash and the prefix of the value. That is how a restore and
+ * a standby get their lists, which backups do not have. For a definition that is older than feature
+ * level 15, the first write to a current copy creates the entry. */
 #include "base/hash.h"
 #include "client/core_private.h"
 #include "client/index/barrier.h"

@@ -1,4 +1,4 @@
-/* The verb generation, in the core (docs/internals/published.md). */
+/* The verb generation, in the core (docs/internals/safety.md#published-definitions). */
 #ifndef CLIENT_GENERATION_ASK_H
 #define CLIENT_GENERATION_ASK_H
 

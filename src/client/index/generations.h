@@ -1,5 +1,5 @@
-/* Calls on the generations of published table definitions, for the PostgreSQL extension.
- * Not part of the public interface; docs/internals/published.md has the protocol. */
+/* Calls on the generations of published table definitions, for the PostgreSQL extension. Not part
+ * of the public interface; docs/internals/safety.md#published-definitions has the protocol. */
 #ifndef CLIENT_GENERATIONS_H
 #define CLIENT_GENERATIONS_H
 

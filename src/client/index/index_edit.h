@@ -1,5 +1,5 @@
 /* Changes of indexes that cairn.h lacks, most of which end the index DDL of an SQL transaction
- * (docs/internals/index-ddl.md). The calls block, and are for the PostgreSQL wrapper and `cairn`. */
+ * (pgext/index/index_txn.h). The calls block, and are for the PostgreSQL wrapper and `cairn`. */
 #ifndef CLIENT_INDEX_EDIT_H
 #define CLIENT_INDEX_EDIT_H
 

@@ -1,4 +1,4 @@
-/* Removes the uncommitted index of an SQL session that has died (docs/internals/index-ddl.md). */
+/* Removes the uncommitted index of an SQL session that has died (pgext/index/index_txn.h). */
 #ifndef CLIENT_INDEX_SWEEP_H
 #define CLIENT_INDEX_SWEEP_H
 

@@ -18,6 +18,9 @@
  * The nodes abort an upload that is not renewed. A content with a shelf (content_local.h) then
  * begins another, and makes the staged cells dirty again, a few at a time.
  *
+ * The nodes abort an upload that has been idle for an hour. A client renews its upload every two
+ * minutes while it sends chunks, and the mount also does so for an idle writer.
+ *
  * Invariants
  * C1  A chunk is written once. A cell that changes again gets a new chunk number.
  * C2  ERR_BUSY is returned only while a request is in flight whose completion calls `moved`.

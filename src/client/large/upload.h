@@ -6,6 +6,10 @@
  * halves of the move then reach a node together even if the transaction is staged, and the node can
  * check them for any user.
  *
+ * The temporary key is .cairn-locks/upload-RANDOM/KEY/, where KEY names the final key for quotas. A
+ * failed transaction deletes its uploads, and they expire after six hours if the client dies.
+ * Exports and backups leave the key out, but a scan or watch of all keys shows it.
+ *
  * Nodes of 0.2.0 deny such a key to most users. The value then goes to a new linked inode.
  *
  * Invariants

@@ -20,7 +20,18 @@
  * K4  Keys that share chunks get their copies in one transaction, because replacing one of them
  *     frees the chunks of the others.
  *
- * The functions block, and return 0 or a status whose details cairn_last_error has. */
+ * The functions block, and return 0 or a status whose details cairn_last_error has.
+ *
+ * `cairnd recover` sets `check_stage` in the new topology. The node that leads the control group
+ * then repeats the check, as a client of itself, until the topology says that it is done. The check
+ * is client code so that `cairn check`, backup, export and restore share it.
+ *
+ * During CHECK_COUNTS, the nodes refuse transactions that write a link count with ERR_BUSY, on
+ * which clients of every release retry. A client deletes an inode when it lowers the count to 0, so
+ * a count that is too low would destroy a file that has other names. During CHECK_KEYS, which
+ * checks chunks and unique indexes, they serve everything. The topology holds only the number of
+ * broken keys, because every user can read it. The first three names are in the key
+ * .cairn-locks/broken/. */
 #ifndef CLIENT_REFERENCES_H
 #define CLIENT_REFERENCES_H
 

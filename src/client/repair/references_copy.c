@@ -3,7 +3,11 @@
  * If only half of a move survives a recovery, two keys refer to the same chunks. If one of them has
  * been deleted or changed since, its partition has a note to free chunks that the other still
  * needs. Either way, each key gets a copy of its value, and the old chunks are freed as usual.
- * Two keys that share a list of extended attributes would lose it when either is deleted. */
+ * Two keys that share a list of extended attributes would lose it when either is deleted.
+ *
+ * The check reads each partition's notes with a get of a chunk whose upload id is 0, which only an
+ * administrator may send. Notes are not held back, so a check that ends later than --keep-replaced
+ * may find the chunks gone, and names the key as broken. */
 #include "base/level.h"
 #include "client/client_private.h"
 #include "client/core_private.h"

@@ -1,4 +1,9 @@
-/* See sweep.h. */
+/* See sweep.h.
+ *
+ * A pass reads from one view (references_view.h), whose named snapshot is sweep-NUMBER. It ends at
+ * once if there are no lists. A pass has one scan or one request in flight. It examines at most
+ * 2,097,152 lists, which take 32 MiB, and as much again if all are unreachable. A cluster with more
+ * lists is swept in several windows, each for up to three days. */
 #include "client/repair/sweep.h"
 
 #include <stdlib.h>

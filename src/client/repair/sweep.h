@@ -1,5 +1,5 @@
-/* Frees the lists of extended attributes to which no record refers, and their dead lock tables.
- * docs/internals/sweep.md explains how such lists arise, and the reason for each rule.
+/* Frees the lists of extended attributes to which no record refers, and their dead lock tables. It
+ * needs feature level 15.
  *
  * A *pass* reads the lists and the metadata of all keys. A node runs one each day
  * (daemon/check_thread.h), and remembers the unreachable lists until the next.
@@ -16,7 +16,26 @@
  * S7  Attributes that were written before a recovery stay.
  *
  * The functions block, need an administrator, and return 0 or a status whose details
- * cairn_last_error has. */
+ * cairn_last_error has.
+ *
+ * A client normally deletes a list with its file (files/side_records.h). The list stays behind in
+ * these cases:
+ *
+ *   - The key has expired.
+ *   - The user could write the key, but not read it.
+ *   - The client died after the delete, or between storing the list and storing its file.
+ *   - The file got its first attribute or lock at the moment of the delete.
+ *   - A node or the client ran a release before 0.3.0.
+ *
+ * The passes of S2 take two days, which protects a client that has stored a list and is about to
+ * store its file. A mount rewrites its lists every hour, and restores them from its copies if it
+ * was cut off for days (fuse/file/loose_list.h). Ending a session (S4) would take all locks from a
+ * mount that is only cut off. One transaction frees a list and its table, on the condition that the
+ * table is unchanged or still absent. A restore (S6) writes all lists before their files. History
+ * keeps a freed list, because the deletion is an ordinary write, and an undo writes the list
+ * together with its file.
+ *
+ * Chunks need no sweep, because each has an owner that frees it (C8 in large/content.c). */
 #ifndef CLIENT_SWEEP_H
 #define CLIENT_SWEEP_H
 

@@ -2,7 +2,11 @@
  *
  * stream.c fetches the pages, and passes their entries and partial aggregates to this module. It
  * runs the same program on them as the nodes did. So it merges the groups of all pages, knows the
- * bound of the first N, and makes up for a node that ignored the query. */
+ * bound of the first N, and makes up for a node that ignored the query.
+ *
+ * A *gathering* scan reads unordered pages, and sorts the few entries that it gets. If they
+ * threaten to exceed 8 MiB, it starts over in key order. SQL uses this when it will read all rows.
+ * Rows, errors and warnings then come in the same order as without pushdown. */
 #ifndef CLIENT_FEATURES_SCAN_QUERY_H
 #define CLIENT_FEATURES_SCAN_QUERY_H
 

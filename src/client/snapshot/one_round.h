@@ -1,6 +1,5 @@
 /* One-round reads: shows from the responses alone that the scans of a tentative snapshot returned
  * the state of the cluster at the instant T at which it was opened. No validation is needed then.
- * docs/internals/validated-reads.md has the proof.
  *
  * Each response has a *mark*: the end of the node's ring of changes. The handle keeps the latest
  * mark of each node, and sends it with its next scan. The node says whether anything that the page
@@ -12,7 +11,41 @@
  *   O2  Every read of the snapshot is a page that its node has found unchanged.
  *   O3  Every partition that was read unconfirmed has a majority in these responses.
  *
- * tentative.c calls all of this. Lack of memory only makes a validation necessary. */
+ * tentative.c calls all of this. Lack of memory only makes a validation necessary.
+ *
+ * SQL uses one-round reads for scans from feature level 15 on. cairn_snapshot_validate does not,
+ * because it promises an instant during its own call. If the responses prove too little, the same
+ * results are validated, so a failed attempt costs no request.
+ *
+ * The result is exact for this reason. The mark arrived before T, so every entry that the replica
+ * had applied by then was committed before T. The read began after T, on a primary that a majority
+ * confirmed after T. So it includes every entry that anyone could have seen before T. No entry
+ * between the mark and the read has changed the range. The page therefore has all writes from
+ * before T, and none that was committed later. These cases need a closer look:
+ *
+ *   - A deposed primary's ring lacks its successor's writes, but no majority reports its term.
+ *   - A new primary reads only after it has applied an entry of its term. Its ring has had the
+ *     changes since it was a follower.
+ *   - A transaction that was committed before T was prepared everywhere before T. The scan waits
+ *     for it, and its writes are then changes after the mark. One that commits after T has no write
+ *     before a mark.
+ *   - The scan waits for the removal of expired keys, and a removal is a change.
+ *   - Several pages or scans all use the marks from before T. A node whose terms change between two
+ *     pages causes a validation.
+ *   - A get, such as that of a linked inode, reports no terms, and a forwarded partition no mark.
+ *     Both cause a validation.
+ *   - After a restart, a move of a replica, a replica snapshot or a raise of the versions, the ring
+ *     has a new id, and older marks do not match. A recovered cluster has new processes, so it does
+ *     not matter that it reuses log indexes.
+ *
+ * A scan is validated in these cases too:
+ *
+ *   - It is the client's first, or its range has been written since the previous one. An indexed
+ *     lookup has the range of its whole table.
+ *   - The ring no longer reaches back to the mark, or the node would have to compare over 1,024
+ *     changes.
+ *   - The nodes that have primaries are not a majority of some partition's replicas. That is always
+ *     so for one partition with three replicas. */
 #ifndef CLIENT_ONE_ROUND_H
 #define CLIENT_ONE_ROUND_H
 

@@ -11,7 +11,11 @@
  * its validation then fails without a request. Scans often need no validation (one_round.h).
  *
  * core.h has the functions for the snapshot's owner. Those below are for the rest of the core. They
- * ignore a snapshot that has been closed. */
+ * ignore a snapshot that has been closed.
+ *
+ * A range counts only as far as its pages have got, so a scan with a limit is not affected by
+ * writes beyond them. Validation fails if the client has read more than 1,024 keys or 32 separate
+ * ranges, or if a node has not answered within 2 seconds. */
 #ifndef CLIENT_TENTATIVE_H
 #define CLIENT_TENTATIVE_H
 

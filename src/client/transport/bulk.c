@@ -6,6 +6,18 @@
  * So nothing small waits behind megabytes in a socket, and a program that leaves answers unread
  * stalls only the bulk link, whose loss costs no row locks.
  *
+ * A call is large beyond 64 KiB. So is a get for which the mount has announced such a size. Any
+ * other large answer counts as arriving slowly after about half a second. A scan starts on the
+ * ordinary connection, and changes after a page of more than 32 KiB. If that connection has carried
+ * row locks, the scan reads all values over the bulk connection. An idle PostgreSQL backend leaves
+ * the pages that were read ahead in its socket, and a node closes a connection that stays full.
+ *
+ * Nodes of every release serve a bulk link like any other connection. Its program name ends with
+ * "(bulk)", which `cairn clients` shows. It counts toward the user's share, because it takes a file
+ * descriptor. At a limit, a node of 0.4.0 or later closes a bulk link to admit an ordinary one. The
+ * client also does without a bulk link if two attempts to connect it fail while the node answers on
+ * the ordinary one.
+ *
  * Two cases put bulk data on the ordinary link all the same:
  * - The size of a value is unknown until its answer begins. If a large one arrives slowly, the link
  *   is closed, and its reads are repeated on the bulk link. That is not done to a link that holds
@@ -23,9 +35,18 @@
  *   A proxy acknowledges the end of a slow upload long before the node has it. So the network stays
  *   congested until the node sends something on that link, or for DRAIN_US.
  *
+ * The backlog comes from the kernel (SIOCOUTQ). During a slow transfer, its requests are not sent
+ * to a second node, and a link to any node has four times as long to open or to answer. If an
+ * attempt fails after such progress, the next one gets a whole timeout. That happens at most three
+ * times, so a request that is always refused still ends. The timeout does run while a proxy's
+ * buffer drains, so it must be longer than that takes.
+ *
  * The window
  *   Both links pass through the same bottleneck, whose queue holds at most the bytes that are in
  *   flight. So the number of chunks in flight is adjusted until a chunk takes about QUEUE_US.
+ *
+ * The window starts with two chunks for each value, and grows to six for reading and eight for
+ * writing. Below about 30 Mbit/s, one chunk is in flight.
  *
  * Invariants
  *   B1  A bulk link belongs to one ordinary link, has its address, and is in no list of links.

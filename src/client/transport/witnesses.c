@@ -12,7 +12,12 @@
  * reach only one node.
  *
  * route.c calls witnesses_begin with the first topology, then witnesses_poll in each step, and
- * witnesses_end. link.c reports the answers. */
+ * witnesses_end. link.c reports the answers.
+ *
+ * With TLS, two witnesses are greeted at a time. The handle waits for a witness for 300 ms and four
+ * round trips. If the source is revoked, it begins again at another endpoint; if two nodes report
+ * each other's revocation, it uses neither. Nodes before 0.4.0 do not report revocations. If a
+ * witness is in another cluster, requests fail with ERR_CLUSTER_MISMATCH. */
 #include <stdio.h>
 
 #include "client/core_private.h"

@@ -30,7 +30,22 @@
  *     buffered.
  * W2  A place advances when a change is returned to the caller, or to the place in a response once
  *     that response has no more changes for the partition.
- * W3  A returned change stays valid until the next call on the watch. */
+ * W3  A returned change stays valid until the next call on the watch.
+ *
+ * A request waits at its node for up to a second. A handle with more than 1,000 watches lets each
+ * request wait for a millisecond per watch, up to 4 seconds. While no replica of a partition is
+ * current, cairn_watch_silence_ms grows. When one replica answers "too old", the client asks the
+ * others, and waits up to its timeout for those that are down.
+ *
+ * A request is also relayed if its connection takes longer than 300 ms to open. The client keeps
+ * trying to connect, and asks the named node, the *target*, directly as soon as it can. A new watch
+ * gets its places from the primaries, through a relay if necessary. A resumed watch prefers a
+ * replica that the client can reach. The target may run any release that has watches. A relay
+ * before 0.3.0 ignores the target and answers for itself. The client recognizes such an answer and
+ * discards it.
+ *
+ * The client reports ERR_CLUSTER_MISMATCH only when no node of its own cluster answers. It does so
+ * at once if the other cluster holds most members' addresses, and otherwise after 4 seconds. */
 #include <stdio.h>
 #include <stdlib.h>
 

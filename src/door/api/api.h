@@ -14,7 +14,11 @@
  *     token that the client holds, so any node can serve that call.
  * I3  An operation that waits on a content or a lock sets on_gone and closes it there. A cursor is
  *     closed for it. After a disconnect it opens no other. So the library's handles can be closed
- *     at shutdown. */
+ *     at shutdown.
+ *
+ * json_message.c converts JSON by the messages' descriptors, so both interfaces have the same
+ * fields and checks. To add an operation, add its messages, a `struct api_operation`, a line each
+ * in grpc_api.c, rest_api.c and serve.c, and its description in `openapi.json`. */
 #ifndef DOOR_API_H
 #define DOOR_API_H
 

@@ -14,7 +14,13 @@
  * I3  "Not committed" is reported only after a receipt says so. An earlier request with the same id
  *     may still be on its way, and I1 then keeps it from committing.
  *
- * Any other error, such as a timeout, describes only the present request and leaves the id open. */
+ * Any other error, such as a timeout, describes only the present request and leaves the id open.
+ *
+ * The client library's own transaction ids cannot serve HTTP clients. They exist only once a
+ * request was sent, so a lost response loses the id too. A session for each client-chosen id would
+ * exhaust the 65,536 sessions of a partition at about 110 transactions a second. A reserved prefix
+ * for the outcomes would need a right that every user has, which Cairn's grants do not provide. The
+ * cost of an id is one more key in the transaction, and usually one more partition. */
 #include <openssl/sha.h>
 #include <stdio.h>
 #include <stdlib.h>

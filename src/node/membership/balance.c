@@ -11,7 +11,23 @@
  * of the next topology; the draft borrows the zone and host strings. node_topology.c and admin.c
  * pass balance_sizes and balance_away to the plan, and free the array of sizes. Nothing here
  * returns an error. A node is replaced only if enough other nodes remain and every group keeps a
- * majority without it. */
+ * majority without it.
+ *
+ * A node that joins with `--weight 0` takes nothing until `cairn topology apply NODE=1`. A change
+ * to `--weight 0` is not applied if too few nodes would remain for the replicas. A changed --weight
+ * does not end a drain. `cairn node drain --undo` then uses the new value. A change that takes
+ * effect logs `event=node_weight`. A node whose --weight is not in effect logs a warning with the
+ * cause.
+ *
+ * When the cluster reaches level 13, a founding node that still has weight 1 gets the --weight that
+ * 0.1.0 ignored. For other nodes the present option is only recorded, and later changes apply. A
+ * 0.1.0 node that leads the control group does not check the address of a joining node, and drops
+ * the zone of a node that starts without --zone.
+ *
+ * An absent node is replaced after 30 minutes by default. A restart, an upgrade or a power cut is
+ * usually over by then, and copying data for those would cost more than it saves. The absent node
+ * keeps its name and its share of the partitions. Cairn never gives a name to another process
+ * automatically, because a machine that is down looks the same as one that has lost its disk. */
 #include "node/node_private.h"
 
 enum {

@@ -11,11 +11,16 @@
  * it on to nodes that lack it. A node whose id is missing from the genesis has lost its data; it
  * logs that and stops.
  *
+ * Deriving the cluster id from the node list would silently admit a node that has lost its disk.
+ * Forming by majority would let the absent node arrive later with a different genesis.
+ *
  * The topology is the cluster's map of nodes and replicas, and its epoch is its version. Every node
  * computes the same topology of epoch 1 from the genesis. Later topologies are replicated by the
  * control group, the Raft group for the cluster's metadata (key "topology"), and every node keeps
  * one in a file. From then on the topology determines the members and their addresses. The
- * --bootstrap list only supplies further addresses to try.
+ * --bootstrap list only supplies further addresses to try. Unknown names in an outdated --bootstrap
+ * list are ignored. The node refuses to start only if none of the other names is or was a member,
+ * because the list then belongs to another cluster.
  *
  * node_open.c calls genesis_start, whose errors prevent the start, and genesis_fini, which frees
  * the node's genesis. While the cluster forms, greeting.c calls genesis_try_to_found and

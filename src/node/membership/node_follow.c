@@ -21,13 +21,19 @@
  * meanwhile. The replica is then *retired*: the log and the store drop it in one step. A crash
  * before that leaves a replica that the topology does not name, as if it had not been removed yet.
  *
+ * A read snapshot counts as used while it is read every 10 seconds. A node that is being removed
+ * stays until no client reads a snapshot from it.
+ *
  * node_open.c calls node_follow_topology at the start. Later the node's timer calls it through
  * node_follow_tick, because no other code is using links or replicas then. The tick waits until no
  * flush is running, since opening a replica would block on LMDB's lock.
  *
  * The node owns all replicas; node_follow_fini closes the former and retired ones. A replica that
  * cannot be opened yet (ERR_BUSY) is tried again at a later tick. Any other error stops the node,
- * and so does a topology that no longer lists it. */
+ * and so does a topology that no longer lists it.
+ *
+ * A replica id is never reused: a node that rejoins after losing its disk gets new ids, because it
+ * has forgotten its votes. */
 #include "base/check.h"
 #include "node/node_private.h"
 #include "request/snapshot/snapshot.h"

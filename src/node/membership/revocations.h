@@ -9,7 +9,18 @@
  * call.
  *
  * If the list is full, a request to revoke fails. The removal of a node still succeeds, and logs
- * that its certificate stays valid. */
+ * that its certificate stays valid.
+ *
+ * An entry is the SHA-256 fingerprint of a public key or of a certificate. The file given to
+ * `cairn cert revoke` may hold the certificate's CAs after it, but no second certificate of a node
+ * or client.
+ *
+ * A revocation that would cut off a majority of the control group is refused because it could not
+ * be undone: changing the list needs that majority. A removed node still learns that it was
+ * removed, although its certificate is revoked, and exits.
+ *
+ * A client refuses a node whose certificate is revoked in the client's topology, before it sends
+ * its token. It closes an open connection when a newer topology revokes the certificate. */
 #ifndef NODE_REVOCATIONS_H
 #define NODE_REVOCATIONS_H
 

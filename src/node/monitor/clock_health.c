@@ -2,10 +2,16 @@
  *
  * A reported clock is too old by the frame's transit time, which lies between zero and the round
  * trip. Each frame therefore gives a lower and an upper bound on the other clock's offset. The
- * tightest bounds of the last few seconds are usually less than a millisecond apart. Congestion,
- * packet loss or a paused process widen them, but cannot make them false. A clock whose bounds are
- * further apart than PRECISE_US takes no part in any verdict, unless both bounds prove that it is
- * far from the local one. When the local clock jumps, all samples are discarded.
+ * tightest bounds of the last two to four seconds are usually less than a millisecond apart.
+ * Congestion, packet loss or a paused process widen them, but cannot make them false. A clock whose
+ * bounds are further apart than PRECISE_US takes no part in any verdict, unless both bounds prove
+ * that it is far from the local one. When the local clock jumps, all samples are discarded.
+ *
+ * A clock whose bounds are wide, but prove it to be far, counts with its nearer bound. A wrong
+ * clock is still found if its error exceeds the round trip by 2 seconds. A node corrects its time
+ * only by the amount that the bounds prove, and the last agreed date stands while it lies within
+ * them. Nodes before 0.3.0 do not measure round trips. While the cluster has such a node, all
+ * readings are taken to be prompt.
  *
  * A majority agrees if the clocks of a majority of all nodes lie within AGREE_US of each other. A
  * clock further than FAR_US from their middle looks wrong. A clock between the two limits, such as

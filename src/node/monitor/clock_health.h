@@ -7,7 +7,15 @@
  * the primaries stay where they are.
  *
  * This module only computes; its caller, node_clocks.c, reads the clocks. It allocates nothing and
- * cannot fail. */
+ * cannot fail.
+ *
+ * A node does not trust its own wall clock for the date until a majority of the nodes has agreed
+ * with it, and again after the clock jumps. Until then it takes the median of its own clock, the
+ * clocks of the nodes that it hears, and the last agreed date, which it carries on its monotonic
+ * clock. If that leaves two candidates, a TTL starts at the later date and is compared with the
+ * earlier one. A wrong clock can therefore delay an expiry, but cannot advance it while most of
+ * those clocks are right. The delay needs a tie: a node that starts with a fast clock and reaches
+ * only one other node dates its writes by its own clock. */
 #ifndef NODE_CLOCK_HEALTH_H
 #define NODE_CLOCK_HEALTH_H
 

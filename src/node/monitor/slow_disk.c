@@ -9,7 +9,14 @@
  *
  * The log looks slow if it is *far* from the median, and is clearly well if it is *near*. Flushes
  * look slow if they are far and hold up writes, and are clearly well if they are not far. They
- * have no second limit, because their duration varies too much with the amount of data. */
+ * have no second limit, because their duration varies too much with the amount of data.
+ *
+ * The log is far at over 10 times the median and 6 ms above it, and near at under 4 times or under
+ * 4 ms above. Flushes are far at over 4 times the median and 2 s above it, and hold up writes while
+ * the log exceeds twice its budget.
+ *
+ * Each node times its own disk. Timing the followers' acknowledgements instead would also measure
+ * the network and the load. */
 #include "node/monitor/slow_disk.h"
 
 #include "base/check.h"

@@ -9,7 +9,13 @@
  * - One slow link between two nodes makes neither of them slow.
  * - Nodes in a distant zone are slow only if most nodes are together in another zone.
  *
- * Only nodes that share a partition, with its primary on one of them, measure their link. */
+ * Only nodes that share a partition, with its primary on one of them, measure their link.
+ *
+ * A link is *far* if its round trip exceeds both 5 times the median and the median plus 25 ms. It
+ * is *near* if it is at most 3 times the median, or at most the median plus 15 ms, and otherwise
+ * *doubtful*. A node becomes slow when it has been far for 1.5 seconds, and `cairn health` then
+ * reports "slow network". It keeps its replicas and its votes. The primaries return after it has
+ * been near for 10 seconds, or doubtful for 5 minutes. */
 #ifndef NODE_SLOW_NETWORK_H
 #define NODE_SLOW_NETWORK_H
 

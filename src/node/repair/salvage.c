@@ -28,7 +28,11 @@
  * V8 Records that refer to other partitions are not trusted. The new topology asks for a check of
  *    all references (client/repair/references.h), which the started cluster runs.
  * V9 No partition waits for a damaged log entry that only the lost nodes had: the recovery refuses
- *    instead. It also refuses a sole survivor that could not open its log (daemon/recover.c). */
+ *    instead. It also refuses a sole survivor that could not open its log (daemon/recover.c).
+ *
+ * After a partition was lost, group numbers no longer ascend in the topology. A prepared part of a
+ * transaction whose home was lost is discarded. The other parts may have been committed, but
+ * discarding deletes nothing that has survived. */
 #include "node/repair/salvage.h"
 
 #include <stdio.h>

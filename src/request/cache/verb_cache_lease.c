@@ -1,6 +1,6 @@
 /* The verbs promise and hold, which serve cache leases. A "holder" is a client that caches the
  * contents of directories under a lease. replica/cache_leases.h has the rules, and
- * docs/internals/cache-leases.md an overview.
+ * docs/internals/safety.md#cache-leases an overview.
  *
  * Each holder has one promise request waiting here, as a long poll. The request renews the lease
  * and acknowledges earlier recalls. Its answer carries the next recalls.
@@ -16,7 +16,23 @@
  * ERR_NOT_FOUND, and the client repeats it after its next renewal.
  *
  * A client of 0.1.0 sends no sequence numbers. It gets name hashes for recalls, holds only
- * directories, and takes every successful response for a renewal. */
+ * directories, and takes every successful response for a renewal. The recall of a prefix drops the
+ * whole cache of such a client.
+ *
+ * Each node tells the client how many nodes a lease can do without, and the client uses the least
+ * of these numbers. A growing group has fewer members than the topology names. So a node counts
+ * only the committed members of its groups, and reports 0 until it has opened a replica that is
+ * planned for it. A group that is not of its planned size may drop an absent member, so it counts
+ * as one smaller.
+ *
+ * A user gets a tree lease only with the right to list the whole tree. A directory of which the
+ * user may list a part gets a *partial* lease. Its holder is recalled only for keys that it may
+ * read, and does not cache its own writes there. Users who reach internal records through tickets
+ * get no lease on them.
+ *
+ * When a user's read rights change, the node stops renewing and tells the holder to drop
+ * everything, within 0.2 s. It keeps holding back writes until the holder confirms or the lease
+ * expires. */
 #include <sys/param.h>
 
 #include "base/level.h"

@@ -1,4 +1,4 @@
-/* The primary's verdict on the session of a mount (docs/internals/write-guards.md).
+/* The primary's verdict on the session of a mount (docs/internals/safety.md#write-guards).
  *
  * A mount that holds locks rewrites its session record (base/internal_key.h) every two seconds. A
  * rival ends the session by deleting the record on the condition of its version. The primary
@@ -9,7 +9,11 @@
  * The refusal is ERR_CONDITION_FAILED with the version that the rival has named, which mounts of
  * all releases take as "still alive". It needs no log entry and no feature level. A primary that
  * has not yet learned of LEVEL_0_4 must judge too, because a rival that has will send its delete at
- * once. */
+ * once.
+ *
+ * The refusal has the primary's time in DeleteResponse.time. Another version means that the mount
+ * has sent a heartbeat since, and version 0 that the session had already ended. From LEVEL_0_4, the
+ * rival needs no permission on the key. A delete inside a transaction is not judged. */
 #ifndef REQUEST_SESSION_JUDGE_H
 #define REQUEST_SESSION_JUDGE_H
 

@@ -13,6 +13,9 @@
  * Like an open file descriptor, a ticket outlives a rename or a removal of the name. The signature
  * covers the user's name and grants, so any change of the grants revokes it.
  *
+ * Without tickets, a node would have to read the name again for every request. That would double
+ * the reads, and would fail for an open file that was renamed or deleted.
+ *
  * Invariants, for users without a grant on the internal keys:
  *   T1  A ticket has no more rights than the user had on a record that referred to the number, or
  *       it was issued to the user who created the internal record.
@@ -33,7 +36,15 @@
  *       shows what the internal record held while it belonged to others.
  *   T7  From LEVEL_0_4, a user who may only read a file can give it a new, empty attribute list,
  *       because the file's locks follow that number. The user gets no ticket for creating it, and
- *       can neither replace a number nor change anything else. */
+ *       can neither replace a number nor change anything else.
+ *
+ * A past ticket also opens the record's log up to the next commit time. It allows no write, no
+ * reference and no read of the present. Two things are not hidden. Every user can learn whether
+ * some internal record in a partition changed in a period, but not which. A ticket also opens the
+ * earlier log of its number, with authors and sizes but no values.
+ *
+ * Every user with a write grant may use the temporary key of an upload. The 128 random bits in its
+ * name protect it from other users, as they protect chunks. */
 #include "request/files/tickets.h"
 
 #include <stdlib.h>

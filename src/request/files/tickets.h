@@ -6,7 +6,21 @@
  * then asks tickets_may_read and tickets_allow_write about keys that no grant covers, and answers
  * get their tickets from tickets_issue. A missing or invalid ticket is no error in itself; the
  * access that needed it fails with ERR_DENIED. The node stores no tickets: what a request has
- * proved is freed with the request. */
+ * proved is freed with the request.
+ *
+ * Clients and nodes of 0.1.0 have no tickets, and need `--read .cairn- --write .cairn-`. Such a
+ * grant allows gets and writes of any internal key whose number the user knows or guesses. It does
+ * not apply to listings, counts, watches or cache leases: those cover internal keys only for users
+ * who may read all keys. `cairn user add` and `cairn user grant` warn about such a grant, and the
+ * gauge users_with_internal_grants counts the users who have one.
+ *
+ * Without the grant, a 0.1.0 mount cannot use hard links, extended attributes or locks. It can
+ * still read, write, rename and delete a file to which other clients gave attributes or a lock.
+ * Renaming such a file fails with EACCES in these cases:
+ *
+ *   - The rename is an exchange (RENAME_EXCHANGE).
+ *   - The rename has to copy more than 4 MiB: a file of 4 to 8 MiB, or a directory whose files of
+ *     up to 8 MiB add up to more. */
 #ifndef REQUEST_TICKETS_H
 #define REQUEST_TICKETS_H
 

@@ -5,7 +5,13 @@
  *       decision gets a commit time at or before T.
  *   P2  A prepared part commits later than its prepare (T4 in store/txn/store_txn.c), so only parts
  *       that were prepared before T can still change the state at T.
- *   P3  A fence gets the node's own time. A reader's time never enters the clock. */
+ *   P3  A fence gets the node's own time. A reader's time never enters the clock.
+ *
+ * An idle primary proposes one COMMAND_FENCE for all waiting readers. A primary waits for a T that
+ * is up to one second ahead. It refuses a later T with ERR_USAGE after 300 ms, by when it would
+ * have heard of another node's clock jump. It keeps waiting while a node is not connected. A
+ * starting node advances its clock to the newest entry in its logs, because no other clock may have
+ * that time. */
 #include "request/history/past_read.h"
 
 #include "base/level.h"

@@ -1,9 +1,19 @@
-/* When a replica may answer a read at a commit time T. docs/internals/history-reads.md explains why
- * the answer then never changes.
+/* When a replica may answer a read at a commit time T. docs/internals/safety.md#reads-of-the-past
+ * explains why the answer then never changes.
  *
  * Gets, scans and logs of the past are first confirmed like linearizable reads, so that they see
  * every acknowledged purge and change of the rules. Then they wait until past_is_final. A follower
- * does not wait, but passes the read to the primary, which calls past_advance and parks it. */
+ * does not wait, but passes the read to the primary, which calls past_advance and parks it.
+ *
+ * A key with a TTL exists until the commit time of the entry that removes it. That is also when
+ * readers of the present first saw it absent.
+ *
+ * A scan passes over the keys that were created after T. They count toward the end of a page, so a
+ * page can be empty and only say where to resume. Nodes do not count keys of the past for a scan
+ * with a `shape`; they return them.
+ *
+ * Hard links, extended attributes and large values need nothing more: the client reads the further
+ * records at the same T. Grants are those of the present. */
 #ifndef REQUEST_PAST_READ_H
 #define REQUEST_PAST_READ_H
 

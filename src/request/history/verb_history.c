@@ -4,7 +4,13 @@
  * The node that receives the request validates it, checks the user's rights, and forwards it to the
  * coordinator with the user's name. The coordinator first confirms that it is still the primary of
  * the control group, so that its catalog is current. Every request is safe to repeat, so one that
- * meets any obstacle is parked and routed again. */
+ * meets any obstacle is parked and routed again.
+ *
+ * The coordinator purges a key one entry at a time. Each answer names the linked inodes and lists
+ * of extended attributes to which the key's versions referred, and those are purged next. If a
+ * snapshot keeps a value of one, a release follows in which rules keep nothing. A purge's first
+ * entry also drops the key's replaced values from the ring that serves watches, on every replica,
+ * and also where no rule covers the key. */
 #include <inttypes.h>
 #include <stdio.h>
 

@@ -7,9 +7,16 @@
  * Steps with nothing to do are skipped. A step that fails leads to a rest and then to the next
  * edit. No progress is kept outside the catalog, so a new coordinator simply begins with an edit.
  *
+ * In a push, each node proposes the difference in the partitions whose primary it has. It is
+ * repeated until every partition is covered, and writes nothing where the generation is already in
+ * effect.
+ *
  * A snapshot takes two cycles. The first installs it as pending and makes a *barrier*: all
  * primaries pause, the latest of their clocks is the barrier's time, and each resumes with a later
  * entry. The second cycle stores that time and pushes it.
+ *
+ * A pause times out after 15 ms plus twice the round trip to the most distant node
+ * (peer/round_trip.h), and after at most 1 s. A barrier that is not valid is repeated.
  *
  * Invariants
  *

@@ -5,7 +5,10 @@
  * overdue. A single run promises nothing, so it only has an age.
  *
  * A restore uses the same records: one with BACKUP_RESTORING while it runs, and afterwards one with
- * BACKUP_MISSING, which exists only while no backup has reported. */
+ * BACKUP_MISSING, which exists only while no backup has reported.
+ *
+ * A backup reports the commit time of its newest layer. The coordinator turns that into a date by
+ * its distance from the log's present time, because commit times can be ahead of the date. */
 #include "cluster/backup_report.h"
 #include "request/history/verb_history_private.h"
 

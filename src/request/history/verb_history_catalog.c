@@ -10,7 +10,23 @@
  *    generation as its id, so ids are never reused.
  * C2 The edit that completes a request records the request's token. A retry that finds its token
  *    changes nothing and succeeds.
- * C3 A snapshot with the time 0 is pending. It is invisible to clients, but its name is reserved. */
+ * C3 A snapshot with the time 0 is pending. It is invisible to clients, but its name is reserved.
+ *
+ * The catalog remembers the last 1,024 tokens.
+ *
+ * A snapshot's entry has its creator's user and, from feature level 14 on, the creator's claim. A
+ * removal with a claim of the kind `uid:` must match both. A mount sends one for each local user
+ * except root and the user who mounted.
+ *
+ * The coordinator refuses to lower a rule's limits unless the request is forced, because trimming
+ * begins at once. It judges by the catalog alone, so the check is atomic with the change and does
+ * not depend on sizes, which are measured too low while a partition is silent.
+ *
+ * After `cairnd recover`, each partition's first entry marks the time since its last surviving
+ * entry as a gap. Reads in a gap fail, and a snapshot whose time lies in one is listed as
+ * incomplete. So is every snapshot, if a partition was lost entirely. The catalog's generation
+ * jumps above all that the lost nodes can have used. If the control group was lost, the catalog is
+ * rebuilt from a partition's policy, and the snapshots are named `recovered-NUMBER`. */
 #include <stdio.h>
 
 #include "base/check.h"

@@ -14,7 +14,13 @@
  *    values.
  * L2 The search and the release happen under one generation of the policy, or they fail.
  * L3 An attribute list has all the scopes of an inode that refers to it. That inode becomes a
- *    target of a second search. A list whose inode cannot be followed has every scope. */
+ *    target of a second search. A list whose inode cannot be followed has every scope.
+ *
+ * A release takes up to 4,096 targets. A name that its rule excludes does not count. The collector
+ * takes the targets with at least 4 KiB of old values. A node asks for it when 64 KiB of such
+ * history have been written or trimmed in its primaries, and after a start or a change of the
+ * policy. Each run reads all keys under the prefixes, so the collector then rests ten times as long
+ * as it has worked, and at least two seconds. */
 #include <stdlib.h>
 
 #include "base/check.h"

@@ -1,5 +1,4 @@
-/* Declarations that are private to the files which administer history. The design is in
- * docs/internals/history-snapshots.md.
+/* Declarations that are private to the files which administer history.
  *
  *   verb_history.c            a client's request: rights, routing, LIST and PURGE
  *   verb_history_resolve.c    turns points into commit times, and watches the clocks for that

@@ -4,7 +4,17 @@
  * forward, the log's time stays ahead until the date has caught up with it (base/hlc.h). The writes
  * of such a period have later times than their dates, so a read at one of these dates would miss
  * them. Every node watches for this *skew*, the coordinator records the periods in the catalog, and
- * dates within them are refused. */
+ * dates within them are refused.
+ *
+ * A skew lasts for up to eight times the length of the jump.
+ *
+ * Points resolve as follows:
+ *
+ *   point               commit time
+ *   a name              from the catalog; size and completeness are measured only for a listing
+ *   now                 the latest entry that a confirmed primary has applied, but at most 2 s ago
+ *   a date or an age    the end of that microsecond; a date up to 1 s ahead waits until it has come
+ *   a transaction id    its time, or with ~ one less */
 #include <stdio.h>
 
 #include "base/date.h"

@@ -18,7 +18,11 @@
  *    old one goes only when a new one has come.
  * S4 A pending snapshot makes every partition keep all changes. So it is given up after PENDING_US,
  *    and the next one begins only when all partitions have the catalog's generation.
- * S5 The room for all snapshots of the schedules is reserved, so other snapshots cannot stop them. */
+ * S5 The room for all snapshots of the schedules is reserved, so other snapshots cannot stop them.
+ *
+ * The coordinator looks at the schedules four times per second. Thinning is nothing but several
+ * schedules for one prefix. By S4, a name is at most 30 seconds older than its snapshot. A date
+ * that lies in the future, because the clocks were set back, ages by the log's time. */
 #include <stdio.h>
 
 #include "base/check.h"

@@ -2,7 +2,17 @@
  * verb_history_trim.c carry that out.
  *
  * The node takes an eighth of the largest consumer in its primaries, oldest first. It then waits
- * for a flush, which shows how much room that has made, and chooses again.
+ * for two flushes, which show how much room that has made, and chooses again.
+ *
+ * A consumer is a rule with its own keys, or all linked inodes and extended attributes together.
+ * The latter are *shed*: their oldest values are purged, and no rule's position moves. A node trims
+ * nothing while its consumers together have less than 256 KiB, or less than 1/256 of its store.
+ *
+ * A node is full when a write was refused for lack of room, the largest entry would not fit on the
+ * disk, or the store is 95% full. It logs history_trimmed_for_space. A prefix spans all partitions,
+ * so one such node shortens the reach of that rule in the whole cluster, although the other
+ * primaries free nothing. It stops when it has room, or when it is so full that it hands its
+ * primaries over. `cairn health` reports the trimming for ten minutes.
  *
  * Invariants
  *
@@ -15,7 +25,10 @@
  *    not fit fills the store until its staged writes expire, and must not thereby destroy the
  *    versions that it was to restore.
  * S4 Rules within a quota whose full charge is exceeded go first, whatever S1 says. Deletes and
- *    changes of metadata are never refused there, and must not cost other tenants their history. */
+ *    changes of metadata are never refused there, and must not cost other tenants their history.
+ *
+ * S3 spares a period for three to six minutes, and writes may be refused meanwhile. The entries of
+ * history are admitted like deletes, so all of this works on a full store. */
 #include "base/level.h"
 #include "request/history/verb_history_private.h"
 #include "request/usage/quota_guard.h"

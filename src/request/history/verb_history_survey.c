@@ -1,5 +1,7 @@
 /* A node's part in the steps KEYS, LINKED and REFERENCES: one page of a survey of one partition
- * (store/history/store_history_survey.c), put into the step's answer. */
+ * (store/history/store_history_survey.c), put into the step's answer.
+ *
+ * A page has at most about 2,048 entries, and any replica can continue where it ended. */
 #include <stdlib.h>
 
 #include "request/history/past_read.h"

@@ -15,7 +15,20 @@
  * T1 Age is measured against the earliest that the date can be according to most clocks, never
  *    against the log's time alone, which one wrong clock can move ahead.
  * T2 A forward jump of that date is ignored until the rule's retention time has passed on the
- *    monotonic clock. All changes from before the jump are then old enough in any case. */
+ *    monotonic clock. All changes from before the jump are then old enough in any case.
+ *
+ * A node without other replicas treats the time for which it was stopped as a jump. A change that a
+ * wrong clock has dated in the future ages by the log's time instead. Retention thus holds beside
+ * one wrong clock, but not beside two, nor on a single node that restarts after a jump.
+ *
+ * Each node looks for work four times per second. Where rules overlap, a change stays until all
+ * have given it up. The sizer aims at a tenth below the limit. Every rule also keeps all linked
+ * inodes and extended attributes. Only a rule for all keys counts them, because they may belong to
+ * any key.
+ *
+ * A trim by size or for space stores the rule's new beginning as its *cut*. The rule is *short*
+ * while its cut is younger than its retention time. A change of the rule's settings clears the cut.
+ */
 #include "base/date.h"
 #include "base/hash.h"
 #include "base/level.h"

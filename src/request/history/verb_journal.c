@@ -6,7 +6,10 @@
  *
  * journal_page.c reads the page. The node that the client asked then removes what the user may not see,
  * adds tickets, and hides the position at which the next page starts (journal_position.h). It uses the
- * grants that the user has at that moment. */
+ * grants that the user has at that moment.
+ *
+ * The node removes the entries that the user may not list, and the other key of a rename if the
+ * user may not read it. Administrators get the position unencrypted. */
 #include "request/history/journal_page.h"
 #include "request/history/journal_position.h"
 #include "request/history/past_read.h"

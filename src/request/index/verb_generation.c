@@ -1,12 +1,13 @@
 /* The verb generation: reads or raises the generation of a published table definition
- * (docs/internals/published.md).
+ * (docs/internals/safety.md#published-definitions).
  *
  * Any node serves both from its own copy of the list. It stores a changed list on the condition
  * that its copy was current. Otherwise it answers ERR_BUSY, and the client repeats the request.
  * Raising a generation twice does no harm.
  *
  * Raising needs the rights to read and write the definition. From then on, every user with a grant
- * on rows of the table may read that one key, because a refused writer has to. */
+ * on rows of the table may read that one key, because a refused writer has to. Such a user may also
+ * take a shared lock on the key. */
 #include "base/hlc.h"
 #include "base/level.h"
 #include "query/generation_list.h"

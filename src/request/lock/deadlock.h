@@ -1,6 +1,10 @@
 /* The deadlock detector, which runs on the control group's primary. Each waiting owner periodically
  * reports edges of the wait-for graph. The one whose report closes a cycle is the victim. Nothing is
- * replicated: a new detector has the whole graph after one period. */
+ * replicated: a new detector has the whole graph after one period.
+ *
+ * A waiter reports its blockers at every deadlock_timeout, and at least once a second. It can be
+ * the victim only once its own `deadlock_timeout` has passed. Reports are withdrawn when the wait
+ * ends, or expire. */
 #ifndef REQUEST_DEADLOCK_H
 #define REQUEST_DEADLOCK_H
 

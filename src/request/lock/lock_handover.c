@@ -14,7 +14,22 @@
  *
  * A revocable lock blocks nobody, but its owner can still commit if nobody has needed its key or
  * its room in the table. Any message here may be lost: a lock then ends early, which its owner
- * notices, or late. */
+ * notices, or late.
+ *
+ * The node probes an owner's connection with TCP keepalives, and closes it after 10 seconds without
+ * a reply. A live client makes its locks revocable too, when it replaces its connection to a node
+ * that has stalled for three seconds. So a node keeps revocable locks for 15 minutes. It removes
+ * them all earlier if a request would otherwise exceed a limit on the number of locks. Orphans are
+ * renewed every second, and become revocable after a lapse of 12 seconds.
+ *
+ * A stopping node waits until the others have confirmed its locks. For R2 in row_locks.h, terms
+ * that left no entry in the new primary's log do not count, because a primary grants nothing before
+ * it has committed an entry. Waiters queue again at the new primary, in any order.
+ *
+ * The new primary waits for the locks, and does not resign meanwhile. The wait ends when they
+ * arrive, or when the old primary answers in the new term, which shows that it had none. It also
+ * ends when that node has been silent for the election timeout and 300 ms, or after 300 ms if it is
+ * not connected. */
 #include "request/lock/row_locks_private.h"
 
 #include "wire/conn.h"

@@ -1,5 +1,8 @@
 /* A node's row locks, indexed by key and by owner, and the rules by which they conflict and queue.
- * The table knows nothing of replicas or time; row_locks.c decides which locks are valid. */
+ * The table knows nothing of replicas or time; row_locks.c decides which locks are valid.
+ *
+ * A request waits for the holders that it conflicts with. It passes waiters, unless one of them
+ * conflicts with it and no longer waits for a holder. */
 #ifndef REQUEST_LOCK_QUEUE_H
 #define REQUEST_LOCK_QUEUE_H
 

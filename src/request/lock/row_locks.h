@@ -1,5 +1,5 @@
 /* Row locks, which order the transactions of several PostgreSQL servers. They live in the memory of
- * the key's primary. docs/internals/row-locks.md describes the protocol.
+ * the key's primary. docs/internals/safety.md#row-locks describes the protocol.
  *
  * A grant has a *token* that is unique in its partition. A transaction names the token in a
  * BATCH_IF_LOCKED condition, so a lock can be lost, but its holder then cannot commit.
@@ -10,7 +10,15 @@
  *   R3  The primary checks the conditions when it proposes a part. A failure goes through the log
  *       too, so that the session table can answer with an earlier outcome.
  *   R4  A grant is not reported while an earlier proposed or prepared part names the key.
- *   R5  A part with lock conditions writes no key on which another owner has a conflicting lock. */
+ *   R5  A part with lock conditions writes no key on which another owner has a conflicting lock.
+ *
+ * Row locks need feature level 14. A token consists of the Raft term and a counter, so a partition
+ * never issues it twice. The primary compares the tokens with its table when it proposes a
+ * transaction's part. If all are there, it sets TXN_LOCKS_HELD in the entry. Without that flag,
+ * applying the entry fails the condition.
+ *
+ * For R5, a delete counts as UPDATE, and any other write as NO KEY UPDATE. The part's tokens
+ * identify its owner. */
 #ifndef REQUEST_ROW_LOCKS_H
 #define REQUEST_ROW_LOCKS_H
 

@@ -1,9 +1,13 @@
-/* Keeps SQL writers from overlooking a unique index (docs/internals/unique.md).
+/* Keeps SQL writers from overlooking a unique index (docs/internals/safety.md#unique-indexes).
  *
  * A BATCH_IF_LOCKED item may have a *declaration* as its expected value: the least version of the
  * list of indexes that the primary must have, and then the ids of the unique indexes that the writer
  * has enforced. Each is 8 bytes. After a zero, it continues with the written tables
- * (query/generation_list.h). */
+ * (query/generation_list.h).
+ *
+ * Unique indexes need feature level 14. The declaration has ids instead of a version, because a
+ * user sees only a part of the list. An index that 0.3.0 would misread is declared by the
+ * complement of its id, so the nodes refuse that release's writers. */
 #ifndef REQUEST_UNIQUE_GUARD_H
 #define REQUEST_UNIQUE_GUARD_H
 

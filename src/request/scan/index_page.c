@@ -3,6 +3,8 @@
  * A node has no statistics. If several indexes suit a query, it first gives each a small budget,
  * and takes one that finishes within it. An index that exceeds even the full budget is not tried
  * again for that query for a while, so that the pages of the ensuing scan do not each pay for it.
+ * The small budget is about 256 keys. The full one is 8,192: per partition in an unordered page,
+ * and per node in a merged one. An index that exceeds it rests for a second.
  *
  * I1: A lookup that reduces omits a record because of better ones. Unless all pages read the same
  *     state, the page must have those too: a later page might no longer find them. */

@@ -1,8 +1,13 @@
-/* Feeds a query's page from an index instead of a scan (docs/internals/indexes.md).
+/* Feeds a query's page from an index instead of a scan (store/index/store_index.h).
  *
  * It chooses among the indexes that suit the query, asks the store for their candidates, and passes
  * the records to query_page_add in key order. So the page is one that a scan could have given,
- * except for records that cannot match. It lives in the request's arena. */
+ * except for records that cannot match. It lives in the request's arena.
+ *
+ * A page of a scan uses an index if the scan lies within its prefix, and reads the present or a
+ * read snapshot. Waiting for prepared transactions, hiding expired keys and validating reads work
+ * on key ranges, exactly as without an index. If a node forwards a part of a scan, each node uses
+ * its own indexes. Below feature level 15, only the forwarding node does. */
 #ifndef REQUEST_INDEX_PAGE_H
 #define REQUEST_INDEX_PAGE_H
 

@@ -22,9 +22,10 @@
  *
  * If some parts are elsewhere, a query runs twice. First each node, this one included, makes a page
  * *for the merge* from its own parts and indexes. Then the query runs on the merged pages. It ends
- * where the first of them ends, and the rest of the others is read again for the next page. So a page
- * for the merge has no partial aggregates. It leaves out a record because of better ones only if all
- * pages read the same state: otherwise the next page might no longer find those.
+ * where the first of them ends, and the rest of the others is read again for the next page. So a
+ * page for the merge has no partial aggregates. It leaves out a record because of better ones only
+ * if all pages read the same state: otherwise the next page might no longer find those. Below
+ * feature level 15, the other nodes send plain pages instead of pages for the merge.
  *
  * A scan of numbered keys has one source for all parts here, which looks the keys up
  * (number_cursor.h). It uses no index, and waits only for transactions that write those keys. */

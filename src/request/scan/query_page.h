@@ -2,7 +2,16 @@
  * passes each to query_page_add, until the page is full.
  *
  * A page is full after a fixed amount of work, however few records matched. So a scan holds up the
- * node's other requests no longer than that. The page lives in the request's arena. */
+ * node's other requests no longer than that. The page lives in the request's arena.
+ *
+ * A page may be empty, and says where the next one begins. It examines about 700 records of 200
+ * bytes, but only 90 while the node is serving gets or writes. Those then wait less, and the query
+ * takes longer.
+ *
+ * A page in key order opens a cursor for each of the node's partitions, which would dominate such a
+ * short page. It is therefore longer on a node with many partitions. An *unordered* page reads one
+ * partition after another. A node makes one only if it holds all the partitions asked for and the
+ * user's rights leave one contiguous range; otherwise the client continues with merged pages. */
 #ifndef REQUEST_QUERY_PAGE_H
 #define REQUEST_QUERY_PAGE_H
 

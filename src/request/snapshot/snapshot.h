@@ -22,6 +22,12 @@
  * slack that doubles with each void attempt. The protocol never compares the clocks of different
  * nodes.
  *
+ * A hold lasts at most twice that round trip plus the slack, and never more than 1 s. The slack is
+ * 5 ms, and doubles with each void attempt up to 100 ms. While a large transaction is staged, nodes
+ * answer more slowly, so the first attempt already gets 100 ms. The round trip is the median of a
+ * node's last five answers to a hold. Late answers count too, so a new coordinator learns the
+ * distances from its first attempt. A node whose answer is overdue is left out until it answers.
+ *
  * request.c creates one struct snapshots for each node, which owns all its snapshots. Gets and
  * scans find the node to ask with snapshot_holder, and borrow the local data with snapshot_local. A
  * snapshot lasts until its readers release it, at most LIMIT_SNAPSHOT_MS, and is kept only in the

@@ -1,6 +1,6 @@
 /* The verb validate: checks that tentative reads are still current, so that a small read of several
  * partitions needs no read snapshot and pauses no commits. client/snapshot/tentative.h has the
- * client's side, and docs/internals/validated-reads.md the proof.
+ * client's side, and docs/internals/safety.md#validated-reads the proof.
  *
  * The request names partitions, the log index at which each was read, and the keys and ranges that
  * were read. Of a range, only the numbered keys may have been read (query/key_numbers.h). Each
@@ -15,7 +15,10 @@
  *
  * The request is never forwarded and waits for no lock or election. In every doubt the answer is
  * ERR_ABORTED, and the client takes a read snapshot. The answer would reveal writes, so it is also
- * ERR_ABORTED unless the user may read all of the keys and ranges. */
+ * ERR_ABORTED unless the user may read all of the keys and ranges.
+ *
+ * The node compares at most 8,192 changes. cairn_validations_total and
+ * cairn_validations_failed_total count the requests to each node. */
 #include "cluster/rights.h"
 #include "query/key_numbers.h"
 #include "request/files/tickets.h"

@@ -5,6 +5,10 @@
  * that the coordinator is alive. The transaction is *abandoned* when there has been none for as long
  * as its largest part may take, whether that one is prepared or only staged.
  *
+ * The wait is a second, or up to 20 seconds if a part is large. A retry prepares one partition at a
+ * time, so range locks count as abandoned later than other locks: 10 ms more for each partition of
+ * the cluster, and 1 ms for every four keys.
+ *
  * Each node measures by its own clock, as a follower too. A wrong verdict is safe: it only leads to
  * an abort at the transaction's home, which is refused after a commit (verb_txn_settle.c). */
 #ifndef REQUEST_ABANDONED_H

@@ -11,7 +11,8 @@
  * never learns that key, so it cannot search for different references with equal sums.
  *
  * Administrators are not checked. They may write every key, and a standby's restorer changes
- * references while it moves them. */
+ * references while it moves them. Below feature level 15, only administrators can stage a move
+ * between partitions. */
 #ifndef REQUEST_STAGED_MOVES_H
 #define REQUEST_STAGED_MOVES_H
 

@@ -2,6 +2,9 @@
  * request is the coordinator. A "part" is the set of items for one partition, and the lowest
  * partition involved is the transaction's "home". This file also has the verbs stage and outcome.
  *
+ * A partition in which the transaction has only a condition can be home too. Otherwise two
+ * transactions, each writing a key that the other only checks, could abort each other forever.
+ *
  * A transaction within one partition is a single log entry. Otherwise it is a two-phase commit:
  *
  *   PREPARING  Every partition except home checks its conditions and locks its keys.

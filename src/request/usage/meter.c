@@ -10,7 +10,10 @@
  *   M3  A refusal begins or ends only if two successive rounds agree. A round is no snapshot, so it
  *       can count a renamed key twice, or not at all.
  *   M4  A partition's history is read again when its size has changed by one of HISTORY_SLACK_PARTS,
- *       and after any change while space is short. Only then does a refusal depend on it. */
+ *       and after any change while space is short. Only then does a refusal depend on it.
+ *
+ * M4 exists because reading a journal is costly, and the ring of recent changes does not show what
+ * is trimmed. */
 #include "request/usage/meter.h"
 
 #include "base/check.h"

@@ -16,7 +16,23 @@
  *       weighs no bytes, and works. A rename weighs as much as the copy that it leaves behind.
  *   Q5  The keys of linked inodes and attribute lists do not name their files. So a put of one is
  *       also judged by its user, and may add nothing if one of that user's write grants lies within
- *       such a quota. */
+ *       such a quota.
+ *
+ * A node without quotas pays one comparison for each write. Weighing a transaction costs one more
+ * round trip. The coordinator does not see the items of a staged transaction, so it has all of
+ * those weighed. Nodes whose lists differ answer ERR_BUSY, and the client tries again. Q5 does not
+ * apply to transactions: those that write such records, as an undo does, also write the file's
+ * name.
+ *
+ * Three writes do not name the key that they add to:
+ *
+ *   - A chunk's upload is weighed each time that it reserves chunk numbers.
+ *   - For a transaction's large value, the put of its temporary key announces the final key and the
+ *     size.
+ *   - For writes to linked inodes, an exceeded quota lists its 16 most recently changed inodes.
+ *
+ * A mount stores a file at its close, whose result shells ignore. So each renewal of a cache lease
+ * carries the hashes of the exceeded prefixes, and the mount fails `open` and `write` itself. */
 #ifndef REQUEST_QUOTA_GUARD_H
 #define REQUEST_QUOTA_GUARD_H
 

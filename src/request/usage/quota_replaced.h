@@ -12,7 +12,29 @@
  * There are two sums. Each node sums the values in all its replicas, so a fast writer cannot outrun
  * it. The meter sums those of the whole cluster from the primaries' reports. While that sum has an
  * excess, each node counts only its primaries, against their share of it. Only the meter
- * knows the names of linked inodes, and only its figures are shown. */
+ * knows the names of linked inodes, and only its figures are shown.
+ *
+ * The allowance is twice the limit on bytes, and the meter's sum has an excess at a quarter over
+ * it. A node sums at each sweep and before each new upload. With more than 256 items, it reuses the
+ * sums for 20 µs per item, and for at most 10 s. A marked note waits while a read snapshot on that
+ * node has saved a reference to one of its chunks. A new upload waits while the marked notes alone
+ * exceed the allowance.
+ *
+ * What cannot be freed leads to refusals at three times the limit. The meter's sum then refuses
+ * large values that add size. A node's sum of uploads and temporary keys refuses every new upload.
+ *
+ * Two kinds of chunks are not stored under a key with the prefix:
+ *
+ *   - A temporary key ends with the first 457 bytes of the key for which its value is meant. Its
+ *     chunks are charged to that name, on which the user needs the right to write.
+ *   - The meter charges the chunks of a linked inode through its links. For a deleted inode, it
+ *     remembers the last links until the chunks are freed. Primaries also report the links in their
+ *     ring of recent changes, so a link that exists only between two rounds counts too. A new meter
+ *     knows only the deleted links that are still in the rings.
+ *
+ * A node knows the quotas of a linked inode only from their lists of 16 inodes. The meter fills
+ * that list as soon as the replaced values exceed the limit on bytes, which is half of the
+ * allowance. */
 #ifndef REQUEST_QUOTA_REPLACED_H
 #define REQUEST_QUOTA_REPLACED_H
 

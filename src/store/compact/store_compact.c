@@ -13,7 +13,21 @@
  *   C3  The directory is synced before the next flush runs, so the log is never cut on the strength
  *       of a file that a power failure would take back.
  *   C4  Removals wait meanwhile, because they close handles. The compaction gives way to them, to
- *       stages, and to writes that need the pages that it pins (I9). */
+ *       stages, and to writes that need the pages that it pins (I9).
+ *
+ * The copy is store/compact.mdb. It needs free disk space for the used bytes and an eighth more,
+ * plus four log segments unless the disk is nearly full already. Each step checks that half of
+ * those are left. The first round proceeds in synced steps of 8 MiB, and rests for as long as it
+ * works.
+ *
+ * When a round was short, or after six rounds, the node begins no new flush. It closes the scrub,
+ * which starts that replica again later. A last round follows, which takes about as long as a
+ * flush. Writes go to memory and to the log as always. While the node is sending a replica
+ * snapshot, the rounds go on.
+ *
+ * The copy is removed if the disk has too little room, a write fails, a page or replica is damaged,
+ * the data directory is lost, or the node stops. The compaction also fails if a flush finds no
+ * space. */
 #include "store/compact/store_compact.h"
 
 #include "base/check.h"

@@ -1,5 +1,11 @@
-/* Compaction replaces the store's file by a copy without free pages, while the store is in use
- * (docs/internals/compaction.md). node/compaction.c decides when. */
+/* Compaction replaces the store's file by a copy without free pages, while the store is in use.
+ * node/compaction.c decides when.
+ *
+ * LMDB never shrinks its file. A node could close its store, copy it, and catch up as after a
+ * restart. It would then lose its read snapshots, row locks, watches and cache leases, and a
+ * cluster of one node would be down meanwhile. It could also stop flushing during the copy, but
+ * under load its memory and log would fill within seconds. So the copy runs beside the flushes and
+ * follows them. Primaries stay where they are. */
 #ifndef STORE_COMPACT_STORE_COMPACT_H
 #define STORE_COMPACT_STORE_COMPACT_H
 

@@ -8,6 +8,11 @@
  * target as it has in the source, so the handles in the store stay valid when the target takes the
  * source's place. No handle of the source may be closed meanwhile.
  *
+ * Records are copied with their checksums, so a damaged record stays recognizable. After each
+ * round, every database must have as many keys in the copy as in the store. With an LMDB other than
+ * 0.9, a round compares all keys (store_shared_pages.c), so the last one holds the flushes for
+ * longer.
+ *
  * Thread: the flush thread, or the loop while no job uses the copy. */
 #ifndef STORE_COMPACT_STORE_COPY_H
 #define STORE_COMPACT_STORE_COPY_H

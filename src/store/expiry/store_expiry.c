@@ -21,7 +21,8 @@
  *
  * The fence of a deleted key is kept for FENCE_US. A stale writer that was paused for less than
  * that is refused whether or not the key exists. The time limit bounds the memory used when many
- * fenced keys are deleted.
+ * fenced keys are deleted. A fence is in the state because it must outlive its key. Tombstones
+ * among the records would slow every scan.
  *
  * Invariants
  *   E1  The replica's state and replica->expiries have the same entries.

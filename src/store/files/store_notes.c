@@ -1,5 +1,5 @@
 /* Keeps forwarding notes in the replica's state (store_state.c), so that flushes, replica snapshots
- * and repair cover them. docs/internals/file-identity.md explains their purpose.
+ * and repair cover them. store_notes.h explains their purpose.
  *
  * The notes form a hash table with a fixed number of buckets, each of which is one entry of the
  * state. That bounds their number without an index in memory and without commands that clean up,
@@ -16,15 +16,22 @@
  *       20    2 size of the ancestors
  *       22    … old key, new key, the new key's ancestors (base/file_id.h)
  *
- * Key notes (docs/internals/key-notes.md) have further buckets, the last of which takes the ranges
- * of bulk moves. Their token is their id, and F3 replaces F2 and the second half of F1.
+ * Key notes (pgext/txn/key_note.h) have further buckets, the last of which takes the ranges of bulk
+ * moves. Their token is their id, and F3 replaces F2 and the second half of F1.
  *
  * Invariants
  *   F1  A bucket has 1 to NOTES_PER_BUCKET notes, and no two for the same old key and token.
  *   F2  Notes are dropped only when their bucket changes: those older than NOTE_LIFETIME_US, and
  *       the oldest if it is full. Readers ignore a note's age, because an old note is still true.
  *   F3  A key note is never dropped. A full bucket merges its two oldest notes into a range note
- *       that covers the old keys of both, and has the later time. */
+ *       that covers the old keys of both, and has the later time.
+ *
+ * There are 2,048 buckets for files, as many for directories, and half as many for key notes. Fewer
+ * than 16 partitions divide the buckets for files of 16 among them. A directory leaves its note in
+ * every partition, so its buckets stay the same. A note is lost early only if eight newer ones hash
+ * to its bucket. The probability is below 0.01 % after 2,000 further notes in its partition, and
+ * about 5 % after 8,000. Without the note, a descriptor cannot follow its file, and a create is not
+ * refused. */
 #include "store/files/store_notes.h"
 
 #include "base/batch_note.h"

@@ -2,7 +2,25 @@
  *
  * store_txn.c writes notes with store_notes_plan and store_notes_install. store.c and store_txn.c
  * check a put's ancestors with store_notes_judge. The request layer reads with store_notes_follow.
- * Besides the errors named, all may return ERR_CORRUPT or ERR_IO. */
+ * Besides the errors named, all may return ERR_CORRUPT or ERR_IO.
+ *
+ * A note has the old key, the id and the new key. It is written by the transaction that moves the
+ * records, so the note exists exactly when the rename has happened. The first `ln` also leaves one,
+ * which leads to the linked inode. The note of a hard link serves only history. It has an id
+ * derived from the link's key and version, so that it does not replace the note of the first `ln`.
+ *
+ * Because every partition has the notes of directories, the old key's partition alone can answer
+ * where a file went. It tries the file's own note, and then its ancestors from the innermost
+ * outwards.
+ *
+ * A directory's prepared rename locks the old and the new prefix, and excludes other renames at,
+ * above or below either prefix. A partition that holds none of the directory's keys could otherwise
+ * settle two successive renames in the wrong order, and lose the newer note.
+ *
+ * Leaving a note needs write permission on both keys. Otherwise a user could direct the mounts of
+ * other users to a place of its choice. Reading a note needs read permission on the old key. If the
+ * user may not read the new key, the answer is ERR_NOT_FOUND, as if there were no note. That
+ * includes the note of a first `ln`, unless the user has a grant on .cairn-links/. */
 #ifndef STORE_STORE_NOTES_H
 #define STORE_STORE_NOTES_H
 

@@ -1,6 +1,6 @@
-/* The values of COMMAND_HISTORY, from LEVEL_0_2 on. docs/internals/history-store.md explains what
- * they do. The command has no key, session or attributes, and all its actions are idempotent. A
- * malformed value is applied with the status ERR_BAD_REQUEST and changes nothing.
+/* The values of COMMAND_HISTORY, from LEVEL_0_2 on. store_history_trim.c and history_table.h
+ * explain what they do. The command has no key, session or attributes, and all its actions are
+ * idempotent. A malformed value is applied with the status ERR_BAD_REQUEST and changes nothing.
  *
  * The value begins with the action in 1 byte. The other fields, with sizes in bytes:
  *   HISTORY_POLICY  generation 8, base 8, rule count 4, snapshot count 4, the rules sorted by

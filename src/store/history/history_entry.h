@@ -1,5 +1,30 @@
-/* The entries that history has in a replica's state, and their keys.
- * docs/internals/history-store.md has the layouts. Nothing here allocates. */
+/* The entries that history has in a replica's state, and their keys. Nothing here allocates.
+ *
+ * Integers in keys are big-endian. A *stamp* is the commit time (8 bytes) and the home group (4). A
+ * *short key* is the user's key; from 480 bytes on, it is the first 464 bytes and a 16-byte hash.
+ *
+ *   kind                   key after the kind                                value
+ *   'H'  table             none                                              history_table.c
+ *   0xf0 journal           stamp, short key                                  history_entry.c
+ *   0xf1 whole             size of the short key 2, short key, stamp         none
+ *   0xf2 abbreviated       the same                                          none
+ *   0xf3 deleted           the key's first 494 bytes                         none
+ *   0xf4 deleted, long     hash of those 494 bytes 16, the rest of the key   none
+ *   0xf5 reference count   chunk key 20                                      count 4, flags 1
+ *   0xf6 arrival           short key                                         none
+ *
+ * A change writes one journal entry and one index key. The values are in the journal, which grows
+ * at its end and shrinks at its beginning; only the small index keys are scattered.
+ *
+ * If the new value begins with the old one, the entry is *abbreviated*: it stores only the old
+ * length. That covers appends and changes of attributes. For a large value it compares the pieces
+ * and the tail, and stores the reference's head. The bytes come from the key's next *whole* entry
+ * or from the present value. The two kinds have separate indexes, so one search finds that entry.
+ * An entry that a snapshot needs is always whole, because the later ones may be trimmed or never
+ * recorded.
+ *
+ * A start reads no kind from `0xf0` on. The meta record of a replica with history has a second
+ * count and digest for the lower kinds, which the start verifies (store_meta.c). */
 #ifndef STORE_HISTORY_ENTRY_H
 #define STORE_HISTORY_ENTRY_H
 

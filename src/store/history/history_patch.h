@@ -6,7 +6,23 @@
  * all to the next whole value. The chain's *weight* estimates that work in bytes, and never exceeds
  * the size of the value. So a read costs at most about twice as much as that of a whole value, and
  * over a chain and its whole entry, a change takes at most twice its patch plus
- * HISTORY_LINK_BYTES. */
+ * HISTORY_LINK_BYTES.
+ *
+ * A change gets a reverse patch if it overwrites or cuts off at most half of an inline value of
+ * 16 KiB or more. The patch has the old bytes that differ, in blocks of 256. If the write is itself
+ * a patch, the store compares only its ranges. Of an ordinary put it compares the whole value, so
+ * every client gets such entries.
+ *
+ * The weight is the size of the patches so far, plus HISTORY_LINK_BYTES for each. A change that
+ * would make the weight exceed the value's size stores the whole value instead. So a read follows
+ * at most 1,024 entries. It then verifies the old value's checksum. A delete stores the whole
+ * value, so no chain crosses a rename.
+ *
+ * A snapshot needs the whole value. If a rule needs the change too, the entry has both the value
+ * and the patch, and the sweep after the removal of its last snapshot *shrinks* it to the patch.
+ * Otherwise a continuous backup would leave a whole copy in the rule's history for every cycle. The
+ * sweep leaves the value if the next one is purged, or if shedding or a limit on versions might
+ * purge that first. */
 #ifndef STORE_HISTORY_PATCH_H
 #define STORE_HISTORY_PATCH_H
 

@@ -9,7 +9,17 @@
  *   any other snapshot  if the version that it replaces was current at the snapshot's time.
  *
  * So whether a rule needs a change never depends on later policies, and its bytes stay exact. Its
- * filter only decides whether the change keeps its old *value* (history_rules_versions). */
+ * filter only decides whether the change keeps its old *value* (history_rules_versions).
+ *
+ * A rule's bytes count the entries that it needs and the chunks that those changes released. A
+ * snapshot's bytes count whole versions. Rules and snapshots that overlap count the same bytes.
+ *
+ * The table stores when each exclusion was added and lifted. The rule lacks the matching changes of
+ * that period, so it answers for such a key only from the lifting on. A scan treats the key as
+ * absent without looking it up. The log leaves out its entries. As the other key of a rename, it is
+ * sent in the field excluded_key, which only the undo reads, and which 0.2.0 ignores. Entries from
+ * before the exclusion stay until they are trimmed, which keeps the rule's bytes exact, but a sweep
+ * purges their values. */
 #ifndef STORE_HISTORY_TABLE_H
 #define STORE_HISTORY_TABLE_H
 

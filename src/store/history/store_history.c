@@ -8,7 +8,12 @@
  * The table (history_table.h) changes with every recorded change, so it is not written to the state
  * each time. store_history_freeze writes it once for each flush. Replicas flush at different
  * indexes, so the state's digest ignores that entry's value, and store_replica_sessions_digest
- * covers the table in memory instead. */
+ * covers the table in memory instead.
+ *
+ * A write outside all prefixes costs one test of a bitmap of first bytes, and a binary search if
+ * that matches. Every rule and snapshot also covers .cairn-links/ and .cairn-xattrs/, until the
+ * coordinator releases what it does not need. Keys below .cairn-locks/ and distributed locks count
+ * as absent. The store recognizes a lock by its expiry and by the form of its first line. */
 #include "store/history/store_history_private.h"
 
 #include <stdlib.h>

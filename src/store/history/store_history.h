@@ -1,13 +1,22 @@
 /* A replica's history: the old versions of keys, and the journal of their changes.
- * docs/internals/history-store.md describes the design, and command_history.h the log entries that
- * control it.
+ * store_history_private.h has the invariants, and command_history.h the log entries that control
+ * it.
  *
  * All times are commit times. The state "at" a time includes the changes that have that time. The
  * functions answer from what the replica has applied, so before a read at T the caller must wait
  * until the replica has applied an entry later than T and has settled what was prepared before T.
  *
  * Spans are borrowed until the end of the turn, unless a function says otherwise. Besides the
- * errors named, reads may return ERR_CORRUPT, ERR_IO and ERR_NO_MEMORY. */
+ * errors named, reads may return ERR_CORRUPT, ERR_IO and ERR_NO_MEMORY.
+ *
+ * History is part of the replica's state, so the log, flushes, replica snapshots, scrubs and
+ * digests cover it like all other data. It needs feature level 13; filters, shedding and releasing
+ * need level 14, and reverse patches level 15.
+ *
+ * It also counts against the store's size. Admission cannot know how much a delete will copy. So an
+ * entry that copies more than 256 KiB waits for a flush while the overlay is at more than 1.5 times
+ * its limit. A full store still admits deletes, but those of kept keys add to it, so they are
+ * refused once it has grown beyond --map-bytes. */
 #ifndef STORE_STORE_HISTORY_H
 #define STORE_STORE_HISTORY_H
 

@@ -11,10 +11,13 @@
  * another key. HISTORY_ARRIVAL marks such keys, and their notes are *wide*: they are offered to all
  * partitions. No refcount appears after an offer, because a refcount is made from a present
  * reference. The exception is the old key of a move that is not settled yet, so such a partition
- * refuses offers.
+ * refuses offers. Without a policy nothing is marked or offered.
  *
  * A refcount's key is the kind and the chunk's key. Its value is the count in 4 bytes, and flags in
- * 1. */
+ * 1.
+ *
+ * When the tail of a large value reaches 64 KiB, the client rewrites the last chunk, and history
+ * keeps the old one. Small appends to a large value therefore take about nine times their size. */
 #include "store/history/store_history_private.h"
 
 #include <stdlib.h>

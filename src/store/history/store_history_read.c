@@ -4,7 +4,14 @@
  * the old record in the key's first entry after T, and without such an entry the key was absent. A
  * read therefore takes at most two searches of the indexes and two of the journal, however many
  * versions the key has. If the entry has only a patch, the read also follows its chain
- * (history_patch.h). */
+ * (history_patch.h).
+ *
+ * A scan merges the present keys with the index of deleted keys, and looks up each key that has
+ * changed since T. Its cost does not depend on the number of versions.
+ *
+ * A read fails with ERR_NO_HISTORY unless its range lies within one prefix whose rule is complete
+ * at T or whose snapshot has the time T. A snapshot is incomplete if it was installed after its
+ * time. After a recovery, HISTORY_GAP makes the times of the lost writes unreadable. */
 #include "store/history/store_history_private.h"
 
 #include <stdio.h>

@@ -11,7 +11,26 @@
  * data.
  *
  * An entry that has both a patch and the whole value *shrinks* to the patch in the sweep after its
- * last snapshot is gone. */
+ * last snapshot is gone.
+ *
+ * A step examines at most 512 changes.
+ *
+ *   - A trim advances a rule's position in the journal, and removes the changes that nothing else
+ *     needs.
+ *   - A sweep also removes what a snapshot recorded in excess while it was pending. It is skipped
+ *     where a rule still keeps those changes, unless a later entry awaits a purge or can shrink.
+ *   - A purge replaces a key's old values by markers, except those that snapshots need. The author,
+ *     the attributes and the size stay. From feature level 15, it marks the entries that it had to
+ *     leave. The removal of a snapshot before such an entry always asks for a sweep, which purges
+ *     the entry once no snapshot needs it.
+ *   - A release purges a linked inode or attribute list, but only the rules and snapshots of some
+ *     prefixes can keep a value.
+ *
+ * Under a limit on versions, each change asks for a sweep, which the primary proposes at its next
+ * tick. For each whole entry with a value, the sweep walks back as many such entries as the limit
+ * says, and purges the one that it reaches unless a snapshot or another rule needs that value. So a
+ * change costs about twice as many searches as the limit. When a rule gives up a change that other
+ * rules still need, the trim applies their filters to it. */
 #include "store/history/store_history_private.h"
 
 #include "base/check.h"

@@ -4,7 +4,13 @@
  * flushes take turns on their thread, and both read the build's position from the stored state. So
  * a build pins no pages, holds nothing in memory between steps, and continues after a restart.
  *
- * Removals go first, because they make room. */
+ * Removals go first, because they make room.
+ *
+ * X1 in index_private.h causes a build for a new index, after a replica snapshot or a move, and
+ * after the node has run a release without indexes. The node first flushes the writes that are
+ * older than the index. A step takes at most 8,192 records or 8 MiB. A build waits while the store
+ * refuses writes for lack of space, and `cairn health` then says `cannot build indexes`. A removed
+ * or invalid index is deleted in steps of the same size. */
 #include "store/index/index_private.h"
 
 #include "base/check.h"

@@ -5,7 +5,25 @@
  *
  * A lookup that reduces reads and judges the records as it goes. One table of the first N serves
  * all layers and replicas. A record behind its bound lets the walk skip the entries that sort after
- * it, so most partitions cost one record. */
+ * it, so most partitions cost one record.
+ *
+ *   the program has                           the lookup reads
+ *   =, IN or IS NULL on leading fields        those entries; many equal ones come page by page
+ *   a range on the next field                 that range
+ *   an order by the next fields, a count N    each range in order, until a record is behind the Nth
+ *   only minima or maxima of the next field   the first matching record of each range
+ *
+ * Records that tie in the fields that the index orders are all read, unless these fields are the
+ * whole order. A lookup does not read the records outside its ranges, so it cannot report their
+ * invalid members.
+ *
+ * Beside its own range, a lookup must read the classes that it cannot judge, such as undecided
+ * values. They are usually empty. So each replica remembers which classes of the first field were
+ * empty, and that the index's state was valid. A lookup of one value then costs one seek in LMDB
+ * per partition.
+ *
+ * A queue's claimed rows leave outdated entries at the front of `status = 'open'` until the next
+ * flush. A page that passes over more than 1,024 of them therefore makes the node flush. */
 #include "store/index/index_private.h"
 
 #include <stdlib.h>

@@ -2,7 +2,13 @@
  *
  * For each index, it computes the entries of the records and sums their hashes. Then it walks the
  * stored entries, and subtracts theirs. Anything but zero makes the node rebuild the index. The
- * replica itself is not damaged by that. A mirror is compared in the same way. */
+ * replica itself is not damaged by that. A mirror is compared in the same way.
+ *
+ * Flushes and lookups find damage too. A damaged state, or an entry that is missing between intact
+ * ones, costs that index of the replica. A damaged entry, or a lookup's difference from the mirror,
+ * costs all indexes of the node (X6). In each case the node logs `event=index_damaged`, scans, and
+ * rebuilds from its own records. Until a missing entry is found, lookups on that replica miss its
+ * record. They never return a wrong one. */
 #include "store/index/index_private.h"
 
 #include "base/hash.h"

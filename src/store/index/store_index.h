@@ -1,7 +1,19 @@
-/* The indexes of a node's replicas (docs/internals/indexes.md). An index is derived data of one
- * replica: it is in no log, digest or replica snapshot, and may be missing at any time.
+/* The indexes of a node's replicas. An index is derived data of one replica: it is in no log,
+ * digest or replica snapshot, and may be missing at any time.
  *
- * All functions are for the loop thread. */
+ * All functions are for the loop thread.
+ *
+ * A replica that lacks an index scans instead. The query's program judges every record that the
+ * index finds, so an index only has to find a superset of the matches.
+ *
+ * A global index would turn every put into a two-phase commit. The price of a local one is that
+ * every lookup visits every partition. If entries were replicated state, the JSON scanner would be
+ * a stored format, and a fix to it would make replicas disagree.
+ *
+ * Every node gets the whole list of definitions in a greeting, which bounds its size. Each index
+ * also takes about 20 KB of a node's memory, and one state of about 70 bytes for each replica. The
+ * overlays count toward the size at which the node flushes. Entries in LMDB count toward the
+ * store's size. */
 #ifndef STORE_STORE_INDEX_H
 #define STORE_STORE_INDEX_H
 

@@ -1,6 +1,6 @@
 /* The store's chunk files. From LEVEL_0_4 on, a chunk of at least config.chunk_file_bytes is a file
  * below DIRECTORY/chunks, and its entry in LMDB refers to that file. chunk_files.c has the formats,
- * writes and reads; chunk_sweep.c removes files. See docs/internals/chunk-files.md.
+ * writes and reads; chunk_sweep.c removes files.
  *
  * Invariants
  *   K1  A file and its name are durable before the LMDB transaction that refers to it commits.
@@ -10,7 +10,31 @@
  *   K3  Files are created and removed only on the flush thread, and a job commits what it has
  *       created. So the sweep never meets a file that is about to be referred to.
  *   K4  A name is not used again while LMDB refers to it, because it has the entry's log index.
- *   K5  Digests and replica snapshots are the same whether a chunk is in a file or in LMDB. */
+ *   K5  Digests and replica snapshots are the same whether a chunk is in a file or in LMDB.
+ *
+ * Each node decides alone where it keeps a chunk. Chunks that an earlier release stored in LMDB get
+ * files when their replica is moved or repaired. A file is a hard link to the log's, so the file
+ * system counts the owners. The log and the store therefore need not know what the other still
+ * uses, and either directory can be set aside or removed alone. If the link fails, as when log/ is
+ * on another disk, store_chunk_copies counts the copy.
+ *
+ * Every read verifies the chunk's checksum. A file that is missing, short or wrong is damage, and
+ * never an absent chunk. The replica is then replaced from another node. Two failures are not
+ * damage, and return ERR_IO: a file that exists but cannot be opened, and any file while the whole
+ * `store/` directory is moved or removed. After a get has met a file that cannot be opened,
+ * `cairn health` reports it until that file can be opened or is gone.
+ *
+ * A start checks that up to five files of each replica exist. That finds a store which was copied
+ * without `chunks/`, before `cairn health` can report `ok`. A single missing file is usually found
+ * only by a get or the scrub. `cairnd recover` names the files that the sample misses, and keeps
+ * those replicas. A start opens none of the files, and a compaction copies only their references.
+ *
+ * A get reads its file on the event loop, and the node pauses after a read of 10 ms or more (O7 in
+ * request/share/outflow.h). A disk that needs more than about 100 ms for a chunk can still cause
+ * elections.
+ *
+ * LMDB holds the size of each replica's files, and updates it with the references. --map-bytes,
+ * store_used_bytes, `df`, `cairn du` and the sizes for rebalancing include it. */
 #ifndef STORE_LARGE_CHUNK_FILES_H
 #define STORE_LARGE_CHUNK_FILES_H
 

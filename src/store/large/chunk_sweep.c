@@ -8,7 +8,12 @@
  * takes out those that an open replica snapshot or scrub may read. The next step looks the others
  * up again, because a flush may have recreated them, and removes them. A replica snapshot that is
  * opened after the loop's check cannot refer to a file that is dead at both lookups: only one flush
- * can run in between, and it cannot both add and drop a name. */
+ * can run in between, and it cannot both add and drop a name.
+ *
+ * A step takes 16 files. The sweep covers all 256 shards after each start, and once in every
+ * --scrub-interval-ms. For one shard it looks up about 4,000 names for each TiB on the node. Files
+ * that stay for a replica snapshot or a scrub count as store_pinned_bytes, so a transfer gives way
+ * when the space is needed. */
 #include "store/large/chunk_files.h"
 
 #include <stdlib.h>

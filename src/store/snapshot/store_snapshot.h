@@ -10,7 +10,11 @@
  *
  * request/snapshot/verb_snapshot_step.c calls store_snapshot_open and store_snapshot_begin, and owns the snapshot
  * until store_snapshot_close, which a lost snapshot needs too. Gets and scans read it with
- * store_snapshot_get and store_snapshot_cursor. */
+ * store_snapshot_get and store_snapshot_cursor.
+ *
+ * The alternatives cost more. An open LMDB read transaction would pin every page that later flushes
+ * replace, and would lack the changes in the overlay. Keeping old versions in every record would
+ * slow all writers all the time. */
 #ifndef STORE_STORE_SNAPSHOT_H
 #define STORE_STORE_SNAPSHOT_H
 

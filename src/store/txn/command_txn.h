@@ -42,7 +42,13 @@
  * COMMAND_STAGE carries a piece of a part:
  *        0   24 id: session 16, number 8
  *       24    4 number of the piece, from 0
- *       28      items */
+ *       28      items
+ *
+ * Every settle carries the commit, whether it comes from the coordinator, from home's recovery, or
+ * from a participant that asked home to abort too late. A participant writes its records with it,
+ * so all keys of a transaction have the same time and modification time. A decision that was
+ * proposed below feature level 13 has no stored commit. Its parts are settled with the times of
+ * their own entries, as in 0.1.0. */
 #ifndef STORE_COMMAND_TXN_H
 #define STORE_COMMAND_TXN_H
 

@@ -6,7 +6,17 @@
  * Shared locks that overlap in time could keep a writer out for ever. So the primary marks the
  * range locks for which a write waits, and proposes no further lock on such a range
  * (request/txn/verb_txn_step.c). The marks are local to a node and never affect how an entry is
- * applied. */
+ * applied.
+ *
+ * A first attempt that meets such a mark aborts, and the client's next attempt waits in line. Such
+ * attempts share no range, so they queue at their first partition instead of waiting for each other
+ * with locks. A first attempt can still enter the log just ahead of a waiting one. The partition
+ * does not remember that conflict, so the waiting attempt keeps its place in the queue.
+ *
+ * The lock is stored with the prepared part, so restarts, replica snapshots and moves need nothing
+ * more. A write compares its key with the replica's range locks only if the replica has locks at
+ * all. A replica with 1,024 range locks grants no more. The primary delays an entry until the
+ * expired keys of its range are removed. */
 #ifndef STORE_STORE_RANGE_H
 #define STORE_STORE_RANGE_H
 

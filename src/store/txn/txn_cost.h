@@ -1,7 +1,12 @@
 /* Estimates how long a transaction's command keeps a node's event loop busy.
  *
  * The unit is the cost of writing one small key, about 2 µs. The primary uses the estimates to
- * space out large parts (request/txn/verb_txn_step.c). They never affect how an entry is applied. */
+ * space out large parts (request/txn/verb_txn_step.c). They never affect how an entry is applied.
+ *
+ * Preparing or settling a part with thousands of keys takes milliseconds on every replica, and a
+ * node applies all committed entries in one turn of its event loop. So each node proposes only
+ * about 2,048 keys' worth of large parts at a time, over all its groups. Other requests run in
+ * between. */
 #ifndef STORE_TXN_COST_H
 #define STORE_TXN_COST_H
 

@@ -5,7 +5,16 @@
  * between the two times names every key that differs, including linked inodes, link counts and
  * lists of extended attributes. That holds only while the older snapshot exists: a history rule can
  * keep the journal readable without it, but may exclude keys. The caller must therefore check
- * afterwards that the snapshot is still there. */
+ * afterwards that the snapshot is still there.
+ *
+ * A watch would be the wrong source, because it has limited memory and no transaction boundaries. A
+ * history rule keeps every version, and a full node trims it. A snapshot is never trimmed.
+ *
+ * If a value has at least 64 KiB in both snapshots, both are read, and the layer may store a
+ * *patch*: the byte ranges that differ. Two large values are compared by their tails and the
+ * identity of their chunks, not by checksums. Others are compared in blocks of 4 KiB. A patch needs
+ * the key's older records, so damage to those costs the key in this backup too, as it does for a
+ * key that has not changed. 0.3.0 writes patches only of large values, but reads both. */
 #ifndef TOOLS_BACKUP_CHANGES_H
 #define TOOLS_BACKUP_CHANGES_H
 

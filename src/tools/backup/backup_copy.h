@@ -7,9 +7,11 @@
  *   copy_by_list   looks only at the keys that the journal names (backup_changes.h). The base must
  *                  be exactly the state of the snapshot `before`, so it must lack no broken key.
  *
- * A key that a recovery has made unreadable is left out, and is not recorded as deleted. It is named
- * on standard error and in a LAYER_BROKEN record, whose body is the enum reference_fault (1 byte)
- * and the key. Each scan finds all such keys again, so the last layer's records are complete.
+ * A key that a recovery has made unreadable is left out, and is not recorded as deleted. It is
+ * named on standard error and in a LAYER_BROKEN record, whose body is the enum reference_fault (1
+ * byte) and the key. Each scan finds all such keys again, so the last layer's records are complete.
+ * A broken key's older value stays in the chain. A merged layer has the LAYER_BROKEN records of its
+ * last layer.
  *
  * Values are fetched in batches, and large ones a chunk at a time. The functions return 0 or a
  * status. After an error the layer has the changes up to some key, and may still be finished. */

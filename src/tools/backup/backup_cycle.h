@@ -17,7 +17,16 @@
  *     commits nothing then, because the next one would lose that snapshot by C2. With --follow,
  *     at most TIERS_INCOMPLETE_MAX such layers are added in a row.
  *
- * A single backup uses a read snapshot if the cluster cannot create a named one that expires. */
+ * A single backup uses a read snapshot if the cluster cannot create a named one that expires.
+ *
+ * A cycle also scans if the changed keys would take over 256 MiB of memory.
+ *
+ * With --follow, the date of a layer is the host's, but later than that of the previous such layer,
+ * and otherwise at most a minute ahead of the cluster's. Ages count only from these dates, so one
+ * wrong clock has no effect if the cluster has another. If both jump ahead, as on a single machine,
+ * the gap counts only in part towards expiry. While a clock is behind, the dates stand still. The
+ * layers are then merged by their count, each time after the files of the previous merge have been
+ * removed. */
 #ifndef TOOLS_BACKUP_CYCLE_H
 #define TOOLS_BACKUP_CYCLE_H
 

@@ -9,7 +9,23 @@
  * D2  A key inside such a range is absent, or has a record that this or an earlier backup had. The
  *     earlier record is returned because the few changes of a small layer span nearly all keys.
  * D3  A patch is laid only over the value that it changed. If a loss may hide that value, the walk
- *     returns the last one before the loss. */
+ *     returns the last one before the loss.
+ *
+ * Only `restore --skip-damaged` and the report of `verify` accept damage. That needs no new format,
+ * so it works for the backups of all releases.
+ *
+ * Blocks have a fixed size, so a damaged length does not hide the next block. But records cross
+ * blocks, nothing marks their starts, and a key can look like a record. The reader therefore tries
+ * every offset in 1 KiB, and follows the records from there. It resumes about 2 KiB later, where
+ * all valid tries have met. The keys before and after the gap bound the lost range.
+ *
+ * A damaged header is rebuilt from the end record and the neighbouring layers. If they do not show
+ * whether the layer is full, or if a layer is missing, the reader goes on with the earlier layers
+ * of the same cluster, and names all keys.
+ *
+ * The writer pads a block of values after 8,000 values, so that a block of tiny values cannot cost
+ * more keys. The checksum could locate a single flipped bit, but is not used for that: it would
+ * "correct" one in 8,192 otherwise damaged blocks into wrong data. */
 #ifndef TOOLS_BACKUP_DAMAGE_H
 #define TOOLS_BACKUP_DAMAGE_H
 

@@ -9,7 +9,21 @@
  * size u16, key. If a layer has no such record, its writer could not list the fences.
  *
  * The fence of a file with hard links is stored under each of its names. `backup --follow` stores
- * it under the key of the linked inode instead, because finding the names takes a scan. */
+ * it under the key of the linked inode instead, because finding the names takes a scan.
+ *
+ * Nodes list their fences only when all of them run 0.2.0. Until then, `backup` saves everything
+ * else and warns; has_fences is false in JSON.
+ *
+ * A restored key refuses the writes that it refused before. So does a deleted key whose fence was
+ * still remembered; the cluster remembers that fence for a day from the restore. Locks taken after
+ * the restore get fences above those of all earlier locks.
+ *
+ * With `restore --merge`, each key keeps its old value until the saved one replaces it. A key that
+ * was deleted in the backup may exist in the cluster. It keeps its value, but gets a new version if
+ * its fence has to be raised.
+ *
+ * A user who is not an administrator cannot list the cluster's fences. If such a user's restore
+ * replaces a hard link, the link keeps only the fence that the backup has. */
 #ifndef TOOLS_BACKUP_FENCES_H
 #define TOOLS_BACKUP_FENCES_H
 

@@ -19,7 +19,23 @@
  * The backup, restore and verify commands list the layers with backup_set_read, and read a backup's
  * keys with backup_walk.h. Errors are negative codes with a text in `err`. The caller owns the set,
  * and calls backup_set_fini even after an error. A set that backup_set_lock has not initialized
- * must start zeroed, with `lock` at -1. */
+ * must start zeroed, with `lock` at -1.
+ *
+ * A keys file is named `keys.part` or `merge.part` while it is written, and `remove.part` while its
+ * layer is removed. After a crash, the next run removes a finished values file only if one of these
+ * has its id, or if 0.3.0 has rewritten its layer with other values. Any other values file without
+ * a keys file stays. Once there is a later layer, it is ignored until its keys file returns.
+ *
+ * A backup of the present is newer than every backup with a lower number, whatever the clocks said.
+ * A backup that was taken with --at is placed before those whose data has a later date. Its end
+ * record has a flag for that. 0.2.0 did not write the flag, so a layer whose data is older than the
+ * start of its run counts as such a backup too. An unreadable layer has no date. Unless an intact
+ * backup of the present follows it, it may be the newest, and `restore` then asks for --at.
+ *
+ * An incremental layer always builds on the layer with the previous number, even if that has older
+ * data. Earlier releases can read no other chain. The result is correct because a layer holds every
+ * difference from its base, in either direction. The first run after a backup of the past therefore
+ * stores again the values that have changed since that time. */
 #ifndef TOOLS_BACKUP_SET_H
 #define TOOLS_BACKUP_SET_H
 

@@ -11,7 +11,10 @@
  * So only a recovery leaves a standby without its mark. 0.3.0 took step 5 before step 4.
  *
  * The users come last because they may lock out the caller. If the standby has users of its own,
- * they cannot, so the missing ones are added in step 3. */
+ * they cannot, so the missing ones are added in step 3.
+ *
+ * Fences, history rules and schedules are restored before the role changes, so they apply to the
+ * first write of any client. */
 
 #include "base/units.h"
 #include "tools/backup/backup_copy.h"

@@ -4,11 +4,22 @@
  * a scan of the standby. Either way the writes are gathered into one transaction. If they do not
  * fit, the standby is closed to readers, and they are committed in parts.
  *
+ * The standby is also compared if its own layer is no longer in the directory. After a crash during
+ * a load, the restorer applies changes that include those of the unfinished layer. Writing a change
+ * twice does no harm. If there are no such changes, it compares a full backup.
+ *
  * Invariants
  *   S1  Unless the mark says that the standby is loading, its data equals the mark's layer.
  *   S2  Every write of a key is in a transaction that replaces the mark, if that is unchanged. So
  *       all that was read after the mark is still true when it commits.
- *   S3  No part of a layer is committed before all nodes that answer refuse readers. */
+ *   S3  No part of a layer is committed before all nodes that answer refuse readers.
+ *
+ * Before it applies a layer, the restorer raises the versions above those in the layer and above
+ * the time in µs, if they are not that high already. Promotion raises them again, above the fences
+ * too.
+ *
+ * Revocations do not wait for the promotion. The restorer adds those of each layer before it
+ * commits the layer, and never removes one, because the standby may have its own. */
 #include "tools/standby/standby_apply.h"
 
 #include "base/check.h"

@@ -1,4 +1,4 @@
-/* Brings a standby to the state of a backup layer (docs/internals/standby.md). */
+/* Brings a standby to the state of a backup layer (cluster/standby.h). */
 #ifndef TOOLS_STANDBY_APPLY_H
 #define TOOLS_STANDBY_APPLY_H
 

@@ -1,5 +1,12 @@
 /* Chooses the layers of a backup directory that a standby applies next. The directory may be
- * damaged, or be copied while it is read. */
+ * damaged, or be copied while it is read.
+ *
+ * Within one directory, a higher number means a newer layer, whatever the clock of the backup's
+ * host said. Dates decide only for a backup of the past, and in a directory that does not continue
+ * the standby's layer.
+ *
+ * A restorer that is behind applies several layers at once, but only as many as fit in one
+ * transaction. Promotion applies all of them together. */
 #ifndef TOOLS_STANDBY_CHOOSE_H
 #define TOOLS_STANDBY_CHOOSE_H
 

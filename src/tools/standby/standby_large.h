@@ -1,10 +1,11 @@
 /* Large values and patches on their way from a backup to a standby.
  *
  * A transaction cannot carry chunks, but it can move a reference (base/reference.h) from one key to
- * another. So the chunks that differ are stored under a temporary key, in a value whose other chunks
- * are holes. The final key gets that reference, with its own old chunks in place of those holes. A
- * value that grows by a line therefore costs one chunk. The nodes allow such a move only to an
- * administrator, and only in a load.
+ * another. So the chunks that differ are stored under a temporary key, in a value whose other
+ * chunks are holes. The final key gets that reference, with its own old chunks in place of those
+ * holes. A value that grows by a line therefore costs one chunk. The nodes allow such a move only
+ * to an administrator, and only in a load. Unchanged chunks must stay in any case, because a mount
+ * recognizes a file that has only grown by its chunks.
  *
  * The functions return 0, or an error with its text in standby->err. `record` is the walk's current
  * one, of the kind LAYER_VALUE. */

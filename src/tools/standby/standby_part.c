@@ -62,7 +62,7 @@ static void add_write(struct part *part, struct part_write write, const struct c
 }
 
 /* A file without an id has one that is derived from its version, and the source stores that with
- * its next change (docs/internals/file-identity.md). The standby has other versions, so it stores
+ * its next change (base/file_id.h). The standby has other versions, so it stores
  * the id at once. Otherwise that change would turn the file into another one for its readers.
  * Returns 0 for a plain key, which gets a new id with every put. */
 static uint64_t find_derived_id(const struct layer_record *record)

@@ -2,7 +2,17 @@
  *
  * The mark is authoritative, and the role follows it. So after a crash, standby_read_checked
  * and standby_announce are all that is needed. The functions block. They return 0, or an
- * error with its text in standby->err, and are safe to repeat. */
+ * error with its text in standby->err, and are safe to repeat.
+ *
+ * `cairnd recover` can lose any key, chunks and the mark included. It gives a readable standby the
+ * role *loading*. The mark also records the last recovery that it accounts for, so the restorer
+ * notices one that an earlier release has made.
+ *
+ * If that number differs from the topology's, or the mark is gone, the restorer writes a mark that
+ * is loading, with a turn above both the old mark's and the topology's. The next layer is then
+ * compared with all keys, and a chunk that cannot be read counts as a difference. A standby that
+ * has lost its mark no longer knows its source. It takes the directory's only series, and needs
+ * `--promote --at` if there are several. */
 #ifndef TOOLS_STANDBY_STATE_H
 #define TOOLS_STANDBY_STATE_H
 
