@@ -51,16 +51,15 @@ sub fsync_us {
     return median(@times);
 }
 
-# Returns one line about the machine and the disk that holds $directory.
+# Returns one line about the machine and the file system that holds $directory.
 sub describe {
     my ($directory) = @_;
     my $is_virtual = system('grep -qw hypervisor /proc/cpuinfo') == 0;
-    return sprintf '%s, %d %s, %.0f GiB of memory, Linux %s, %s (a 4 KiB write with fsync takes '
-        . '%.0f µs)',
+    return sprintf '%s, %d %s, %.0f GiB of memory, Linux %s, %s',
         first_match('cat /proc/cpuinfo', qr/^model name\s*: (.*)/m) // 'unknown CPU',
         first_match('nproc', qr/(\d+)/), $is_virtual ? 'virtual cores' : 'cores',
         first_match('cat /proc/meminfo', qr/MemTotal:\s*(\d+)/) / 2**20,
-        first_match('uname -r', qr/([\d.]+)/), file_system($directory), fsync_us($directory);
+        first_match('uname -r', qr/([\d.]+)/), file_system($directory);
 }
 
 1;

@@ -1,20 +1,13 @@
-# Formats the Markdown of bench/RESULTS.md, and replaces one section of that file.
+# Formats the numbers, paragraphs and tables of bench/RESULTS.md.
 package Figures::Results;
 use strict;
 use warnings;
 use utf8;
 use Exporter 'import';
-use List::Util qw(max min pairmap);
+use List::Util qw(max min);
 use Text::Wrap ();
 
-our @EXPORT_OK = qw(number range paragraph table);
-
-my $HEAD = <<'END';
-# Benchmark results
-
-`make figures` generates this file; do not edit it. All servers and clients share one machine.
-[Benchmarks](../docs/internals/benchmarks.md) explains the method and what the figures do not show.
-END
+our @EXPORT_OK = qw(number range paragraph table tables_in);
 
 # Rounds to three significant digits and separates thousands: 35,100 or 4.20.
 sub number {
@@ -26,14 +19,10 @@ sub number {
 
 sub range { return number(min @_) . '–' . number(max @_) }
 
-sub wrapped {
-    my ($first_indent, $indent, $text) = @_;
+sub paragraph {
     local ($Text::Wrap::columns, $Text::Wrap::unexpand) = (101, 0);
-    return Text::Wrap::wrap($first_indent, $indent, $text) . "\n";
+    return Text::Wrap::wrap('', '', "@_") . "\n\n";
 }
-
-sub paragraph { return wrapped('', '', "@_") . "\n" }
-sub facts     { return join '', pairmap { wrapped('- ', '  ', "$a: $b") } @_ }
 
 # The first $text_columns columns are aligned left, and the others right.
 sub table {
@@ -42,19 +31,13 @@ sub table {
     return join('', map { '| ' . join(' | ', @$_) . " |\n" } $head, $rule, @rows) . "\n";
 }
 
-# Rewrites the file with $text as the section $title. The file keeps those of its other sections
-# that @$titles names, in that order.
-sub replace_section {
-    my ($path, $titles, $title, $text) = @_;
-    my %sections;
-    if (open my $old, '<:encoding(UTF-8)', $path) {
-        local $/;
-        %sections = <$old> =~ /^## ([^\n]+)\n\n(.*?\n)(?=\n## |\z)/msg;
-    }
-    $sections{$title} = $text;
-    open my $new, '>:encoding(UTF-8)', "$path.new" or die "cannot create $path.new: $!\n";
-    print $new $HEAD, map {"\n## $_\n\n$sections{$_}"} grep { $sections{$_} } @$titles;
-    close($new) && rename("$path.new", $path) or die "cannot write $path: $!\n";
+# Returns the tables of a text. Each is a list of rows, beginning with the head.
+sub tables_in {
+    my ($text) = @_;
+    return map {
+        my ($head, undef, @rows) = split /\n/;
+        [map { [/\| *([^|]*?) *(?=\|)/g] } $head, @rows];
+    } $text =~ /((?:^\|.*\n)+)/mg;
 }
 
 1;

@@ -1,0 +1,93 @@
+# Draws the README's chart from the runs in bench/RESULTS.md: Cairn's speed divided by a peer's.
+#
+# The scale is logarithmic, so that half the speed looks as large as twice the speed. The chart has
+# its own background, because an image cannot know the color of the page that shows it.
+package Figures::Chart;
+use strict;
+use warnings;
+use utf8;
+use List::Util qw(first max min);
+use Figures::Results qw(tables_in);
+
+# Each bar has a label, the peer, the part that measures it, and the first cells of its row.
+my @BARS = (
+    ['Linearizable gets, 50 clients', 'etcd',         'kv',      'get, 50 clients'],
+    ['Puts, 50 clients',              'etcd',         'kv',      'put, 50 clients'],
+    ['SQLite WAL commit, 4 MiB file', 'MooseFS',      'sqlite',  '4 MiB', 'WAL commit'],
+    ['SQL: a row by its key',         'postgres_fdw', 'sql',     'SELECT by key, 1 client'],
+    ['SQLite WAL commit, 100 MiB file', 'MooseFS',    'sqlite',  '100 MiB', 'WAL commit'],
+    ['SQL: the newest 20 rows',       'postgres_fdw', 'lookups', 'the newest 20'],
+    ['tar x of 1,200 files',          'sshfs',        'mount',   'tar x of 1,200 files'],
+);
+my ($WIDTH, $TOP, $ROW_HEIGHT) = (760, 68, 30);
+my ($BARS_LEFT, $BARS_RIGHT) = (450, 696);
+my ($INK, $FAINT, $FASTER, $SLOWER) = ('#1f2328', '#59636e', '#0969da', '#bc4c00');
+
+# Returns a system's speed in the row that begins with @cells. A table has rates or times, and it
+# has either a column for each system, or the column "System" before the figure.
+sub speed {
+    my ($figures, $system, @cells) = @_;
+    for my $table (tables_in($figures)) {
+        my ($head, @rows) = @$table;
+        my @wanted = (@cells, (grep { $_ eq 'System' } @$head) ? $system : ());
+        my $row    = first { @$_ > @wanted && "@$_[keys @wanted]" eq "@wanted" } @rows or next;
+        my $column = @wanted > @cells ? @wanted : first { $head->[$_] eq $system } keys @$head;
+        my $value  = $row->[ $column // next ] =~ tr/,//dr;
+        return $value     if grep {m{/s$}} @$head;
+        return 1 / $value if grep { $_ eq 'Time, ms' } @$head;
+    }
+    die "cannot draw the chart: the results have no figure of $system for \"@cells\"\n";
+}
+
+sub ratio {
+    my ($runs, undef, $peer, $part, @cells) = @_;
+    my $figures = $runs->{$part}{figures} // '';
+    return speed($figures, 'Cairn', @cells) / speed($figures, $peer, @cells);
+}
+
+sub text {
+    my ($x, $y, $anchor, $color, $text) = @_;
+    return sprintf qq{  <text x="%.0f" y="%d" text-anchor="%s" fill="%s">%s</text>\n},
+        $x, $y, $anchor, $color, $text;
+}
+
+# One row, whose bar reaches from $axis to $end.
+sub row {
+    my ($y, $axis, $end, $ratio, $label, $peer) = @_;
+    my ($color, $anchor, $gap) = $ratio >= 1 ? ($FASTER, 'start', 6) : ($SLOWER, 'end', -6);
+    return text(16, $y + 20, 'start', $INK, $label)
+        . text(260, $y + 20, 'start', $FAINT, "vs. $peer")
+        . sprintf(qq{  <rect x="%.1f" y="%d" width="%.1f" height="18" fill="%s"/>\n},
+            min($axis, $end), $y + 6, abs($end - $axis), $color)
+        . text($end + $gap, $y + 20, $anchor, $INK, sprintf '%.*f×', $ratio >= 1 ? 1 : 2, $ratio);
+}
+
+# Returns the SVG for the runs of Figures::Page.
+sub draw {
+    my ($runs) = @_;
+    my @ratios = map { ratio($runs, @$_) } @BARS;
+    my ($low, $high) = (log min(0.5, @ratios), log max(2, @ratios));
+    my ($axis, @ends) =
+        map { $BARS_LEFT + ($BARS_RIGHT - $BARS_LEFT) * (log($_) - $low) / ($high - $low) } 1, @ratios;
+    my $bottom = $TOP + $ROW_HEIGHT * @BARS;
+    my $height = $bottom + 40;
+    my $title  = "Cairn's speed as a multiple of another system's";
+    return <<END
+<svg xmlns="http://www.w3.org/2000/svg" width="$WIDTH" height="$height" viewBox="0 0 $WIDTH $height"
+     role="img" font-family="Helvetica, Arial, sans-serif" font-size="14">
+  <!-- `make figures` draws this file from bench/RESULTS.md; do not edit it. -->
+  <title>$title</title>
+  <rect width="$WIDTH" height="$height" rx="8" fill="#f6f8fa"/>
+  <text x="16" y="30" font-size="16" font-weight="bold" fill="$INK">$title</text>
+END
+        . text($axis - 8, $TOP - 8, 'end',   $SLOWER, 'Cairn is slower')
+        . text($axis + 8, $TOP - 8, 'start', $FASTER, 'Cairn is faster')
+        . join('', map { row($TOP + $ROW_HEIGHT * $_, $axis, $ends[$_], $ratios[$_], @{ $BARS[$_] }) }
+            keys @BARS)
+        . sprintf(qq{  <path d="M%.1f %dV%d" stroke="$INK"/>\n}, $axis, $TOP - 22, $bottom)
+        . text(16, $bottom + 24, 'start', $FAINT,
+            'Three nodes and their clients share one machine. The scale is logarithmic.')
+        . "</svg>\n";
+}
+
+1;

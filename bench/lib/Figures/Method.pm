@@ -1,0 +1,219 @@
+# The text of bench/RESULTS.md that no measurement changes. A part's own paragraph gives the sizes
+# that it ran with, so they are not repeated here. After a change, run `bench/figures --redraw`.
+package Figures::Method;
+use strict;
+use warnings;
+use utf8;
+
+our $HEAD = <<'END';
+# Benchmark results
+
+`make figures` generates this file; do not edit it. Each section has a workload's figures and then
+its method. [Runs and machines](#runs-and-machines) gives the command, the versions and the machine
+of each. [Benchmark programs](README.md#running-the-measurement) says how to measure again.
+
+![Cairn's speed as a multiple of that of other systems](../docs/images/figures.svg)
+
+## What the figures do not show
+
+- **All nodes and clients of a run share one machine**, with its cores and one disk. Throughput
+  therefore mostly reflects the CPU time per request. It does not predict the throughput of three
+  machines.
+- **Only the last two workloads have network delay.** To the others, add at least two round trips
+  for a put or a linearizable get: one from the client to the primary, and one from the primary to a
+  follower.
+- **The disk may sync unusually fast.** Virtual disks often do. Compare the fsync time of the runs
+  with that of your disk. Slower syncs narrow the differences in write latency.
+- **The runs are short and the data fits in memory.** They show little of the cost of compaction,
+  and nothing about data that is larger than memory.
+- **The peers are the versions in Debian 12.** Its etcd 3.4 is not the latest release series, and
+  newer ones may be faster.
+- **TLS and users are off** in all systems, except that "Several users" has users.
+- **A virtual machine's speed varies.** The systems therefore take turns within each round, and a
+  table that needs a baseline measures its own. Ratios within a table are more reliable than
+  absolute values.
+END
+
+our $RUNS = <<'END';
+`make figures FIGURES_FLAGS=PART` repeats one run, with the release build. The fsync time is that of
+a 4 KiB write. The load average and the CPU use are those at the start, and the steal time is the
+share that the hypervisor took during the run.
+END
+
+# The method of each part that needs one, by the part's name.
+our %OF_PART = <<'END' =~ /^== (\w+)\n(.*?\n)(?=\n== |\z)/msg;
+== kv
+Each client has one request in flight and picks keys uniformly at random. The load
+generators are `cairn bench` and, for the peers, `bench/load.c`. Both are single-threaded C
+programs. A warm-up is not counted. After each write workload, the next system waits a few seconds
+at most for background writes to end. A measurement in which a request fails is repeated once; a
+second failure ends the run.
+
+Cairn and etcd sync each put on a majority. Cairn runs with its defaults. etcd's clients connect
+directly to the leader, and its `GOGC=400` trades memory for speed. Both choices favor etcd.
+
+Redis has a primary and two replicas with `appendfsync always`, and promises less than the other
+two. A put is `SET` and then `WAIT 1`, which returns when one replica has received the write,
+possibly without syncing it. A get is `GET` on the primary, which does not confirm that it is still
+the primary.
+
+== previous
+The releases alternate in turns of 0.6 seconds, and a ratio is the median of the pairs'
+ratios. Each release uses its own `cairn bench`. For a difference below the range of the pairs, rely
+on the instruction counts of `make hotpath`.
+
+== tail
+Puts start on a schedule, whether or not the cluster keeps up, so a latency includes all
+queueing. The cluster is measured while its log still grows, and thus while it creates segment
+files.
+
+== drain
+Puts start on a schedule here too. A period of moves begins with the command that drains
+or fills the node. If the moves do not last to its end, it includes calm time, which lowers its p99.
+
+The ratio varies widely between rounds, in both directions. All four nodes share one disk, and a
+large flush of one node's store delays the syncs of all logs, whether or not replicas move.
+
+== txn
+A transfer moves one unit between two accounts, and is one request in both systems; in
+etcd it is a `Txn`. Each client has its own accounts and remembers their balances, so the figures
+include no reads.
+
+The two keys are almost always in different partitions, so Cairn has to coordinate two Raft groups.
+etcd has a single Raft group, in which a transaction is one log entry, like a put.
+
+== large
+Both systems accept 1 MiB in one request by default. The second table times the `cairn`
+command, including its start, on a value that is stored in chunks. Chunks are written past the page
+cache, so its reads come from the disk. One value is read back and compared with the original.
+
+== sql
+One PostgreSQL server runs all statements, with `fsync` on and its default buffer size.
+Cairn's table has the `json` format, and a commit waits for a sync on a majority. The other two
+tables have a primary key, and a commit waits for one sync.
+
+postgres_fdw reads a second database of the same server over loopback TCP. It has `batch_size` and
+`fetch_size` raised to 1,000, and `use_remote_estimate` off, which is the default. In PostgreSQL 15
+it batches `INSERT` but not `COPY`, so both are shown.
+
+Single-row statements are prepared and run by pgbench, one per transaction. The other statements are
+timed by psql, and all three tables must return the same result. The join looks up the keys of a
+local table. The full scan fetches every row into the querying session; postgres_fdw is faster when
+it can filter or aggregate remotely. Cairn's nodes remember their counts, so `count(*)` is slower
+the first time and after changes.
+
+== tpcb
+This is pgbench's built-in script, without retries. Every transaction updates the same
+branch row, so the rate shows how long a row lock is held. The run fails if a transaction fails or
+the balances differ.
+
+== servers
+The rounds are short and vary widely, so small differences mean nothing.
+
+== lookups
+The client is pgbench. postgres_fdw reads native tables with the same indexes, and must
+return the same rows. In Cairn, every lookup visits every partition. `LOOKUP_PARTITIONS=16` and
+`LOOKUP_ROWS=1000000` change the cluster and the indexed table.
+
+The statements that use indexes are prepared. The sum over a range of keys is not, and its table has
+no index besides the key. A query on a table that is being written needs two more round trips.
+
+== indexes
+The first output is that of `bench/index-build`, and the second that of
+`bench/hotpath --indexes`.
+
+== csv
+One PostgreSQL server aggregates the file twice: as a file table, from three nodes, and
+with file_fdw, from the page cache. Both must return the same result. Each query runs in a new
+backend, whose memory is read from `/proc`.
+
+== pushdown
+All three ways must return the same result. The nodes' CPU time is that of all their
+threads. `PUSHDOWN_ROWS=5000000` makes the tables ten times larger.
+
+The last table times gets while the filter is repeated. The native table's query is there for
+comparison, because it competes for the cores without involving the nodes.
+
+== mount
+`bench/files` runs the commands on a tree of small source files, and then single system
+calls on files of 1 KiB. [Removing a tree](#removing-a-tree) and
+[writing a large file](#writing-a-large-file) have their own sections.
+
+The comparison is not like for like, because the other systems write to the page cache unless the
+program calls `fsync`. sshfs keeps one copy, reaches its server through a pipe, and caches
+attributes for 20 seconds without coherence. MooseFS has one master and three chunk servers, and
+GlusterFS has three bricks. Both run in namespaces of their own, which needs root.
+
+The mount with `-o writeback` has a cluster of its own. As for the other systems, a command's time
+ends when it exits, although its last files may not be stored yet.
+
+== stat
+Each turn has new directories, and the reader starts a second before the writer. The
+reader keeps one core busy. The row in which it reads another directory shows what that alone costs
+the writer.
+
+== rm
+With `-o defer_unlink`, the last `rmdir` waits for all deletes, so the time includes
+them.
+
+== write
+All three copies go to one disk, which can limit both systems.
+
+== sqlite
+`bench/sqlite` copies each database to the file systems of [Mount](#mount), and sends
+statements to `sqlite3` through a pipe. SQLite has its default cache of 2 MB. Random rows are the
+worst case for a database that is stored in chunks. The nodes run with `--value-bytes 4G`, because
+the largest database is just over the default limit. The last two columns include a few entries of
+the nodes' own.
+
+The WAL is first filled, and is then overwritten from its start, as in a database that has been in
+use for a while. The commits in WAL mode include no checkpoint, so add a hundredth of the checkpoint
+to get the full cost of a commit.
+
+A read in WAL mode asks no node, but SQLite locks and unlocks `NAME-shm` for it. The kernel passes
+both calls to the mount, because FUSE can keep locks in the kernel only for a whole file system.
+sshfs has no locks across hosts, so it does not pay for that.
+
+== history
+Each measurement of a put's cost has a new cluster: one without a rule, one with a rule
+for another prefix, and one with a rule for the keys that are written. CPU time varies by several
+percent between runs, so `make hotpath` is the better test of the cost outside a prefix.
+
+A snapshot's time is that of the whole command, including its start and its connections. Its pause
+of writes shows in the slowest put of a client that sends at a fixed rate. A node's start lasts
+until it answers a status request.
+
+== follow
+This is the output of `bench/follow-cost`. Each cycle of the backup holds a snapshot of
+all keys, so a key's first change in a cycle also stores its old version.
+
+== users
+`t/security/488_node_time.t` takes these times on three nodes. Shares limit what the
+busy user gets, and guarantee no latency to the other, so the test puts no bound on them. The lower
+shares are not the default, because they slow down loads and scans whenever a second user is active.
+
+== failover
+`t/lib/failover.c` kills a node of either release while it serves writes. It then writes
+about 340 keys, in every partition that the node led, and takes the time until the last write is
+acknowledged. For etcd, one put is sent to a follower every 25 ms until one succeeds. The election
+timeouts are 600 ms for Cairn and 1,000 ms for etcd. A partition with lease readers also waits for
+that timeout.
+
+Each kill gets a new cluster, and the systems take turns for 40 seconds. That gives few kills, so
+the table shows the maximum; `make kills` takes a larger sample of Cairn.
+
+== site
+The [relay](README.md#delayed-links) adds no loss and limits no bandwidth. There is one
+round. `grep -r` runs on a new mount. For the recalls, each mount creates a file a second in its own
+directory below `home/`. The first seconds include the change from directory leases to name leases.
+
+At the end, the two nodes that share the most partitions are killed, among those pairs that leave
+the control group a majority. `cairn get` decides which keys are still reachable.
+
+== reads
+The SELECTs go through the same relay. They take more round trips in REPEATABLE READ,
+which needs a read snapshot. Puts can be slower beside such SELECTs even if no commit is paused,
+because the ten nodes share the machine's cores.
+END
+
+1;

@@ -1,0 +1,52 @@
+#!/usr/bin/perl
+# Shows, without measuring, that bench/RESULTS.md and its chart are as `make figures` writes them, that
+# the chart follows the figures, and that a new run replaces only its own section.
+#
+# Tier: check
+use strict;
+use warnings;
+use lib 'bench/lib';
+use Cwd qw(getcwd);
+use File::Path qw(make_path);
+use File::Temp qw(tempdir);
+use Test::More;
+use Cairn::Cluster qw(run_command);
+use Cairn::Mount qw(write_bytes);
+use Cairn::Pages qw(read_page);
+use Figures::Page;
+
+my ($RESULTS, $CHART) = qw(bench/RESULTS.md docs/images/figures.svg);
+my ($top, $copy) = (getcwd, tempdir(CLEANUP => 1));
+make_path("$copy/bench", "$copy/docs/images");
+symlink "$top/bench/figures", "$copy/bench/figures" or die "cannot link bench/figures: $!";
+
+# Returns the exit status and the errors.
+sub redraw {
+    my ($page) = @_;
+    write_bytes("$copy/$RESULTS", $page);
+    return join ' ', (run_command([ 'env', '-C', $copy, "$top/bench/figures", '--redraw' ]))[ 0, 2 ];
+}
+
+my $page = read_page($RESULTS);
+is(redraw($page), '0 ', 'the results can be read');
+ok(read_page("$copy/$_") eq read_page($_), "$_ is current (bench/figures --redraw)") for $RESULTS, $CHART;
+
+my $changed = $page =~ s/^\| put, 50 clients \| Cairn \| \K\S+/3,000/mr
+    =~ s/^\| put, 50 clients \| etcd \| \K\S+/1,000/mr =~ s/^\| the newest 20 \| \K\S+ \| \S+/4.00 | 1.00/mr;
+is(redraw($changed), '0 ', 'other figures');
+my $labels = join '|', read_page("$copy/$CHART") =~ />([^<]+)<\/text>/g;
+like($labels, qr/Puts, 50 clients\|vs\. etcd\|3\.0×/,         'a higher rate is a gain');
+like($labels, qr/newest 20 rows\|vs\. postgres_fdw\|0\.25×/, 'a longer time is a loss');
+like(redraw($page =~ s/^\| tar x .*\n//mr), qr/^[1-9].*no figure of Cairn for "tar x/, 'a missing figure is an error');
+
+my @parts = ({ name => 'kv', title => 'One' }, { name => 'lease', title => 'Two' });
+my %facts = (peers => '', map { $_ => "the $_" } qw(cairn machine started fsync load busy steal));
+my %runs  = map { $_ => { %facts, command => "--draft $_", figures => "Figures of $_.\n\n" } } qw(kv lease);
+my $draft = "$copy/draft.md";
+Figures::Page::update($draft, \@parts, $_ => $runs{$_}) for qw(lease kv);
+is(scalar(() = read_page($draft) =~ /^- Machine/mg), 1, 'two runs on one machine describe it once');
+$runs{kv} = { %{ $runs{kv} }, machine => 'another machine', figures => "New figures.\n\n" };
+Figures::Page::update($draft, \@parts, kv => $runs{kv});
+is_deeply(Figures::Page::update($draft, \@parts), \%runs, 'a new run replaces its part, and leaves the other');
+
+done_testing;
