@@ -1,4 +1,4 @@
-# The checker of backups (t/lib/backup_check, docs/internals/testing.md).
+# The checker of backups (t/lib/backup_check).
 
 # `cairn` with wrappers around its file and clock calls. A function of backup_io.h that has no
 # wrapper fails the link.

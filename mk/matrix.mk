@@ -1,6 +1,16 @@
 # Builds and tests with other PostgreSQL versions, with clang, for arm64, and on Debian's kernels. CI
-# does not run this.
-# docs/internals/testing.md says what each part needs and shows.
+# does not run this. docs/internals/testing.md says what it shows. Compiler warnings are errors. If a
+# tool is missing, the target stops and names it.
+#
+# matrix-postgres needs micromamba, or a link build/postgres/VERSION to the prefix of each version.
+#
+# matrix-arm64 needs Debian, with gcc-aarch64-linux-gnu, libc6-dev-arm64-cross, qemu-user and
+# mmdebstrap. matrix-arm64-unit, -sim and -data run one part each.
+#
+# matrix-kernels needs Debian 12 on x86-64, with qemu-system-x86, busybox-static and kmod. It
+# downloads KERNELS into build/kernels, and boots each with mk/kernel-vm.sh. The guest runs the mount's
+# main test, and its tests of open files, the page cache and races. It reads them from the checkout,
+# which must not be under /tmp.
 MATRIX_SEEDS ?= 12
 MATRIX_FIRST ?= 1000
 

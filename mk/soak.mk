@@ -1,4 +1,4 @@
-# The soak: all features at once on one site, through an upgrade and faults (docs/internals/soak.md).
+# The soak: all features at once on one site, through an upgrade and faults (t/soak/README.md).
 #
 # SOAK_BUILD is the build whose programs it runs. The helpers and the programs of 0.3.0 always come
 # from BUILD.

@@ -6,7 +6,7 @@
 # at the end the promoted standby. No program may hang, and no resource may keep growing.
 #
 # By default this runs three pairs of faults. MINUTES=n goes on for that long (`make soak`). A failed
-# run keeps its logs, records and data. docs/internals/soak.md describes the rules and those files.
+# run keeps its logs, records and data. t/soak/README.md describes the rules and those files.
 #
 # Tier: gate
 use strict;

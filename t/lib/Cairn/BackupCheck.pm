@@ -1,7 +1,7 @@
 package Cairn::BackupCheck;
 
 # Runs scenarios of the backup checker (t/lib/backup_check), which prints the test's TAP.
-# docs/internals/testing.md describes it.
+# The head of its __main__.py describes it.
 #
 #   CASES=all, CASES=n    run every case, or a sample of another size
 #   SCENARIOS='a b'       run only these of the test's scenarios

@@ -1,4 +1,36 @@
-"""Runs scenarios of the backup checker, and prints TAP. docs/internals/testing.md describes it."""
+"""Runs scenarios of the backup checker, and prints TAP. t/lib/Cairn/BackupCheck.pm has its options.
+
+    make backup-check                               # every case
+    make backup-check SCENARIOS=keep ONLY=^151:     # a case that the checker has printed
+    make backup-check SEED=2 SCENARIOS=damage       # other bits
+
+The checker runs `cairn-faulty` (faulty_io.c), and gives each of its file calls a fault in turn.
+`make lint` refuses file and clock calls that bypass backup_io.h. The data has a large value with
+holes, hard links, extended attributes, TTLs, deleted keys and users. The checker records the
+source's keys at each backup, and compares every restore with that record. The faults are:
+
+    fail   The call returns EIO. A failed fsync or close loses data, and a failed write stores half.
+    full   The call returns ENOSPC, and so do later writes until the command sleeps.
+    short  A read or write transfers half of its bytes.
+    rot    A write of a merge succeeds, but stores a wrong bit.
+    crash  The process ends. Of the bytes and names that were not synced, all, none or some are
+           lost. A command that writes is crashed only at the calls that change the directory.
+
+The scenarios, and what must hold in them:
+
+    full, incremental, keep, follow   The rules of writing.py hold, and `verify` finds no damage.
+    restore, merge, salvage           The rules of reading.py hold. `salvage` uses --skip-damaged,
+                                      which must name its losses.
+    standby, promote                  The standby reaches the newest backup, and is promoted with
+                                      exactly that data.
+    damage, damage-merged, healing, million    See damage.py.
+
+The planted bugs 590 to 598 show that the gate's sample finds what it should.
+
+The checker has limits. A case has one fault. Time is virtual, and a merge runs between two cycles
+instead of beside one, so races between threads do not show. The clusters have one node and no
+faults. Fences, indexes, quotas and history rules are left to the other tests in t/backup.
+"""
 import argparse
 import random
 import re

@@ -1,7 +1,14 @@
 """Damaged, cut and missing files.
 
 A plain restore must be exact or refuse, and `verify` must predict which. With `--skip-damaged`,
-every key that is not exact must be named.
+every key that is not exact must be named: one that is absent, is outdated, or should have been
+deleted. Bits are flipped in each file's header and trailer, and in the header and contents of each
+block. In the scenario `healing`, `--follow` must report the damage, and have an exact backup again
+within two cycles.
+
+`make backup-million` flips one bit at a time in a backup of 1,000,000 keys with values of 56 bytes.
+It fails if `--skip-damaged` loses or names more than 1% of them. With seed 1, a bit costs 400 to
+744 keys in the keys file and 576 to 1,172 in the values file, and exactly those are named.
 """
 import json
 import os

@@ -1,7 +1,34 @@
 """Runs random migrations on a Cairn table and on a native one, and prints how they differ.
 
-t/sql/migrations/695_random_migrations.t starts the servers, and docs/internals/testing.md explains the rules.
-The exit status is 1 if there was a difference.
+t/sql/695_random_migrations.t starts the servers, and lists the options of `make migrations`. Its
+5,000 migrations take under 20 minutes on two cores. The exit status is 1 if there was a difference.
+
+A seed creates a table with `keep_fields`, and runs ten migrations on it. A migration is one change,
+or a transaction of up to three with reads, writes and savepoints. It may fail, be canceled, or lose
+its backend. The changes are:
+
+    columns      add with a constant, volatile or generated value; drop, add again, rename, swap
+    types        any of 42 types to any other, with and without USING, in three time zones
+    constraints  defaults, NOT NULL, CHECK, NOT VALID; also after pg_dump's session settings
+    definitions  enums, composite types, domains, DROP TYPE CASCADE
+    other ways   through a parent table, ATTACH PARTITION, ALTER VIEW ... RENAME COLUMN
+    indexes      CREATE [UNIQUE] INDEX, DROP INDEX
+
+After each migration, two PostgreSQL servers read and write the table, and try to violate its old
+and new constraints. One of them is outdated until it repeats the migration, calls cairn_refresh, or
+imports the table again. It may also have a transaction open during the migration. reference.py
+says what stands for such a server on the native table.
+
+A *refusal* is a step that Cairn fails and the native table accepts. A checker would also pass if
+Cairn refused everything. So the generator marks the steps that Cairn may refuse, such as a narrower
+type, and any other refusal is a difference. So is an internal error, a crash, a hang, or an
+accepted step that leaves the table unreadable. The run ends with a count of the refusals by cause.
+About one migration in seven meets one. Most refused steps are those of an outdated server.
+
+For a difference, the checker prints the seed, and a shortened script (shrink.py, script.py).
+
+It does not cover tables without `keep_fields`, changes of options, node failures, or statements
+that run at the same instant. It does not check how fast a query is.
 """
 import argparse
 import itertools
@@ -104,7 +131,7 @@ def report(steps: list[Step], difference: Difference) -> None:
 
 
 def main() -> bool:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     for name in ("a", "b", "native"):
         parser.add_argument(name, help="the connection string of a PostgreSQL server")
     parser.add_argument("--cairn", default="cairn", help="the command line program")

@@ -6,6 +6,13 @@ An outdated server sees the native table through a view, which maps its columns 
 by identity. A dropped column is not in the view, so a write to it must fail. The write may count as
 made before the migrations that the server has missed, or after them. That decides which defaults
 apply, and how a value gets a column's new type.
+
+A newer constraint applies to the row that an outdated server's upsert stores, and need not apply to
+one that it only proposes. Its reads are compared only in columns that still have their type.
+
+Two more things have no exact counterpart. ALTER TYPE without USING stands for the explicit cast,
+where a native table would demand one. A value of gen_random_uuid() or now() must be new and not
+NULL, and the former must differ between rows. The checker then copies it to the native table.
 """
 import re
 from dataclasses import replace

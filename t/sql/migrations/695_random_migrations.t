@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Runs random migrations, with reads and writes from two PostgreSQL servers, on a Cairn table and on a
 # native one. Rows and enforced constraints must be equal, unless Cairn gives an error and changes
-# nothing. The checker is in t/lib/migrations, and docs/internals/testing.md describes it.
+# nothing. The checker is in t/lib/migrations, and the head of its __main__.py describes it.
 #
 #   SEED=n MIGRATIONS=n   the first seed, and the length of the run; a seed has ten migrations
 #   FAILURES=n            go on until n seeds have differed
