@@ -1,12 +1,15 @@
 #!/usr/bin/perl
-# What a newcomer meets first: plain `cairn`, `ls` without Cairn's own keys, `sync` meant as an upload,
-# etcd's commands, and `dev up` with a mount that fails. Scripts keep their output and exit codes.
+# What a newcomer meets first: plain `cairn` and its --help, `ls` without Cairn's own keys, `sync` meant
+# as an upload, etcd's commands, and `dev up` with a mount that fails. Scripts keep their output and exit
+# codes.
 #
 # Tier: gate
 use strict;
 use warnings;
 use Cwd qw(abs_path);
 use File::Temp qw(tempdir);
+use JSON::PP qw(decode_json);
+use List::Util qw(uniq);
 use Test::More;
 use Cairn::Cluster qw(bin free_ports run_command);
 use Cairn::Mount qw(can_mount write_bytes);
@@ -26,7 +29,25 @@ is(scalar(() = $short =~ /^  \w+  /mg), 12, 'and shows a dozen commands');
 ok($short =~ tr/\n// < 24 && $short !~ /^.{81}/m, 'on one screen');
 my $help = piped('cairn help') =~ s/^0 //r;
 is(piped('cairn'), "2 $help", 'a script gets all commands');
-is(on_terminal('cairn --help'), "0 $help", 'and so does --help');
+is(on_terminal('cairn help'), "0 $help", 'and so does `cairn help` on a terminal');
+
+my $summary = piped('cairn --help');
+like($summary, qr{^0 usage: .*^  cairn help COMMAND .*^  cairn help  .*docs/README\.md}ms, '--help leads to the rest');
+cmp_ok($summary =~ tr/\n//, '<=', 50, 'in at most 50 lines');
+unlike($summary =~ s/[\x80-\xbf]//gr, qr/^.{81}/m, 'of 80 columns');
+is(on_terminal("cairn $_"), $summary, "$_ is the same on a terminal") for qw(--help -h);
+my @commands = @{ decode_json(piped('cairn help -o json') =~ s/^0 //r)->{commands} };
+my ($groups) = $summary =~ /^Commands:\n(.*?\n)\n/ms;
+my @listed   = map {
+    my (undef, $group, $words) = split /  +/;
+    map {"$group: $_"} split ' ', $words;
+} split /\n/, $groups =~ s/\n {3,}/ /gr;
+is_deeply(\@listed, [ uniq map { "$_->{group}: " . $_->{name} =~ s/ .*//r } @commands ], 'it names each command in its group');
+my $explained = piped(join ';', map {"cairn help $_"} uniq map {s/.*: //r} @listed);
+is_deeply([ grep { $explained !~ /usage: cairn \[GLOBAL OPTIONS\] $_\s/ } map { $_->{name} } @commands ], [],
+    'and the help of those words explains every command');
+is_deeply([ grep { index($help, "\n  $_  ") < 0 } $summary =~ /^  (-.*?)  /mg ], [], 'its options are global ones');
+
 like(piped('cairn snapshot save x.db'), qr/^2 .*did you mean backup\?/, "etcd's backup command");
 
 piped("cairn put $_ x") for qw(.cairn-locks/0/ .cairn-xattrs/00000001/ .cairn-mine a/1 b);

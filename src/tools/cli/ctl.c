@@ -619,13 +619,17 @@ static int complete(struct parse parse, struct ctl *ctl, char **arguments)
 static int run(struct ctl *ctl, const struct parse *parse)
 {
     bool wants_help = global(parse, "help");
-    if (!ctl->command && !wants_help && isatty(STDOUT_FILENO)) {
+    if (!ctl->command && wants_help) {
+        ctl_print_summary();
+        return 0;
+    }
+    if (!ctl->command && isatty(STDOUT_FILENO)) {
         ctl_print_everyday();
         return CTL_USAGE_EXIT;
     }
     if (!ctl->command) {
         ctl_print_overview();
-        return wants_help ? 0 : CTL_USAGE_EXIT;
+        return CTL_USAGE_EXIT;
     }
     if (wants_help) {
         ctl_print_help(ctl->command);

@@ -91,6 +91,8 @@ const struct ctl_command *ctl_find_command(const char *name);
 bool ctl_has_placeholder(const struct ctl_command *command, int index, const char *placeholder);
 void ctl_print_help(const struct ctl_command *command);
 void ctl_print_overview(void);
+/* The one screen of `cairn --help`. */
+void ctl_print_summary(void);
 /* The short list that plain `cairn` shows on a terminal. */
 void ctl_print_everyday(void);
 

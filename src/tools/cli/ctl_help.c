@@ -1,16 +1,16 @@
-/* Prints plain `cairn`, `cairn help` and `cairn help COMMAND` from the table in ctl_table.c, wrapped
- * to fit a terminal of 80 columns.
+/* Prints plain `cairn`, `cairn --help`, `cairn help` and `cairn help COMMAND` from the table in
+ * ctl_table.c, wrapped to fit a terminal of 80 columns.
  *
- * ctl.c calls ctl_print_everyday, ctl_print_overview and ctl_print_help for these. They write to
- * stdout, allocate nothing and need no cluster. They assume that the rows of a group are adjacent,
- * and that each summary begins with a lowercase ASCII letter. */
+ * ctl.c calls ctl_print_everyday, ctl_print_summary, ctl_print_overview and ctl_print_help for
+ * these. They write to stdout, allocate nothing and need no cluster. They assume that the rows of a
+ * group are adjacent, and that each summary begins with a lowercase ASCII letter. */
 #include <stdio.h>
 #include <string.h>
 
 #include "tools/cli/ctl.h"
 #include "tools/history/ctl_path.h"
 
-enum { LINE_COLUMNS = 80, OPTION_COLUMNS = 28 };
+enum { LINE_COLUMNS = 80, OPTION_COLUMNS = 28, GROUP_COLUMNS = 30 };
 
 /* Counts the characters in `size` bytes of UTF-8. */
 static int count_columns(const char *text, size_t size)
@@ -138,7 +138,7 @@ void ctl_print_everyday(void)
            "`cairn help` lists all commands, and `cairn help COMMAND` explains one.\n");
 }
 
-void ctl_print_overview(void)
+static void print_introduction(void)
 {
     printf("usage: cairn [GLOBAL OPTIONS] COMMAND [OPTIONS] [ARGUMENTS]\n\n"
            "The command-line client of Cairn, a replicated key-value store.\n\n"
@@ -154,6 +154,48 @@ void ctl_print_overview(void)
            "  cairn log ./src                     see who deleted src, and how to undo that\n"
            "  cairn undo ./src --to 10m           restore src as it was ten minutes ago\n"
            "  cairn run -- ./script.sh            run it, and print the command to undo it\n");
+}
+
+/* Prints the group that begins at `row`, with the first word of each command, and each word once.
+ * Returns the row after the group. */
+static const struct ctl_command *print_group_briefly(const struct ctl_command *row)
+{
+    const char *group = row->group;
+    char words[4 * LINE_COLUMNS] = " ";
+    for (; row->name && row->group == group; row++) {
+        char word[LINE_COLUMNS];
+        snprintf(word, sizeof word, " %.*s ", (int)strcspn(row->name, " "), row->name);
+        if (!strstr(words, word)) {
+            size_t used = strlen(words);
+            snprintf(words + used, sizeof words - used, "%s", word + 1);
+        }
+    }
+    printf("  %-*s", GROUP_COLUMNS - 2, group);
+    print_wrapped(words + 1, GROUP_COLUMNS);
+    return row;
+}
+
+void ctl_print_summary(void)
+{
+    print_introduction();
+    printf("\nCommands:\n");
+    for (const struct ctl_command *row = ctl_commands; row->name;) {
+        row = print_group_briefly(row);
+    }
+    printf("\nCommon global options:\n"
+           "  --endpoints HOST:PORT,…     nodes to contact first (or set CAIRN_ENDPOINTS)\n"
+           "  --timeout DURATION          give up after this long without progress\n"
+           "  -o, --output FORMAT         table, json, jsonl or raw\n\n"
+           "More help:\n"
+           "  cairn help COMMAND          a command's subcommands, options and examples\n"
+           "  cairn help                  all commands, global options and exit codes\n\n"
+           "The manual begins at docs/README.md, in the source or in\n"
+           "/usr/share/doc/cairn-client.\n");
+}
+
+void ctl_print_overview(void)
+{
+    print_introduction();
     const char *group = NULL;
     for (const struct ctl_command *row = ctl_commands; row->name; row++) {
         if (row->group != group) {
