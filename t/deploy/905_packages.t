@@ -84,9 +84,15 @@ unlike($depends, qr/libpq/, 'the command line does without libpq');
 my $postinst = (run_command(['dpkg-deb', '-I', glob("$packages/cairn-client_*.deb"), 'postinst']))[1];
 like($postinst, qr/adduser .* cairn-backup$/ms, "its services have their own user");
 unlike($postinst, qr/was-enabled defaults to true|deb-systemd-invoke start|_dh_action=(re)?start/, 'and an installation neither enables nor starts them');
-my @pages = (qw(README.md docs/images/architecture.svg), glob 'docs/*.md docs/*/*.md docs/*/*/*.md');
+my @pages = (qw(README.md CHANGELOG.md docs/images/architecture.svg docs/images/figures.svg), split /\n/, `find docs -type f`);
 for my $package (qw(cairn-server cairn-client cairn-fuse), "postgresql-$major-cairn") {
     is(join(' ', grep { !-f "$root/usr/share/doc/$package/$_" } @pages), '', "$package has the manual, uncompressed and as a tree");
+}
+my @named = map { text($_) =~ m{(/usr/share/doc/\S+\.md)}g } grep { -f } glob 'debian/conf/* debian/*.service';
+is(join(' ', grep { !-f "$root$_" } @named), '', 'the pages that the configuration files and units name are installed');
+for my $page (qw(man1/cairn.1 man1/cairn-fuse.1 man8/cairnd.8)) {
+    my ($index, $directory) = `zcat $root/usr/share/man/$page.gz` =~ tr/\\//dr =~ m{^\.I (docs/\S+).*^\.IR (/usr/share/doc/\S+)}ms;
+    ok($index && -f "$root$directory/$index", "$page leads to the installed manual");
 }
 
 # --- needrestart evaluates its configuration as Perl, and matches each service against the patterns.
