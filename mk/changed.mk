@@ -8,7 +8,7 @@ affected = perl -It/lib -MCairn::Changes=changed_files,affected_$(1) \
 .PHONY: check-changed
 check-changed: ## test: run the linters and the tests that the changes since a commit can affect (SINCE=COMMIT)
 	@$(call affected,tests)
-	@mk/deps.sh lint deb monitoring doors
+	@mk/deps.sh lint deb monitoring doors manual
 	@$(MAKE) --no-print-directory WERROR=-Werror prepare-tests
 	@sources=$$($(call affected,sources) $(BUILD) $(NEW_C)) || exit; \
 	  tests=$$($(call affected,tests) $(SYSTEM_TESTS) $(UNIT_TESTS)) || exit; \

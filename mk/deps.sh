@@ -1,5 +1,5 @@
 #!/bin/sh
-# Usage: mk/deps.sh [check|tests|lint|coverage|fuzz|doors|deb|deb-check|bench|monitoring]…
+# Usage: mk/deps.sh [check|tests|lint|coverage|fuzz|doors|deb|deb-check|bench|monitoring|manual]…
 #
 # Installs what is missing to build and run Cairn, and the tools of the named groups. `check` is what
 # `make check` needs, and `tests` what the other tests need too. It prints the apt command first. On a
@@ -44,6 +44,7 @@ for group; do
     fuzz) more="clang libclang-rt-dev" ;;
     doors) more="prometheus chromium wrk nghttp2-client" ;;
     monitoring) more=prometheus ;;
+    manual) more="mkdocs python3-markdown-it" ;;
     deb) more="debhelper po-debconf" ;;
     deb-check) more="dpkg-dev mmdebstrap" ;;
     bench) more="redis-server etcd-server etcd-client sshfs openssh-sftp-server strace linux-perf git
