@@ -2,7 +2,7 @@
  *
  * The event loop describes a version of a file with rescue_begin, rescue_add and rescue_end. None of
  * them waits for the disk: another thread writes the version, and then logs "changes saved" or
- * "changes lost". docs/interfaces/mount-rescue.md has the names and formats. */
+ * "changes lost". docs/reference/mount.md#the-rescue-directory has the names and formats. */
 #ifndef FUSE_RESCUER_H
 #define FUSE_RESCUER_H
 

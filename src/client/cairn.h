@@ -348,7 +348,7 @@ enum cairn_condition {
     CAIRN_IF_LOCKED, /* only in a cairn_check; see "Row locks" */
 };
 
-/* The consistency of a read (docs/concepts/consistency.md):
+/* The consistency of a read (docs/guides/concepts.md#consistency):
  *
  * - CAIRN_LINEARIZABLE, the default, sees every write that was acknowledged before the read began.
  *   It does not depend on clocks. It costs the primary one round trip to a majority.
@@ -1048,7 +1048,7 @@ void cairn_scan_close(struct cairn_scan *scan);
  * one of two forms.
  *
  * A *filter* is a text such as "age >= 18 and addr.city = 'Oslo'". The scan returns exactly the
- * keys whose value is a JSON object that matches. docs/interfaces/command-line.md has the syntax.
+ * keys whose value is a JSON object that matches. docs/guides/command-line.md has the syntax.
  * A value that is nested more than 256 deep fails the scan with CAIRN_LIMIT.
  *
  * A *typed query* is for callers with their own rules for converting JSON, such as a database. It
@@ -1391,7 +1391,7 @@ int cairn_watch_fetch(struct cairn_watch *watch, void (*done)(void *arg, int sta
  *
  * Before CAIRN_CHANGE_READY this is the token that was passed as `since`, or "" if there was none.
  * With `initial` it can stay "" a little longer if many keys changed during the initial scan
- * (docs/concepts/watches.md). It is also "" if memory runs out. Never save "" over an earlier
+ * (docs/guides/coordination.md#watches). It is also "" if memory runs out. Never save "" over an earlier
  * token. */
 const char *cairn_watch_token(struct cairn_watch *watch);
 
@@ -1411,7 +1411,7 @@ void cairn_watch_close(struct cairn_watch *watch);
 /* --- Distributed locks
  *
  * A lock is exclusive or shared. It is a key with a TTL that its holders renew, so it is released
- * if they die (docs/concepts/expiry.md). Only monotonic clocks are used.
+ * if they die (docs/guides/coordination.md). Only monotonic clocks are used.
  *
  * The handle renews its locks only while it runs. Call cairn_step, cairn_run or a blocking function
  * at least every tenth of ttl_ms.
@@ -1486,7 +1486,7 @@ int cairn_lock_release(struct cairn *cairn, const struct cairn_lock_options *opt
  * stores the data; the library tracks whether each cache entry is still valid. The nodes grant the
  * handle a *cache lease* on a directory. Before a change in that directory becomes visible to any
  * reader, they *recall* the affected entries, or wait until the lease has expired
- * (docs/concepts/caching.md).
+ * (docs/reference/mount.md#caching).
  *
  * A directory (`folder`) is "" or a prefix that ends in '/'. A `name` is the full path of a
  * directory entry without a trailing slash: the key "a/b" has the name "a/b" in the directory "a/".
@@ -1683,7 +1683,7 @@ void cairn_keep_list_end(struct cairn_listing *listing);
 
 /* --- History
  *
- * The cluster can keep the old versions of keys (docs/concepts/history.md). A *rule* keeps every
+ * The cluster can keep the old versions of keys (docs/guides/history.md). A *rule* keeps every
  * version of the keys with a prefix for some time. A *named snapshot* keeps the state of a prefix
  * at one instant until it is removed. Everything in this section needs nodes of 0.2.0 or later, and
  * fails with CAIRN_UNSUPPORTED before. The past is judged by the user's present grants.
@@ -2176,7 +2176,7 @@ const char *cairn_locate(struct cairn *cairn, const void *key, size_t key_size);
 
 /* --- Row locks
  *
- * The locks of SQL transactions (docs/internals/row-locks.md). They exclude only clients that take
+ * The locks of SQL transactions (docs/internals/safety.md#row-locks). They exclude only clients that take
  * them. For a lock that survives a failover, use cairn_lock_begin.
  *
  * A lock belongs to an *owner*, which numbers its requests. The grant has a token, and a transaction

@@ -19,7 +19,7 @@ enum {
     /* Time allowed from dialing to the peer's greeting. It doubles with each failed attempt. It
      * starts short because a machine without power does not answer at all, and after it restarts it
      * waits only one election timeout for what its peers remember of it
-     * (docs/concepts/consistency.md). */
+     * (docs/reference/clients.md). */
     GREET_MIN_US = 200 * 1000,
     GREET_MAX_US = 2 * 1000 * 1000,
     UNRESOLVED_ATTEMPTS = 3,       /* before a host name without an address is logged */

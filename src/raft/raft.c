@@ -83,7 +83,7 @@
  *       its store has applied begins it behind that, and learns the term of the entry before.
  *
  *   I17 What others remember of this replica's promises binds it, whatever its disk says (raft_remind,
- *       docs/concepts/consistency.md): it goes to the newest term in which they heard it, without a vote there (the
+ *       docs/reference/limits.md): it goes to the newest term in which they heard it, without a vote there (the
  *       one it gave may be forgotten), and until its log is again as up-to-date as the newest entry
  *       that it acknowledged, or may have counted as leader, it doesn't campaign and votes for
  *       nobody who lacks that. If its disk's term is newer than the one of the acknowledgement, the

@@ -413,7 +413,7 @@ void raft_leader_lost(struct raft *raft);
 /* After a reset: the replica is another process than before. Nothing that it acknowledged counts until it says so again. */
 void raft_peer_restarted(struct raft *raft, uint64_t replica);
 
-/* Disks that were put back to an earlier state (docs/concepts/consistency.md). What is known here of another member's promises: it is told that
+/* Disks that were put back to an earlier state (docs/reference/limits.md). What is known here of another member's promises: it is told that
  * when it has started. */
 void raft_recall(const struct raft *raft, uint64_t member, struct raft_memory *out);
 /* Another member (0: one that isn't known here) told what it remembers of this replica: before this replica has sent anything since it started; later, too, but

@@ -1,4 +1,4 @@
-/* The audit trail: one log event for each administrative change (docs/operations/audit.md).
+/* The audit trail: one log event for each administrative change (docs/guides/access.md#the-audit-trail).
  *
  *   event=audit action=user_add user=root from=10.0.0.7:41022 result=ok name=ann admin=no
  *

@@ -1,6 +1,6 @@
 #!/usr/bin/perl
 # Shows that `cairnd recover` makes the surviving nodes accept writes again after the majority is
-# permanently lost, as docs/operations/recovery.md describes. One survivor of three keeps everything
+# permanently lost, as docs/guides/repair.md describes. One survivor of three keeps everything
 # that was written well before the loss. With two survivors of five, the lost partitions are listed.
 # The command asks for confirmation, and refuses data directories that are in use or belong to
 # another cluster. The lost nodes cannot rejoin.

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that bob's requests all succeed while alice loads three nodes in each of four ways, that her
 # work goes on too, and that `cairn top` or `cairn clients` names her. A single node then shows that
-# she gets no more than her shares of time (docs/operations/tenants.md).
+# she gets no more than her shares of time (docs/guides/tenants.md).
 #
 # With CAIRN_TIMING=1 the loads have their full size, and the test prints bob's median latencies.
 # Shares limit what alice gets, not how long bob waits, so these have no bound. That takes about a

@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# Shows that alice's large reads take turns (docs/operations/tenants.md). On one node, each way to
+# Shows that alice's large reads take turns (docs/guides/tenants.md). On one node, each way to
 # read waits for her share of bytes, and clients that do not read hold little memory. On three
 # nodes, bob's requests all succeed while she reads as fast as she can in all ways at once.
 #

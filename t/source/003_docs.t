@@ -78,10 +78,10 @@ for my $page (grep { m{^docs/} && !m{^docs/(internals/|operations/upgrade)} && r
 # --- Each of these tests fails if its page has a command that it does not run.
 my %run_by = (
     'README.md'                    => 't/deploy/900_tour.t',
-    'docs/start/tour.md'           => 't/deploy/900_tour.t',
-    'docs/start/three-machines.md' => 't/deploy/906_three_machines.t',
-    'docs/start/volumes.md'        => 't/deploy/906_three_machines.t',
-    'docs/start/containers.md'     => 't/deploy/920_compose.t',
+    'docs/guides/tour.md'           => 't/deploy/900_tour.t',
+    'docs/guides/three-machines.md' => 't/deploy/906_three_machines.t',
+    'docs/guides/volumes.md'        => 't/deploy/906_three_machines.t',
+    'docs/guides/containers.md'     => 't/deploy/920_compose.t',
 );
 for my $page ('README.md', grep { m{^docs/start/} } @pages) {
     ok($run_by{$page} && index(read_page($run_by{$page}), "'$page'") >= 0, "a test runs the commands of $page");

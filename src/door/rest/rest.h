@@ -1,5 +1,5 @@
 /* The REST handlers for keys and values, and the functions that they share. The endpoints are
- * documented in docs/interfaces/http.md.
+ * documented in docs/reference/clients.md.
  *
  * serve.c routes each exchange (one request and its response, http_exchange.h) to one of the
  * handlers below. The handler submits requests to the client library as the user who sent it, and

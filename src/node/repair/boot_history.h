@@ -1,5 +1,5 @@
 /* Starts: which starts of itself a node's disk has seen, and which starts of each other node it has heard of. A node whose peers
- * know a start that its own disk knows nothing of has a disk that was put back to an earlier state (docs/concepts/consistency.md).
+ * know a start that its own disk knows nothing of has a disk that was put back to an earlier state (docs/reference/limits.md).
  *
  * Every start has a number, one above the last one's, and a random id, the boot id: a disk that is put back uses numbers again, but
  * never with the same ids.

@@ -1,5 +1,5 @@
 /* Recall: a node that starts hears from the others what it has promised, in case its disk was put back to an earlier state
- * (docs/concepts/consistency.md says what is promised).
+ * (docs/reference/limits.md says what is promised).
  *
  * In each greeting a node tells the other: the starts that its own disk knows; the newest start of the other that it has heard of, and
  * those before it; and, for each group in which both have a replica, what it remembers of the other's promises (raft_recall). So a node learns

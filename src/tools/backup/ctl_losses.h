@@ -1,5 +1,5 @@
 /* Names what a damaged backup has lost, in the same words for `cairn restore` and `cairn verify`.
- * Everything goes to standard error; docs/operations/damaged-backups.md shows the lines. */
+ * Everything goes to standard error; docs/guides/restore.md#damaged-backups shows the lines. */
 #ifndef TOOLS_CTL_LOSSES_H
 #define TOOLS_CTL_LOSSES_H
 

@@ -28,7 +28,7 @@ static void print_list(const struct ctl *ctl, json_t *list)
     json_decref(list);
 }
 
-/* What is wrong with a node now, in words; docs/operations/troubleshooting.md says what to do. */
+/* What is wrong with a node now, in words; docs/reference/messages.md says what to do. */
 static void print_troubles(const json_t *cluster, const char *name)
 {
     json_t *troubles = troubles_of_node(cluster, name, time(NULL));

@@ -1,4 +1,4 @@
-/* Paths on a mount in place of prefixes and keys (docs/reference/paths.md).
+/* Paths on a mount in place of prefixes and keys (docs/reference/values.md#paths-on-a-mount).
  *
  * Commands need not ask for this. Before the command runs, a path is replaced by its key in every
  * argument and option value that help shows as PATH, PREFIX or NEW. Where help does not show PATH,

@@ -1,4 +1,4 @@
-/* `cairn lock`: runs a command while holding a lock. docs/concepts/expiry.md describes what happens
+/* `cairn lock`: runs a command while holding a lock. docs/guides/coordination.md describes what happens
  * to the command when the lock is lost.
  *
  *   wait ──acquired──▶ run the command ──▶ release the lock ──▶ exit with the command's status

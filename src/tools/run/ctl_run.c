@@ -1,5 +1,5 @@
 /* `cairn run`: runs a command, labels all that it writes, and prints how to undo that. The manual is
- * docs/concepts/run.md.
+ * docs/guides/undo.md#run-a-program-so-that-you-can-undo-it.
  *
  * The label reaches the writers in three ways. Mounts find it by a caller's ancestors, once this
  * process has registered with them. The client library reads CAIRN_LABEL. libpq passes PGOPTIONS to

@@ -216,7 +216,7 @@ static int check_installed(struct setup *setup)
         !setup_config_has(files, text, "advertise", setup->address)) {
         return ctl_fail(CAIRN_EXISTS,
                         "%s is already set up for the node %s at %s, not for %s at %s; to replace "
-                        "that node, see \"Starting over\" in the manual (operations/setup.md)",
+                        "that node, see \"Starting over\" in the manual (guides/install.md)",
                         setup->config_path, name, setup_config_get(files, text, "advertise"),
                         setup->name, setup->address);
     }

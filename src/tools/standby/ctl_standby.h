@@ -1,4 +1,4 @@
-/* `cairn restore --follow` and `cairn restore --promote` (docs/operations/standby.md). */
+/* `cairn restore --follow` and `cairn restore --promote` (docs/guides/standby.md). */
 #ifndef TOOLS_CTL_STANDBY_H
 #define TOOLS_CTL_STANDBY_H
 

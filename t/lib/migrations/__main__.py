@@ -1,7 +1,8 @@
 """Runs random migrations on a Cairn table and on a native one, and prints how they differ.
 
-t/sql/695_random_migrations.t starts the servers, and lists the options of `make migrations`. Its
-5,000 migrations take under 20 minutes on two cores. The exit status is 1 if there was a difference.
+t/sql/migrations/695_random_migrations.t starts the servers, and lists the options of
+`make migrations`. Its 5,000 migrations take under 20 minutes on two cores. The exit status is 1 if
+there was a difference.
 
 A seed creates a table with `keep_fields`, and runs ten migrations on it. A migration is one change,
 or a transaction of up to three with reads, writes and savepoints. It may fail, be canceled, or lose

@@ -31,7 +31,7 @@ LOCAL_DDL = re.compile(r"ALTER (?!INDEX)|DROP (TYPE|DOMAIN)|CREATE (FOREIGN TABL
 CANCELED, LOCK_TIMEOUT, NOT_SUPPORTED, OUTDATED = "57014", "55P03", "0A000", "55000"
 NO_ASSIGNMENT_CAST, NO_CAST, NO_COLUMN, DUPLICATE = "42804", "42846", "42703", "23505"
 CHECK_VIOLATION = "23514"
-# A nullable json column that was added with a default cannot hold this value (sql-tables.md).
+# A nullable json column that was added with a default cannot hold this value (reference/sql.md).
 JSON_NULL = "cannot store JSON's null"
 UNPUBLISHED = "has a change that is not published"
 PUBLISHED_CONSTRAINT = "the constraint is in the published definition"

@@ -259,7 +259,7 @@ is(sh('rm -r inside "by path" race; ls'), '', 'nothing else is left');
 
 # A file that another host writes continuously does not prevent the rename of its directory.
 {
-    # A directory without a marker may reappear; see docs/interfaces/mount-names.md.
+    # A directory without a marker may reappear; see docs/reference/mount.md#names-and-attributes.
     mkdir "$root/busy" or die;
     fill('busy', 3000);
     my $writer = in_child(sub {

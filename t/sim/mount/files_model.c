@@ -1,4 +1,4 @@
-/* The manual's rules for open files (docs/interfaces/mount-files.md). It shares no code with the
+/* The manual's rules for open files (docs/reference/mount.md#open-files). It shares no code with the
  * mount.
  *
  *   F1  Local writers that do not truncate share one working copy, and local readers see it. A
@@ -15,7 +15,7 @@
  *       share a kernel inode with a writer or a lock holder may be brought up to date with it.
  *   F5  Attributes and names do not wait for unstored data. Appends are stored soon.
  *   F6  A host that has lost a conflict over its own new file may refuse a read-only fsync or a
- *       rename, until it rewrites the file (mount-outages.md, "Files that have lost bytes").
+ *       rename, until it rewrites the file (docs/reference/mount.md, "Files that have lost bytes").
  *
  * An inode with a lock stays its file, also if a draft of it continues under the name.
  *

@@ -617,7 +617,7 @@ static bool has_caught_up_or_is_outrun(struct world *world)
     return has_caught_up(world) || count_outrun_snapshots(world) >= world->outrun_max;
 }
 
-/* The sender's log must hold the writes during a transfer (docs/internals/repair.md). If the load
+/* The sender's log must hold the writes during a transfer (src/node/README.md). If the load
  * outruns the transfer again and again, the node must catch up once the load pauses. */
 static bool catches_up(struct world *world)
 {

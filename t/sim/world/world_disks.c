@@ -1,5 +1,5 @@
 /* Disks that lose what they held: bits that rot (sim/world/rot.h), files that are forgotten, disks put back to an earlier state
- * (sim/world/old_image.h, docs/concepts/consistency.md). */
+ * (sim/world/old_image.h, docs/reference/limits.md). */
 #include "sim/world/world_private.h"
 
 #include "base/mem.h"
@@ -121,7 +121,7 @@ bool world_strike_rot(struct world *world, enum world_fault fault)
     return false;
 }
 
-/* Old disk images. What is promised (docs/concepts/consistency.md): while the other nodes run and are connected, no
+/* Old disk images. What is promised (docs/reference/limits.md): while the other nodes run and are connected, no
  * acknowledged write is lost by one disk that is put back, if somebody remembers: either a later
  * start of the node, which others keep on disk, or what it said since the image was taken, which
  * they keep in memory. So first everything is made well; for a while the node lives on; then it is

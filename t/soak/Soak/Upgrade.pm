@@ -1,6 +1,6 @@
 package Soak::Upgrade;
 
-# Upgrades the site from 0.3.0 as docs/operations/upgrade.md says. The nodes restart one by one while
+# Upgrades the site from 0.3.0 as docs/guides/upgrade.md says. The nodes restart one by one while
 # the programs work. The programs are then stopped for the upgrade of the clients.
 use strict;
 use warnings;
