@@ -1,14 +1,16 @@
 #!/usr/bin/perl
 # Checks the documentation, without a build: links and anchors resolve, every page that a source
-# file names exists, only the upgrade guide compares releases, and the introductory pages belong to a
-# test that runs their commands.
+# file names exists, only the pages on upgrades compare releases, the manual has its fixed list of
+# pages and stays short, and every example of the README and the guides belongs to a test.
 #
 # Tier: check
 use strict;
 use warnings;
 use File::Basename qw(dirname);
 use File::Find qw(find);
+use List::Util qw(sum uniq);
 use Test::More;
+use Cairn::Examples qw(examples_of);
 use Cairn::Pages qw(read_page prose);
 
 # The tracked files. Outside a git checkout, all files but those that building and running create.
@@ -62,29 +64,56 @@ cmp_ok($links, '>', 100, 'the links are found');
 my @missing;
 for my $file (@files) {
     my $text = read_page($file);
-    while ($text =~ m{(?<![\w/.-])(docs/[\w/.-]+\.md)(?:#([\w-]+))?}g) {
-        my ($path, $anchor) = ($1, $2);
+    while ($text =~ m{(?:(?<![\w/.-])docs/|/doc/[\w-]+/docs/|manual \()([\w/.-]+\.md)(?:#([\w-]+))?}g) {
+        my ($path, $anchor) = ("docs/$1", $2);
         push @missing, "$file: $path" . ($anchor ? "#$anchor" : '') if !resolves($path, $anchor);
     }
 }
 is(join("\n", @missing), '', 'every page that a file names exists');
 
-# --- The manual describes the current release. Only the upgrade guide says what was different before.
-for my $page (grep { m{^docs/} && !m{^docs/(internals/|operations/upgrade)} && read_page($_) !~ /\A\*This page is generated/ } @pages) {
+# --- The manual describes the current release. Only the pages on upgrades say what was different before.
+for my $page (grep { m{^docs/} && !m{^docs/(internals/|guides/upgrade|reference/releases)} && read_page($_) !~ /\A\*This page is generated/ } @pages) {
     my @remarks = (prose($page) =~ s/`[^`]*`//gr) =~ /(?<![\d.])(0\.\d+\.0(?![.\d]\d)|level(?:\]\([^)]*\))?\s+1\d\b)/g;
     is("@remarks", '', "$page names no release or feature level");
 }
 
-# --- Each of these tests fails if its page has a command that it does not run.
-my %run_by = (
-    'README.md'                    => 't/deploy/900_tour.t',
-    'docs/guides/tour.md'           => 't/deploy/900_tour.t',
-    'docs/guides/three-machines.md' => 't/deploy/906_three_machines.t',
-    'docs/guides/volumes.md'        => 't/deploy/906_three_machines.t',
-    'docs/guides/containers.md'     => 't/deploy/920_compose.t',
+# --- A new page needs a new task of a reader. CONTRIBUTING.md says where a new fact goes.
+my %MANUAL = (
+    guides => [ qw(
+        access backup command-line concepts containers cookbook coordination data-loss history
+        import-export install monitoring mount nodes programs repair restore sizing sql-files
+        sql-migrations sql-queries sql-tables sql-writing standby tenants three-machines tour
+        undo upgrade volumes) ],
+    reference => [ qw(
+        backup clients cluster commands errors history limits messages metrics mount options
+        releases sql sql-functions values) ],
+    internals => [ qw(
+        architecture decisions formats glossary safety testing) ],
 );
-for my $page ('README.md', grep { m{^docs/start/} } @pages) {
-    ok($run_by{$page} && index(read_page($run_by{$page}), "'$page'") >= 0, "a test runs the commands of $page");
+my @listed = sort map { my $part = $_; map {"$part/$_.md"} @{ $MANUAL{$part} } } keys %MANUAL;
+my @manual = grep {m{^docs/}} @pages;
+my @guides = grep {m{^docs/guides/}} @pages;
+is_deeply([ sort @manual ], [ map {"docs/$_"} 'README.md', @listed ], 'the manual has exactly its pages');
+is_deeply([ sort(read_page('docs/README.md') =~ /\]\((.*?)\)/g) ], \@listed, 'the index has each of them once');
+
+sub words { return sum map { scalar(() = read_page($_) =~ /\S+/ag) } @_ }
+cmp_ok(words(@manual), '<=', 115_000, 'the manual is short enough');
+cmp_ok(words(@guides), '<=', 50_000,  'so are the guides');
+is(join(' ', grep { words($_) > 2000 } @guides), '', 'and each guide');
+
+# --- Examples. A test that opens a page with Cairn::Examples fails unless it runs all of its own.
+my ($run, $not_run) = (0, 0);
+for my $page ('README.md', @guides) {
+    my @examples = examples_of($page);
+    my ($name)   = $page =~ m{([^/]+)\.md$};
+    $_->{test} ? $run++ : $not_run++ for @examples;
+    for my $number (uniq map { $_->{test} // () } @examples) {
+        my $code = join '', map { read_page($_) =~ s/^#.*//mgr } grep {m{^t/.*/${number}_\w+\.t$}} @files;
+        ok($code =~ /\b\Q$name\E\b/ && $code =~ /->done\b/, "test $number runs its examples of $page");
+    }
+    my @mounts = map { $_->{text} =~ /^.*\bcairn(?: mount|-fuse) .*/mg } @examples;
+    is(join("\n", grep { !/-o hard\b|journalctl/ } @mounts), '', "every mount of $page is hard");
 }
+note "$run examples run, and $not_run do not";
 
 done_testing;
