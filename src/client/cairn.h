@@ -4,7 +4,8 @@
  *
  * A handle (struct cairn) is one session with a cluster. It discovers the nodes, sends each request
  * to the primary of the key's partition, and retries after failures until the request's timeout.
- * Its retries never apply a write twice.
+ * Its retries do not apply a write twice, unless clocks jump by more than a day while a partition is
+ * at its limit of sessions (docs/reference/limits.md).
  *
  * Handles are independent of each other. The library has no global state and uses no signals. A
  * handle, and every object opened from it, may be used by only one thread at a time.
