@@ -1,8 +1,8 @@
 /* `-o notify`: inotify events for changes that this kernel has not made. This header is all that the
  * rest of the mount sees of this directory, apart from the hooks in struct mount.
  *
- * The kernel raises events only for local system calls. So a child process repeats each change as a
- * system call, which the mount answers from memory.
+ * The kernel raises events only for local system calls, and FUSE has no message for them. So a
+ * child process repeats each change as a system call, which the mount answers from memory.
  *
  *   event                       call                                      on
  *   IN_CREATE                   mknod or mkdir, after a lookup's ENOENT   a stand-in

@@ -1,4 +1,5 @@
-/* Turns one queued name at a time into calls of the child.
+/* Turns one queued name at a time into calls of the child. A name is queued at most once, which
+ * merges its changes.
  *
  *   verify   ask the cluster whether a name is really gone, back, of another kind, or replaced
  *   plan     choose the calls, from the difference between the name's state and what was told

@@ -17,8 +17,12 @@
  * After a failure, the session's next query on that table goes straight to a read snapshot. The
  * number of such queries doubles with each further failure, up to 64.
  *
- * Under a LIMIT, the scan counts the rows that pass the conditions in advance. So it does not try
- * if a volatile function, such as set_config, could change a stable condition between two rows. */
+ * A LIMIT fixes the number of rows only if it is directly above the scan. The scan then counts the
+ * rows that pass the conditions in advance. So it does not try if a volatile function, such as
+ * set_config, could change a stable condition between two rows.
+ *
+ * Each statement opens its own tentative snapshot after it has begun. REPEATABLE READ,
+ * SERIALIZABLE and statements with several scans use a read snapshot. */
 #include "pgext/scan/scan_state.h"
 
 #include "access/htup_details.h"

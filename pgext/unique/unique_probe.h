@@ -7,10 +7,10 @@
  * I2: If it has a holder, the lock is released. So nobody waits for a row while holding its value,
  *     or the reverse, and statements that change nothing cannot deadlock.
  *
- * After I2 has released the value's lock, the wrapper asks for the row's lock. If the grant is
- * immediate and has the version that the lookup saw, nobody was changing the row. Otherwise it
- * waits, and looks the value up again. DO NOTHING makes these requests for a whole batch in one
- * round trip.
+ * I2 releases the value's lock because the row's writer may need it. The wrapper then asks for the
+ * row's lock. If the grant is immediate and has the version that the lookup saw, nobody was
+ * changing the row. Otherwise it waits, and looks the value up again. DO NOTHING makes these
+ * requests for a whole batch in one round trip.
  *
  * Connections of one transaction share its locks. So a check also searches the uncommitted writes
  * of the other connections whose nodes report the same cluster id. */

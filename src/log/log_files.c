@@ -19,6 +19,7 @@
  * wait share the sync of the directory. Files are written past the page cache, which takes less
  * than half of the CPU time. The first read of a chunk after its flush therefore goes to the disk.
  * A start reads the log's files, as it reads the segments, and removes those that no record names.
+ * A start, or a read for another replica, finds a damaged file. Its entry is then a hole.
  *
  * No file is created if at most 256 inodes are free, or if less than two log segments would stay
  * free. The store follows the same rule, but lack of space does not keep it from linking a file

@@ -2,8 +2,9 @@
  * (docs/internals/safety.md#write-guards).
  *
  * A write's deadline is fixed when it leaves, so on a slow link a large one would always be late.
- * If the client allows it, the node that receives such a write keeps its payload and answers
- * ERR_OVERDUE. The client asks its guard again, and repeats the write without the payload.
+ * For example, 7 MiB need 12 seconds at 5 Mbit/s. If the client allows it, the node that receives
+ * such a write keeps its payload and answers ERR_OVERDUE. The client asks its guard again, and
+ * repeats the write without the payload.
  *
  * A payload is kept for a limited time, and the oldest makes room for a new one. The repetition of
  * a write whose payload is gone gets ERR_OVERDUE too, and the client then sends it whole.

@@ -32,7 +32,9 @@
  *     JSON.
  *
  * To compare the cost of patches and puts, run `build/t/patches ENDPOINTS KEY 0=TEXT
- * times=3000`. It sends patches, or with `whole=1` puts. */
+ * times=3000`. It sends patches, or with `whole=1` puts.
+ *
+ * Without P3, a few small patches could overfill the store. */
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/patch.h"

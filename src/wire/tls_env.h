@@ -5,7 +5,7 @@
  * The certificates and the key are reloaded when their files change (tls_files.h), and new
  * connections use them. An open connection is closed within about a second when its trust ends: a
  * certificate of either side expires, or the peer's is revoked, loses its CA or stops being a
- * node's.
+ * node's. The expiry of a CA counts too. Clients and nodes then reconnect with their current files.
  *
  * This env logs the cause of a TLS failure, at most once in ten minutes per peer and cause. The
  * connection's owner only sees it close.

@@ -16,9 +16,9 @@
  * again if a program opens the database afterwards. Below feature level 15, only the files are
  * conditions.
  *
- * A file has changed if its size or modification time has. Nothing leads from an inode to its
- * names, so a hard link that is not undone shows only as a link count above the names in the plan.
- */
+ * SQLite's header counts if a file has it now, or had it at the undo's time. A file has changed if
+ * its size or modification time has. Nothing leads from an inode to its names, so a hard link that
+ * is not undone shows only as a link count above the names in the plan. */
 #include "base/hlc.h"
 #include "base/internal_key.h"
 #include "base/level.h"

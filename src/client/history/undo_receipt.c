@@ -26,8 +26,8 @@
  *
  * A directory needs a receipt because the note of its rename would need a range condition. A
  * receipt is named after an inside key, ends in ".cairn-undo-" and 16 digits, and has a TTL of one
- * second. History keeps it exactly as long as the transaction, whatever the rule excludes. A watch
- * reports it, and a scan at that instant sees it. */
+ * second. History keeps it exactly as long as the transaction, whatever the rule excludes. Logs and
+ * diffs omit it. A watch reports it, and a scan at that instant sees it. */
 #include <inttypes.h>
 #include <stdio.h>
 

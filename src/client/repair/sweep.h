@@ -27,13 +27,13 @@
  *   - The file got its first attribute or lock at the moment of the delete.
  *   - A node or the client ran a release before 0.3.0.
  *
- * The passes of S2 take two days, which protects a client that has stored a list and is about to
- * store its file. A mount rewrites its lists every hour, and restores them from its copies if it
- * was cut off for days (fuse/file/loose_list.h). Ending a session (S4) would take all locks from a
- * mount that is only cut off. One transaction frees a list and its table, on the condition that the
- * table is unchanged or still absent. A restore (S6) writes all lists before their files. History
- * keeps a freed list, because the deletion is an ordinary write, and an undo writes the list
- * together with its file.
+ * Such a list is freed two to three days later. The passes of S2 take two days, which protects a
+ * client that has stored a list and is about to store its file. A mount rewrites its lists every
+ * hour, and restores them from its copies if it was cut off for days (fuse/file/loose_list.h).
+ * Ending a session (S4) would take all locks from a mount that is only cut off. One transaction
+ * frees a list and its table, on the condition that the table is unchanged or still absent. A
+ * restore (S6) writes all lists before their files. History keeps a freed list, because the
+ * deletion is an ordinary write, and an undo writes the list together with its file.
  *
  * Chunks need no sweep, because each has an owner that frees it (C8 in large/content.c). */
 #ifndef CLIENT_SWEEP_H

@@ -1,4 +1,6 @@
-/* Keeps bulk data away from small requests, and measures its progress.
+/* Keeps bulk data away from small requests, and measures its progress. For example, a file of 24
+ * MiB takes 40 seconds at 5 Mbit/s. A mount with a timeout of 5 seconds still reads it, keeps its
+ * locks, and stores small files meanwhile.
  *
  * A handle has up to two connections to a node. The *ordinary link* carries small requests, lease
  * renewals, watches and row locks. Its *bulk link* carries chunks, large values and the large pages
@@ -33,7 +35,7 @@
  *   slow transfers, and its timeouts and retries are not affected.
  *
  *   A proxy acknowledges the end of a slow upload long before the node has it. So the network stays
- *   congested until the node sends something on that link, or for DRAIN_US.
+ *   congested until the node sends something on that link, or for DRAIN_US (12 seconds).
  *
  * The backlog comes from the kernel (SIOCOUTQ). During a slow transfer, its requests are not sent
  * to a second node, and a link to any node has four times as long to open or to answer. If an

@@ -22,7 +22,8 @@
  * before that leaves a replica that the topology does not name, as if it had not been removed yet.
  *
  * A read snapshot counts as used while it is read every 10 seconds. A node that is being removed
- * stays until no client reads a snapshot from it.
+ * stays until no client reads a snapshot from it. An operator who cannot wait must stop the reader
+ * or the node.
  *
  * node_open.c calls node_follow_topology at the start. Later the node's timer calls it through
  * node_follow_tick, because no other code is using links or replicas then. The tick waits until no

@@ -16,7 +16,8 @@
  * entry. The second cycle stores that time and pushes it.
  *
  * A pause times out after 15 ms plus twice the round trip to the most distant node
- * (peer/round_trip.h), and after at most 1 s. A barrier that is not valid is repeated.
+ * (peer/round_trip.h), and after at most 1 s. A barrier that is not valid is repeated. If A5
+ * removes the snapshot of a client that is still there, its retry starts over.
  *
  * Invariants
  *

@@ -1,8 +1,8 @@
 /* Finds the keys with the most history in each listed rule, on the coordinator.
  *
- * It surveys the partitions one after another, so the parts of one key's sum arrive in a row. Each
- * rule has one place more than it reports. A new key replaces the smallest, so it can grow
- * there. */
+ * It surveys the partitions one after another, so the parts of one key's sum arrive in a row. The
+ * survey reads history's indexes, which are in the order of keys. Each rule has one place more than
+ * it reports. A new key replaces the smallest, so it can grow there. */
 #include <stdlib.h>
 
 #include "request/history/verb_history_private.h"

@@ -20,9 +20,10 @@
  *    and the next one begins only when all partitions have the catalog's generation.
  * S5 The room for all snapshots of the schedules is reserved, so other snapshots cannot stop them.
  *
- * The coordinator looks at the schedules four times per second. Thinning is nothing but several
- * schedules for one prefix. By S4, a name is at most 30 seconds older than its snapshot. A date
- * that lies in the future, because the clocks were set back, ages by the log's time. */
+ * The coordinator looks at the schedules four times per second. The edit of S1 also removes the
+ * oldest snapshot, so a new coordinator neither repeats nor skips a step. Thinning is nothing but
+ * several schedules for one prefix. By S4, a name is at most 30 seconds older than its snapshot. A
+ * date that lies in the future, because the clocks were set back, ages by the log's time. */
 #include <stdio.h>
 
 #include "base/check.h"

@@ -27,8 +27,9 @@
  * S4 Rules within a quota whose full charge is exceeded go first, whatever S1 says. Deletes and
  *    changes of metadata are never refused there, and must not cost other tenants their history.
  *
- * S3 spares a period for three to six minutes, and writes may be refused meanwhile. The entries of
- * history are admitted like deletes, so all of this works on a full store. */
+ * S3 spares a period for three to six minutes, and writes may be refused meanwhile. The staged
+ * writes of an undo that did not fit expire after a minute. The entries of history are admitted
+ * like deletes, so all of this works on a full store. */
 #include "base/level.h"
 #include "request/history/verb_history_private.h"
 #include "request/usage/quota_guard.h"

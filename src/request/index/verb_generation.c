@@ -5,9 +5,10 @@
  * that its copy was current. Otherwise it answers ERR_BUSY, and the client repeats the request.
  * Raising a generation twice does no harm.
  *
- * Raising needs the rights to read and write the definition. From then on, every user with a grant
- * on rows of the table may read that one key, because a refused writer has to. Such a user may also
- * take a shared lock on the key. */
+ * Creating an entry with a prefix needs the rights to read and write the definition, and raising it
+ * needs the right to write. Once the entry exists, every user with a grant on rows of the table may
+ * read that one key, because a refused writer has to. Such a user may also take a shared lock on
+ * the key. */
 #include "base/hlc.h"
 #include "base/level.h"
 #include "query/generation_list.h"

@@ -29,7 +29,7 @@
  * The new primary waits for the locks, and does not resign meanwhile. The wait ends when they
  * arrive, or when the old primary answers in the new term, which shows that it had none. It also
  * ends when that node has been silent for the election timeout and 300 ms, or after 300 ms if it is
- * not connected. */
+ * not connected. Even then the old primary may be alive, and about to hand its locks over. */
 #include "request/lock/row_locks_private.h"
 
 #include "wire/conn.h"

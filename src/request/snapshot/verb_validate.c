@@ -18,7 +18,10 @@
  * ERR_ABORTED unless the user may read all of the keys and ranges.
  *
  * The node compares at most 8,192 changes. cairn_validations_total and
- * cairn_validations_failed_total count the requests to each node. */
+ * cairn_validations_failed_total count the requests to each node.
+ *
+ * The response names the primaries that have moved, so that a client that only reads also stops
+ * asking a slow node. */
 #include "cluster/rights.h"
 #include "query/key_numbers.h"
 #include "request/files/tickets.h"

@@ -5,9 +5,10 @@
  *                                if that reservation is 5 seconds old
  *   a temporary key              its value, which waits for a transaction (client/large/upload.h)
  *
- * What exceeds a quota's *allowance* is freed early, oldest note first. A node only marks such notes
- * in its memory. Its primaries then free them like any old note (request/large/verb_large.c), so
- * history still keeps what it needs, and replicas apply nothing new. Marked notes count no longer.
+ * What exceeds a quota's *allowance* is freed early, oldest note first. A node only marks such
+ * notes in its memory. Its primaries then free them like any old note (request/large/verb_large.c),
+ * so history still keeps what it needs, and replicas apply nothing new. That needs no feature
+ * level. Marked notes count no longer.
  *
  * There are two sums. Each node sums the values in all its replicas, so a fast writer cannot outrun
  * it. The meter sums those of the whole cluster from the primaries' reports. While that sum has an

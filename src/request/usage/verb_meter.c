@@ -4,7 +4,11 @@
  * out the quotas under which its ring of recent changes shows no change since the meter's last
  * visit. The last page's payload reports the replaced values (quota_replaced.h), unless they are
  * unchanged. A request never waits for a primary, because the meter comes back in its next
- * round. */
+ * round.
+ *
+ * The request names the log index of the last answer, so an idle prefix costs no reads. For the
+ * full charge (meter_charges.h), the walk over a quota's keys adds their overhead. Three further
+ * parts of the answer have the attribute lists, the indexes and the journal. */
 #include "proto/usage.pb-c.h"
 #include "request/request_private.h"
 #include "request/usage/key_walk.h"

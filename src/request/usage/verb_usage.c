@@ -6,7 +6,10 @@
  * continue. A page is paid from the user's share of scan time (share/pacing.h).
  *
  * A request about quotas takes the same way to the primary of the control group, where
- * quota_admin.c serves it. */
+ * quota_admin.c serves it.
+ *
+ * The primary sums a page by directory: first the records, then the journal, and last the notes
+ * of chunks that wait to be freed. */
 #include "base/level.h"
 #include "request/usage/key_walk.h"
 #include "request/usage/quota_admin.h"

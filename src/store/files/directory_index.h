@@ -9,8 +9,9 @@
  * added, and new ones are added as they are written.
  *
  * The store embeds one index, which store_directories.c builds and store.c updates as it applies
- * entries. A directory lookup (request/files/verb_lookup.c) uses the index to skip groups. A group that is
- * not known is never skipped, so an index that could not be allocated costs only speed. */
+ * entries. A directory lookup (request/files/verb_lookup.c) uses the index to skip groups. A group
+ * that is not known is never skipped, so an index that could not be allocated costs only speed. A
+ * lookup seeks in such a group, and so reads only the pages where the directory's keys would be. */
 #ifndef STORE_DIRECTORY_INDEX_H
 #define STORE_DIRECTORY_INDEX_H
 

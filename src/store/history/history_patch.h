@@ -16,7 +16,8 @@
  * The weight is the size of the patches so far, plus HISTORY_LINK_BYTES for each. A change that
  * would make the weight exceed the value's size stores the whole value instead. So a read follows
  * at most 1,024 entries. It then verifies the old value's checksum. A delete stores the whole
- * value, so no chain crosses a rename.
+ * value, so no chain crosses a rename. An entry depends only on later ones. Trimming, purging and
+ * filters go from old to new, so they need not know about chains.
  *
  * A snapshot needs the whole value. If a rule needs the change too, the entry has both the value
  * and the patch, and the sweep after the removal of its last snapshot *shrinks* it to the patch.

@@ -2,8 +2,9 @@
  * other files and the invariants.
  *
  * A change of a kept key always takes the planned path of store.c. store_plan saves the old record
- * with store_history_set_old. store_history_plan then decides whether anything needs the change, and
- * builds its entry; that may fail and changes nothing. store_history_install cannot fail.
+ * with store_history_set_old. store_history_plan then decides whether anything needs the change,
+ * and builds its entry; that may fail and changes nothing. The old record is thus verified, and all
+ * memory allocated, before anything changes. store_history_install cannot fail.
  *
  * The table (history_table.h) changes with every recorded change, so it is not written to the state
  * each time. store_history_freeze writes it once for each flush. Replicas flush at different

@@ -1,8 +1,9 @@
 /* The definitions, each replica's builds, and the overlays; see index_private.h.
  *
- * Applying a write removes no entry, so a put still need not read the old record. A write finds the
- * indexes of its key by a binary search of the prefixes. So do a scan, and the check of a commit's
- * declaration. */
+ * Applying a write removes no entry, so a put still need not read the old record. The writes of
+ * every interface, and those of undo, expiry and restore, all pass through this one place. A write
+ * finds the indexes of its key by a binary search of the prefixes. So do a scan, and the check of a
+ * commit's declaration. */
 #include "store/index/index_private.h"
 
 #include <inttypes.h>

@@ -12,11 +12,12 @@
  *   K4  A name is not used again while LMDB refers to it, because it has the entry's log index.
  *   K5  Digests and replica snapshots are the same whether a chunk is in a file or in LMDB.
  *
- * Each node decides alone where it keeps a chunk. Chunks that an earlier release stored in LMDB get
- * files when their replica is moved or repaired. A file is a hard link to the log's, so the file
- * system counts the owners. The log and the store therefore need not know what the other still
- * uses, and either directory can be set aside or removed alone. If the link fails, as when log/ is
- * on another disk, store_chunk_copies counts the copy.
+ * Each node decides alone where it keeps a chunk, so Raft and the messages between nodes are not
+ * affected. Chunks that an earlier release stored in LMDB get files when their replica is moved or
+ * repaired. A file is a hard link to the log's, so the file system counts the owners. The log and
+ * the store therefore need not know what the other still uses, and either directory can be set
+ * aside or removed alone. If the link fails, as when log/ is on another disk, store_chunk_copies
+ * counts the copy.
  *
  * Every read verifies the chunk's checksum. A file that is missing, short or wrong is damage, and
  * never an absent chunk. The replica is then replaced from another node. Two failures are not

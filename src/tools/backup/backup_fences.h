@@ -9,7 +9,8 @@
  * size u16, key. If a layer has no such record, its writer could not list the fences.
  *
  * The fence of a file with hard links is stored under each of its names. `backup --follow` stores
- * it under the key of the linked inode instead, because finding the names takes a scan.
+ * it under the key of the linked inode instead, because finding the names takes a scan. `restore`
+ * then finds the names.
  *
  * Nodes list their fences only when all of them run 0.2.0. Until then, `backup` saves everything
  * else and warns; has_fences is false in JSON.

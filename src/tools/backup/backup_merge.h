@@ -1,5 +1,5 @@
 /* Merges consecutive layers (backup_set.h) into one, which gives the same backup as the last of
- * them.
+ * them. The merged layer lists the ids of the layers that it replaces.
  *
  * Invariants
  * M1  A merged, incremental layer has a record of every key that any of its layers had, even if the

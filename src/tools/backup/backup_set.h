@@ -26,11 +26,12 @@
  * has its id, or if 0.3.0 has rewritten its layer with other values. Any other values file without
  * a keys file stays. Once there is a later layer, it is ignored until its keys file returns.
  *
- * A backup of the present is newer than every backup with a lower number, whatever the clocks said.
- * A backup that was taken with --at is placed before those whose data has a later date. Its end
- * record has a flag for that. 0.2.0 did not write the flag, so a layer whose data is older than the
- * start of its run counts as such a backup too. An unreadable layer has no date. Unless an intact
- * backup of the present follows it, it may be the newest, and `restore` then asks for --at.
+ * `restore`, `restore --list`, `verify` and --keep order backups by the age of their data. A backup
+ * of the present is newer than every backup with a lower number, whatever the clocks said. A backup
+ * that was taken with --at is placed before those whose data has a later date. Its end record has a
+ * flag for that. 0.2.0 did not write the flag, so a layer whose data is older than the start of its
+ * run counts as such a backup too. An unreadable layer has no date. Unless an intact backup of the
+ * present follows it, it may be the newest, and `restore` then asks for --at.
  *
  * An incremental layer always builds on the layer with the previous number, even if that has older
  * data. Earlier releases can read no other chain. The result is correct because a layer holds every
