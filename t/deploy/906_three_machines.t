@@ -25,10 +25,13 @@ Cairn::Network->unshare_or_skip;
 
 # --- The pages
 
+# The database postgres already has the newest extension, so the upgrade gets one with an older one.
+my %old_database = ('-d postgres' => '-d app');
+
 my @pages = map { "docs/guides/$_.md" }
     qw(three-machines volumes monitoring access backup restore upgrade repair nodes);
 my @guides = my ($guide, $volumes, $monitoring, $access, $backup, $restore, $upgrade, $repair, $nodes) =
-    map { Cairn::Walkthrough->new($_) } @pages;
+    map { Cairn::Walkthrough->new($_, /upgrade/ ? (replace => \%old_database) : ()) } @pages;
 my $install = Cairn::Walkthrough->new('docs/guides/install.md',
     machine => 'db4', replace => { 'make deb' => 'make -C cairn deb; cd cairn' });
 
@@ -170,7 +173,9 @@ like(on_db1('cairn status'), qr/\A(?!.*db5)/s, 'the cluster has not admitted it'
 # --- Routine work
 
 my $has_new_key = changes('cksum /etc/cairn/node.key', @NAMES);
+my $has_new_sql_key = changes('cksum ~postgres/.config/cairn/client.key', 'db2');
 $access->follow('Renew certificates', 'invite' => all_of(sub { $has_new_key->($_[0], @NAMES) },
+    sub { $has_new_sql_key->($_[0], 'db2') }, prints("$psql -c 'SELECT key FROM kv'", qr{^app/motd$}m, 'db2'),
     changes('cksum /home/reader/.config/cairn/client.key', 'db1'), is_healthy(3)));
 $access->follow($_) for 'Recovering access', 'The audit trail';
 
@@ -182,6 +187,7 @@ $monitoring->follow('Open the web page', 'viewer' => prints(
 SKIP: {
     if (system('command -v prometheus >/dev/null') != 0) {
         @guides = grep { $_ != $monitoring } @guides;
+        $access->{left} = [ grep { $_->{text} !~ /prometheus/ } $access->left ];
         skip 'prometheus is not installed (mk/deps.sh monitoring)', 1;
     }
     my $curl = 'curl -sS --cacert /etc/cairn/ca.crt';
@@ -190,6 +196,10 @@ SKIP: {
         'user add' => prints("cd .config/cairn; $curl --cert prometheus.crt --key prometheus.key https://db2:7480/metrics",
             qr/^cairn_build_info\{node="db2",.*\} 1$/m),
         'job_name' => prints('curl -sS http://127.0.0.1:9090/api/v1/status/config', qr/job_name: cairn/));
+    $access->follow('The certificate of Prometheus', '--renew' => all_of(
+        changes('cksum /etc/prometheus/prometheus.key', 'db1'),
+        prints("cd /etc/prometheus; sudo $curl --cert \$PWD/prometheus.crt --key \$PWD/prometheus.key https://db2:7480/metrics",
+            qr/^cairn_build_info\{node="db2",.*\} 1$/m)));
     as_root('db1', 'systemctl stop prometheus');
 }
 
@@ -208,6 +218,7 @@ on_db1('cairn del app/mode');
 $restore->follow('Restore into a live cluster', '--merge' => $has_mode);
 $backup->follow('Back up the past', '--at' => prints("$list; cairn snapshot list", qr/^\s*3\s.*nightly/ms));
 $restore->follow('Restore the whole cluster',
+    'cron.paused'  => prints('echo /etc/cron.*/cairn-*', qr{\A/etc/cron\.paused/cairn-backup$}),
     'verify'       => output_has(qr/^3 backups, .*: intact/m),
     'mv -T'        => all_of($is_stopped, prints('sudo ls /var/lib/cairn | grep db', qr/\Adb\d\.before-restore\n\z/)),
     'bootstrap'    => prints('cairn get app/mode || echo "exit $?"', qr/^exit 3$/m, 'db1'),
@@ -216,13 +227,14 @@ $restore->follow('Restore the whole cluster',
     '--full'       => sub {
         my %series = on_db1($list) =~ /^ *(\d+) .* (\S+) *$/mg;
         isnt($series{4} // $series{3}, $series{3}, 'a new series has begun');
-    });
+    },
+    'cron.paused'  => prints('echo /etc/cron.*/cairn-*', qr{\A/etc/cron\.d/cairn-backup$}));
 
 # --- An upgrade
 
 $upgrade->follow('Upgrade the nodes',
     'cairn backup' => prints('cairn verify before-upgrade', qr/intact/),
-    'rm -f'        => prints('ls | grep -c deb$', qr/\A0$/),
+    'mktemp'       => all_of(prints('ls | grep -c deb$', qr/\A0$/), prints('ls packages-*.old', qr/^cairn-server_/m)),
     'make'         => $has_packages,
     'apt'          => changes('stat -c %z /usr/bin/cairnd', @NAMES),
     'restart'      => all_of(changes('pgrep -x cairnd', @NAMES), is_healthy(3)));
@@ -240,6 +252,9 @@ my $locks = 'cairn locks volumes/ticker/lock';
 $volumes->follow('Mount on every machine',
     'user add' => prints('sudo env CAIRN_CLIENT_FILE=/etc/cairn/volumes/client.env cairn user show', qr/\Avolumes$/m, @NAMES),
     'fstab'    => prints('findmnt -no FSTYPE /mnt/volumes', qr/cairn/));
+my $has_new_volume_key = changes('cksum /etc/cairn/volumes/client.key', @NAMES);
+$access->follow('Certificates of volumes', 'invite' => all_of(sub { $has_new_volume_key->($_[0], @NAMES) },
+    prints('sudo env CAIRN_CLIENT_FILE=/etc/cairn/volumes/client.env cairn user show', qr/\Avolumes$/m, @NAMES)));
 $volumes->follow('A service that fails over',
     'usage: with-lock' => prints('with-lock own.lock flock -n -E 9 own.lock true || echo "exit $?"', qr/^exit 9$/),
     'ticker.service'   => prints('test -x /usr/local/bin/ticker; cat /etc/systemd/system/ticker.service', qr/^ExecStart/m),
@@ -289,7 +304,8 @@ $repair->follow('The node exits with `ERR_CORRUPT` and a log segment',
     'inspect' => all_of($is_stopped, output_has(qr/segment/)));
 as_root('db3', 'rm -r /var/lib/cairn/db3/*; mkdir /var/lib/cairn/db3/store');
 $nodes->follow('A data directory is lost',
-    'rm -rf' => prints('sudo ls /var/lib/cairn/db3', qr/No such file/),
+    'mv -T'  => all_of(prints('sudo ls /var/lib/cairn/db3', qr/No such file/),
+        prints('sudo ls /var/lib/cairn/db3.lost', qr/^store$/m)),
     'invite' => is_healthy(3));
 
 sub add_db4 {

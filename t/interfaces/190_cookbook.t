@@ -50,7 +50,8 @@ $doomed   = Cairn::Postgres->new(endpoints => $endpoints);
 $postgres = Cairn::Postgres->new(endpoints => $endpoints);    # for psql, which `make run` provides
 my ($dns_port) = free_ports(1);    # reserved on 127.0.0.1, so the page uses 127.0.0.2
 my $shell = Cairn::Shell->new(HOST_A => $doomed->{folder}, HOST_B => $postgres->{folder});
-my $page  = ExactExamples->new('docs/guides/cookbook.md', shell => $shell, replace => { 5300 => $dns_port });
+my $page  = ExactExamples->new('docs/guides/cookbook.md', shell => $shell,
+    replace => { 5300 => $dns_port, '--ttl 60s' => '--ttl 3s' });
 
 sub sh { return ($shell->run($_[0]))[1] }
 
@@ -67,6 +68,9 @@ sh("cd '$dir' && . .cairn/env");
 $page->run('cairn sync config', check => sub { is(sh('cat web/app.conf'), "workers=8\n", 'both files have changed') });
 $page->run('register', check => sub {
     soon_prints('cairn ls services/web/', "services/web/10.0.0.1:80\n", 'only the live instance has a key');
+    sh('kill %?10.0.0.1:80');
+    soon_prints('wc -c <upstream.new', "0\n", 'the last instance expires');
+    soon_prints('ls up; cat upstream.conf', "server 10.0.0.1:80;\n", 'an empty list leaves the old file');
 });
 $page->run('hourly');
 $page->run('cat >worker', check => sub {

@@ -43,8 +43,12 @@ cairn(qw(del app/motd));
 $restore->run('--into', check => sub { holds($cluster, 'app-old/', { mode => 2, motd => 2 }, 'a copy') });
 $restore->run('--merge --dry-run', check => sub { holds($cluster, 'app/', { mode => 4 }, 'no change') });
 $restore->run('--key', check => sub { holds($cluster, 'users/', { 42 => 2, 420 => 3 }, 'one key') });
+$restore->run('--missing --dry-run', check => sub {
+    like($_[0], qr{^create\s+app/motd$}m, 'the deleted key is listed');
+    holds($cluster, 'app/', { mode => 4 }, 'but not restored');
+});
 $restore->run('--missing', check => sub {
-    holds($cluster, 'app/', { mode => 4, motd => 3 }, 'only the deleted key returns');
+    holds($cluster, 'app/', { mode => 4, motd => 2 }, 'only the deleted key returns');
 });
 
 # --- A flipped bit in the middle of one value
@@ -62,7 +66,7 @@ $restore->run('--skip-damaged',
     exit  => 1,
     with  => sub { $shell->run("env -u CAIRN_TOKEN_FILE CAIRN_ENDPOINTS=$endpoints $_[0]") },
     check => sub {
-        holds($empty, 'app/', { mode => 4, motd => 3 }, 'the other keys are restored');
+        holds($empty, 'app/', { mode => 4, motd => 2 }, 'the other keys are restored');
         like(must($empty, qw(user list)), qr/^admin/m, 'and so are the users');
     });
 $restore->done;

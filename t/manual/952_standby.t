@@ -66,7 +66,9 @@ $examples->run('health', repeat => qr/health/);
 
 my $mount = Cairn::Mount->new(source => $standby->endpoints, options => 'hard');
 $replace{'/mnt/standby'} = $mount->root;
+my ($report) = grep { /sqlite3/ } map { $examples->replaced($_->{text}) } $examples->left;
 $examples->run('sqlite3', check => sub { like($_[0], qr/^2\n\z/m, 'the copy has both rows') });
+isnt(($shell->run($report))[0], 0, 'a second run fails instead of reading the old snapshot');
 is($mount->unmount, 0, 'the mount ends');
 
 $examples->run('test1', check => sub { follows($drill, 'good') });

@@ -124,6 +124,10 @@ $repair->run('cairn compact', check => sub {
 must('cairn topology pause');
 must("cairn invite n$_ --address 127.0.0.1:$ports[$_ - 1] | cairn join --dir n$_") for 4, 5;
 soon_prints('cairn topology replicas 5 --dry-run && echo possible', qr/^possible$/m, 'five nodes run');
+$nodes->run('replicas 5 --dry-run', check => sub {
+    like($_[0], qr/^n5: 0 partitions, .*; then 4,/m, 'the preview gives a new node every partition');
+    like(must('cairn topology show'), qr/\b3 replicas/, 'and changes nothing');
+});
 $nodes->run('topology replicas', check => sub {
     soon_prints('cairn health', qr/can lose any 2 nodes/, 'the cluster survives two failures');
 });

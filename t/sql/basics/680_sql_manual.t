@@ -57,7 +57,8 @@ subtest 'tables' => sub {
         cairn('put', 'shop/customers/00000000-0000-0000-0000-000000000000', '{"email": "x",}');
         like(sql('TABLE customers'), qr/ERROR:  22/, 'a broken row is an error');
     });
-    $guide->run('TABLE orders', check => sub {
+    $guide->run('TABLE orders', gives('TABLE orders', '17|open|9.50'));
+    $guide->run('cairn_setval', check => sub {
         is(cairn(qw(get shop/.sequences/orders)) + 0, 17, 'the sequence has advanced');
     });
     $guide->run('TRUNCATE', gives(<<'SQL', '0|0|'));
@@ -90,6 +91,10 @@ subtest 'writing' => sub {
     sql("UPDATE orders SET status = 'oops'");
     $guide->run('cairn.as_of');
     $guide->run('cairn_history(');
+    $guide->run('dry_run', check => sub {
+        like($_[0], qr/17 +\| update/, 'the preview lists the row');
+        is(stored('shop/orders/17')->{status}, 'oops', 'and does not change it');
+    });
     $guide->run('cairn_undo(', check => $is_paid);
     sql("UPDATE orders SET status = 'oops'");
     $guide->run('cairn_undo_row', gives('SELECT status FROM orders ORDER BY id', "paid\noops"));
@@ -111,7 +116,10 @@ subtest 'migrations' => sub {
     $guide->run('cairn_fill', gives('SELECT count(DISTINCT token) FROM orders', 3));
 
     sql("SELECT cairn_snapshot_create('euros', 'shop/')");
-    $guide->run('ADD cents', gives($total, 1050));
+    $guide->run('ADD cents', gives('SELECT cents FROM orders WHERE id = 17', 1050));
+    like(sql($total), qr/42703/, 'an old query fails');
+    sql("BEGIN; ALTER TABLE orders RENAME cents TO total; SELECT cairn_publish('orders'); COMMIT");
+    is(sql($total), 1050, 'the column can take the old name');
     like(sql_in(second => $total), qr/55000/, 'the other copy is outdated');
     $on_second->('cairn_refresh', gives($total, 1050));
     $guide->done;
