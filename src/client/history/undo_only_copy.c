@@ -7,7 +7,9 @@
  * - Another file is at the outside key now.
  * - The user may not read the outside key.
  * - Several files came through that key. Only the first one returns. The log does not say where the
- *   others were before, so their modification time must tell whether they are new.
+ *   others were before, so their modification time must tell whether they are new. A file that came
+ *   by a later rename of that key is a conflict if it was last modified before the undo's time, and
+ *   is not restored elsewhere.
  * - The file was renamed again, and both inside keys exist. A named snapshot alone does not say which
  *   of them has it now.
  * - The file came as a hard link, and its other names have been removed since.
