@@ -9,7 +9,7 @@ use warnings;
 use Test::More;
 use File::Temp qw(tempdir);
 use Cairn::Cluster qw(run_command bin);
-use Cairn::Examples;
+use Cairn::Examples qw(examples_of);
 use Cairn::Pages qw(read_page inline_commands);
 
 my $dir = tempdir('cairn-tour-XXXXXX', DIR => '/tmp') . '/t';
@@ -99,11 +99,10 @@ $guide->run('. .cairn/env',
     check => sub { like($_[0], qr/tour\/row\s*\|\s*from SQL/, "the reader's shell sees the tour's keys") });
 $guide->done;
 
-for my $part ('make run', 'make check') {
-    $readme->run($part, with => sub { (0, $_[0]) }, check => sub {
-        check_make('README.md', s/\s+#.*//r) for split /\n/, $_[0];
-    });
-}
+sub check_targets { check_make('README.md', s/\s+#.*//r) for split /\n/, $_[0] }
+
+$readme->run('make run', with => sub { (0, $_[0]) }, check => \&check_targets);    # tour() has run its recipe
+check_targets($_->{text}) for grep { $_->{not_run} } examples_of('README.md');
 $readme->run('psql');
 $readme->run('cairn undo', check => sub { like(file('users/1'), qr/"Ann"/, 'the whole directory is back') });
 $readme->done;
