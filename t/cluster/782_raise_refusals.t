@@ -5,6 +5,7 @@
 # Tier: gate
 use strict;
 use warnings;
+use JSON::PP ();
 use Test::More;
 use Cairn::Cluster qw(bin wait_until);
 use Cairn::HistoryAdmin qw(must fails json_of total);

@@ -8,6 +8,7 @@
 use strict;
 use warnings;
 use utf8;
+use JSON::PP ();
 use Test::More;
 use Time::HiRes qw(time);
 use Cairn::Browser;
