@@ -5,6 +5,7 @@ SINCE ?= $(shell git merge-base HEAD '@{upstream}' 2>/dev/null || git merge-base
 affected = perl -It/lib -MCairn::Changes=changed_files,affected_$(1) \
              -e 'print join " ", affected_$(1)([ changed_files(shift) ], @ARGV)' -- '$(SINCE)'
 
+# It runs more tests at once than the gate, in which the linters fill the idle time.
 .PHONY: check-changed
 check-changed: ## test: run the linters and the tests that the changes since a commit can affect (SINCE=COMMIT)
 	@$(call affected,tests)
@@ -14,7 +15,7 @@ check-changed: ## test: run the linters and the tests that the changes since a c
 	  tests=$$($(call affected,tests) $(SYSTEM_TESTS) $(UNIT_TESTS)) || exit; \
 	  echo "the changes since $(SINCE) affect $$(echo $$tests | wc -w) tests"; \
 	  $(LINT_CHANGED) >$(BUILD)/tidy.log 2>&1 & linters=$$!; failed=0; \
-	  $(PROVE) -j$(TEST_JOBS) $$tests || failed=1; \
+	  $(PROVE) -j$$(($(TEST_JOBS) * 5 / 4)) $$tests || failed=1; \
 	  wait $$linters || failed=1; cat $(BUILD)/tidy.log; exit $$failed
 
 # In a variable, because make would run a line with $(MAKE) even in a dry run.

@@ -15,7 +15,7 @@ my @tests = map { as_job($_) } glob 't/{*,*/*}/[0-9]*.t t/unit/{*,*/*}/test_*.c'
 
 # Each case has the changed file, tests that it affects, and tests that it cannot affect.
 for my $case (
-    [ 'pgext/hooks.c',           '600_ 610_ 130_ 930_ 900_ 912_ test_commit_step 001_ 051_', '500_ 010_ test_raft' ],
+    [ 'pgext/hooks.c',           '600_ 610_ 130_ 930_ 900_ 906_ 797_ 912_ test_commit_step 001_ 051_', '500_ 921_ 010_ test_raft' ],
     [ 'fuse/ops/io.c',           '500_ 054_ 059_ 130_ 930_ 906_ 911_ test_races', '610_ 010_ 050_ test_raft' ],
     [ 'fuse/README.md',          '003_',      '500_' ],
     [ 'README.md',               '003_ 900_', '010_' ],

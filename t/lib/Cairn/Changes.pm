@@ -18,7 +18,7 @@ my $ALWAYS = qr{^t/source/00[1-9]_|^t/sim/051_};
 
 # Each rule has the changed files, and what a test's path or code must match.
 my @RULES = (
-    [ qr{^(pgext|sql)/}, qr{pgext|cairn_fdw|private-pg|\bpsql\b|mk/tour\.sh} ],
+    [ qr{^(pgext|sql)/}, qr{pgext|cairn_fdw|private-pg|--pg\b|mk/tour\.sh} ],
     [ qr{^fuse/},        qr{cairn-fuse|Cairn::Mount->|can_mount|/dev/fuse|--mount\b|simfs|/t/fuse/|mk/tour\.sh} ],
     [ qr{^t/(times\.txt|\w+/mutants/)}, qr{mutants} ],
     [ qr{^t/sim/(?!checkers/|mount/files).*\.([ch]|txt)$}, qr{t/sim|hotpath} ],
