@@ -13,7 +13,7 @@ SANITIZED_ENV     := BUILD=$(abspath $(SANITIZED_BUILD)) \
 # sanitized extension.
 .PHONY: sanitized-programs
 sanitized-programs: prepare-tests
-	@mk/build.sh 'building with sanitizers' $(MAKE) SAN=address,undefined OPT=-O1 WERROR= \
+	@mk/build.sh 'building with sanitizers' $(MAKE) SAN=address,undefined OPT=-Og WERROR= \
 	  $(addprefix $(SANITIZED_BUILD)/bin/,cairnd cairn cairn-fuse)
 	@mkdir -p $(SANITIZED_BUILD)/t
 	@for file in $(patsubst $(BUILD)/%,%,$(TEST_PROGRAMS) $(LINEAR_BINARY)) pgext released; do \

@@ -161,6 +161,9 @@ sub new {
     } elsif ($ENV{CAIRN_TEST_PARTITIONS}) {
         $self->{overrides} = [ '--partitions', $ENV{CAIRN_TEST_PARTITIONS} ];
     }
+    # A node that is started at once lies on the tests' large disk, and would only spend time on its reserve.
+    $self->{args} = [ qw(--reserve-bytes 1MiB), @{ $self->{args} } ]
+        if $0 =~ /\.t$/ && ($options{start} // 1) && !$self->{kept} && !grep {/^--(reserve-bytes|map-bytes|config)/} @{ $self->{args} };
     $self->{standalone} = $options{standalone};
     $self->{network} = $options{network};
     $self->{shims} = $options{shims};
