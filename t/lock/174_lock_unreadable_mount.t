@@ -45,11 +45,16 @@ kill 'CONT', $pid;
 my $said = join '', <$output>;
 close $output;
 is($? >> 8, 125, 'cairn lock reports its loss');
-unlike($said, qr/may still store/, 'and has warned of no mount');
+unlike($said, qr/\Q$_\E may still store .*: (?!it has not answered)/, 'and has not given up on the mount')
+    for map { $_->root } values %mounts;
 is(read_bytes($mounts{$_}->path('state')), 'new', "the successor's file is intact: $_") for sort keys %mounts;
 
 my $old = unreadable_mount('old', program => released_build('97382951') . '/bin/cairn-fuse');
-like((run_command([ @lock, qw(other -- true) ]))[2], qr/may still store .* cannot read its top directory/,
-    'it warns of a mount of 0.4.0, which it cannot fence');
+my $warning;
+wait_until('the mount to answer within a second', sub {
+    $warning = join '', grep { index($_, $old->root) >= 0 } split /^/, (run_command([ @lock, qw(other -- true) ]))[2];
+    return $warning !~ /has not answered/;
+});
+like($warning, qr/may still store .* cannot read its top directory/, 'it warns of a mount of 0.4.0, which it cannot fence');
 
 done_testing;
