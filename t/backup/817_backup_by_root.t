@@ -28,7 +28,7 @@ must($cluster, 'backup', $directory, @$_) for ['--full'], [];
 is(join(' ', grep { (stat)[4] != $NOBODY } glob "$directory/*"), '', "all files belong to the directory's owner");
 
 my @owner = ('setpriv', "--reuid=$NOBODY", "--regid=$NOBODY", '--clear-groups', "$top/cairn", '--endpoints', $cluster->endpoints);
-is((run_command([ @owner, qw(--timeout 30s), $_, $directory ]))[0], 0, "who can still run $_") for qw(backup verify);
+is((run_command([ @owner, qw(--timeout 30s), $_, $directory ]))[0], 0, "the owner can still run $_") for qw(backup verify);
 ok(eval { wait_until('health', sub { ($cluster->cairn('health'))[1] =~ /stopped reporting/ }) },
     'health notices that the service has not come back');
 
