@@ -78,6 +78,8 @@ delete $ENV{SEED};
 is(output_of("use Cairn::Seed; File::Temp->new; $draw"), output_of("srand 1; $draw"), 'the seed is 1, whatever File::Temp draws');
 $ENV{SEED} = 987654321;
 is(output_of("use Cairn::Seed; $draw"), output_of("srand 987654321; $draw"), 'SEED selects another');
+is(output_of('use Cairn::Short "pick"; print pick(0 .. 999), " " for 1 .. 50'),
+    output_of('srand 987654321; print int rand 1000, " " for 1 .. 50'), 'pick follows the seed too');
 
 # The lint's test has samples of C that call rand.
 my @unseeded = grep { my $text = read_page($_); $text =~ /^[^#\n]*\b(rand\b|pick\()/m && $text !~ /use Cairn::Seed/ }

@@ -7,6 +7,7 @@ use warnings;
 use Carp;
 use Exporter 'import';
 use Cairn::Cluster qw(run_command);
+use Cairn::Seed qw(rand);
 
 our @EXPORT_OK = qw(cairn try_cairn sql slurp slurp_or_empty opened pick transcript must_run);
 
