@@ -18,6 +18,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/file_family.h"
 #include "base/mem.h"
 #include "client/file_access.h"
 #include "damage.h"
@@ -41,20 +42,14 @@ struct pending {
 
 /* --- Deferring */
 
-static bool has_suffix(const char *name, const char *suffix)
-{
-    size_t size = strlen(name), suffix_size = strlen(suffix);
-    return size >= suffix_size && strcmp(name + size - suffix_size, suffix) == 0;
-}
-
 /* A file with a number has side records to remove. Another host may own it, or a database's `-wal`
  * and `-shm` (shm/ownership.c). A file with a TTL may expire first. The only reference must be the
  * unlink's own. */
 static bool is_plain_file(const struct name *name, const struct inode *inode)
 {
     const struct cairn_meta *meta = &name->found.value_meta;
-    return xattr_id(meta) == 0 && !has_suffix(name->text, "-wal") &&
-           !has_suffix(name->text, "-shm") && !name_is_link(name) &&
+    enum sqlite_file file = sqlite_file_of(span_of_string(name->text));
+    return xattr_id(meta) == 0 && file != SQLITE_WAL && file != SQLITE_SHM && !name_is_link(name) &&
            !(meta->attributes.mask & CAIRN_ATTR_EXPIRES) && inode != NULL && inode->references == 1;
 }
 

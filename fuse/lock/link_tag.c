@@ -14,6 +14,7 @@
 
 #include <string.h>
 
+#include "base/file_family.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "fuse/inode/knode.h"
@@ -24,22 +25,10 @@ enum {
     TAG_IS_BY_KEY = 1 << 15,
 };
 
-size_t link_tag_companion_size(struct span name)
-{
-    static const char *const suffixes[] = { "-wal", "-shm", "-journal" };
-    for (size_t i = 0; i < sizeof suffixes / sizeof suffixes[0]; i++) {
-        size_t size = strlen(suffixes[i]);
-        if (name.size > size && memcmp(name.data + name.size - size, suffixes[i], size) == 0) {
-            return size;
-        }
-    }
-    return 0;
-}
-
 static uint16_t hash_name(uint64_t directory_id, struct span name)
 {
-    while (link_tag_companion_size(name) != 0) {
-        name.size -= link_tag_companion_size(name);
+    while (sqlite_suffix_size(name) != 0) {
+        name.size -= sqlite_suffix_size(name);
     }
     return (uint16_t)(1 + hash_key(directory_id, name) % (TAG_IS_BY_KEY - 1));
 }

@@ -13,9 +13,6 @@ struct link_tags {
     uint16_t by_id, by_key;
 };
 
-/* The size of the ending by which SQLite names a companion of a database, such as "-wal"; or 0. */
-size_t link_tag_companion_size(struct span name);
-
 /* `directory` is the marker of the key's directory, or NULL. */
 struct link_tags link_tags_of_key(struct span key, const struct cairn_meta *directory);
 /* The `owner` for the mount's own locks on behalf of this open file. */

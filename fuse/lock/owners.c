@@ -34,6 +34,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/file_family.h"
 #include "base/lock_line.h"
 #include "base/mem.h"
 #include "client/file_access.h"
@@ -45,7 +46,6 @@
 #include "object.h"
 
 enum {
-    SQLITE_PAGE_BYTES_MIN = 512,
     POLL_US = 20 * 1000,
     HELD_WAIT_US = 2000 * 1000,
     DOUBT_WAIT_US = 20 * 1000 * 1000, /* long enough to end the session of a dead host */
@@ -81,16 +81,18 @@ void owner_region_place(struct cairn *cairn, uint64_t file_id, uint32_t number,
 /* The pending byte alone is only a claim. */
 static bool is_sqlite_lock(const struct lock *lock, enum owner_scope scope)
 {
-    return lock->is_write && lock->first >= PENDING_BYTE &&
-           (lock->last == SHARED_LAST ||
-            (lock->last == RESERVED_BYTE && (scope & OWNER_BY_RESERVED)));
+    return lock->is_write && lock->first >= SQLITE_PENDING_BYTE &&
+           (lock->last == SQLITE_SHARED_LAST ||
+            (lock->last == SQLITE_RESERVED_BYTE && (scope & OWNER_BY_RESERVED)));
 }
 
 /* Whether this mount has a lock beside which no other can have one of SQLite's that counts. */
 static bool is_excluded_here(const struct inode *inode, enum owner_scope scope)
 {
     const struct lock_object *object = inode != NULL ? lockers_object(inode) : NULL;
-    const struct lock exclusive = { .first = SHARED_FIRST, .last = SHARED_LAST, .is_write = true };
+    const struct lock exclusive = { .first = SQLITE_SHARED_FIRST,
+                                    .last = SQLITE_SHARED_LAST,
+                                    .is_write = true };
     for (size_t i = 0; object != NULL && i < object->grants.table.count; i++) {
         const struct lock *lock = &object->grants.table.locks[i];
         if (scope & OWNER_BY_RESERVED ? is_sqlite_lock(lock, scope)
@@ -121,7 +123,7 @@ static uint32_t number_of(const struct cairn_meta *meta)
 
 bool owner_is_possible(struct span key, const struct cairn_meta *meta)
 {
-    return number_of(meta) != 0 || link_tag_companion_size(key) != 0;
+    return number_of(meta) != 0 || sqlite_suffix_size(key) != 0;
 }
 
 static void add_query(struct owner_check *self, struct owner_query query, const char *path)
@@ -139,8 +141,8 @@ static bool add_database(struct owner_check *self, struct mount *mount, struct s
                          const char *path, enum owner_scope scope)
 {
     struct span name = span_of_string(path);
-    size_t suffix_size = link_tag_companion_size(key);
-    if (link_tag_companion_size(name) == suffix_size &&
+    size_t suffix_size = sqlite_suffix_size(key);
+    if (sqlite_suffix_size(name) == suffix_size &&
         is_excluded_here(inode_find_path(&mount->inodes, path, name.size - suffix_size, false),
                          scope)) {
         return false;
@@ -157,7 +159,7 @@ static void add_file(struct owner_check *self, struct mount *mount, struct span 
                      const struct cairn_meta *meta, const char *path, enum owner_scope scope)
 {
     struct owner_query query = { .scope = scope, .number = number_of(meta) };
-    if ((scope & OWNER_BY_SQLITE) && link_tag_companion_size(key) != 0 &&
+    if ((scope & OWNER_BY_SQLITE) && sqlite_suffix_size(key) != 0 &&
         !add_database(self, mount, key, path, scope)) {
         return;
     }
@@ -211,12 +213,12 @@ void owner_check_add_inode(struct owner_check *self, struct mount *mount, const 
     }
     char *path = knode_find_path(mount, inode);
     /* Programs that lock or map other files need not pay: a database consists of whole pages. */
-    bool is_needless = scope == OWNER_FOR_LOCKED_STORE &&
-                       (inode->meta.size == 0 || inode->meta.size % SQLITE_PAGE_BYTES_MIN != 0);
+    bool is_needless =
+        scope == OWNER_FOR_LOCKED_STORE && !sqlite_is_database_size(inode->meta.size);
     if (!is_linked) {
         scope &= ~OWNER_BY_LOG; /* its name leads to the database */
     }
-    if (link_tag_companion_size(span_of_string(path)) == 0 &&
+    if (sqlite_suffix_size(span_of_string(path)) == 0 &&
         (is_needless || is_excluded_here(inode, scope))) {
         scope &= ~OWNER_BY_SQLITE;
     }
@@ -228,7 +230,7 @@ void owner_check_add_inode(struct owner_check *self, struct mount *mount, const 
 
 void owner_check_add_link(struct owner_check *self, struct mount *mount, const struct inode *inode)
 {
-    if (link_tag_companion_size(span_of_string(inode->name)) == strlen("-journal")) {
+    if (sqlite_has_suffix(span_of_string(inode->name), SQLITE_JOURNAL)) {
         owner_check_add_inode(self, mount, inode, OWNER_FOR_JOURNAL_LINK);
     }
 }

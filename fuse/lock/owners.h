@@ -7,14 +7,6 @@
 #include "link_tag.h"
 #include "locks.h"
 
-/* The bytes of a database that SQLite locks (https://sqlite.org/fileformat.html, section 1.4). */
-enum {
-    PENDING_BYTE = 0x40000000,
-    RESERVED_BYTE = PENDING_BYTE + 1,
-    SHARED_FIRST = PENDING_BYTE + 2,
-    SHARED_LAST = SHARED_FIRST + 509,
-};
-
 /* The locks that count as a sign of an owner, and those that count for each kind of call. */
 enum owner_scope {
     OWNER_BY_EXCLUSIVE = 1 << 0, /* SQLite's exclusive lock on the file's database */

@@ -45,19 +45,12 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/file_family.h"
 #include "base/mem.h"
 #include "fsformat/xattr_list.h"
 #include "fuse/file/background.h"
 #include "fuse/file/backlog.h"
 #include "fuse/lock/owners.h"
-
-enum {
-    WRITE_BYTE = 120,
-    CHECKPOINT_BYTE = 121,
-    READ_MARK_FIRST = 123,
-    READ_MARK_LAST = 127,
-    OPEN_BYTE = 128, /* SQLite's "dead man switch" */
-};
 
 enum {
     READERS_WAIT_US = 500 * 1000, /* a new claim waits for short readers; SQLite may not retry */
@@ -68,8 +61,8 @@ enum {
     YIELD_AFTER_US = 1500 * 1000, /* D3; longer than the claim of a single attempt lasts */
 };
 
-static const struct lock pending = { .first = PENDING_BYTE,
-                                     .last = PENDING_BYTE,
+static const struct lock pending = { .first = SQLITE_PENDING_BYTE,
+                                     .last = SQLITE_PENDING_BYTE,
                                      .is_write = true };
 
 /* --- Finding the files */
@@ -82,29 +75,30 @@ static struct data *find_open(struct mount *mount, uint64_t parent, const char *
 }
 
 static struct data *find_renamed(struct mount *mount, uint64_t parent, const char *name,
-                                 const char *old_end, const char *new_end)
+                                 enum sqlite_file own, enum sqlite_file wanted)
 {
-    size_t size = strlen(name), end_size = strlen(old_end);
-    if (size <= end_size || strcmp(name + size - end_size, old_end) != 0) {
+    if (!sqlite_has_suffix(span_of_string(name), own)) {
         return NULL;
     }
-    char *other = mem_printf("%.*s%s", (int)(size - end_size), name, new_end);
+    struct span suffix = sqlite_suffix(wanted);
+    char *other = mem_printf("%.*s%.*s", (int)(strlen(name) - sqlite_suffix(own).size), name,
+                             (int)suffix.size, (const char *)suffix.data);
     struct data *data = find_open(mount, parent, other);
     mem_free(other);
     return data;
 }
 
 /* The open file beside the description's whose name differs only in its end, or NULL. */
-static struct data *find_sibling(const struct description *description, const char *old_end,
-                                 const char *new_end)
+static struct data *find_sibling(const struct description *description, enum sqlite_file own,
+                                 enum sqlite_file wanted)
 {
     struct mount *mount = description->data->mount;
     const struct knode *knode = description->knode;
-    struct data *data = find_renamed(mount, knode->parent, knode->inode->name, old_end, new_end);
+    struct data *data = find_renamed(mount, knode->parent, knode->inode->name, own, wanted);
     LIST_FOR(link, &knode->dentries)
     {
         const struct dentry *at = DENTRY(link);
-        data = data != NULL ? data : find_renamed(mount, at->parent, at->name, old_end, new_end);
+        data = data != NULL ? data : find_renamed(mount, at->parent, at->name, own, wanted);
     }
     return data;
 }
@@ -114,11 +108,12 @@ void database_store_log(const struct description *description)
     bool is_writer = description->locker != NULL &&
                      (description->locker->holds & HOLDS_WRITE_RANGE) &&
                      !description->is_local_memory;
-    struct data *log = is_writer ? find_sibling(description, "", "-wal") : NULL;
+    struct data *log = is_writer ? find_sibling(description, SQLITE_DATABASE, SQLITE_WAL) : NULL;
     if (log != NULL) {
         backlog_add(log, BACKLOG_UNATTENDED); /* releases wait for closed files */
     }
-    struct data *journal = is_writer ? find_sibling(description, "", "-journal") : NULL;
+    struct data *journal =
+        is_writer ? find_sibling(description, SQLITE_DATABASE, SQLITE_JOURNAL) : NULL;
     if (journal != NULL) {
         backlog_add(journal, BACKLOG_UNATTENDED); /* D8 */
     }
@@ -127,17 +122,17 @@ void database_store_log(const struct description *description)
 struct data *database_find_journal(const struct description *description, const struct lock *lock)
 {
     bool is_reserved =
-        lock->is_write && lock->first == RESERVED_BYTE && lock->last == RESERVED_BYTE;
-    return is_reserved ? find_sibling(description, "", "-journal") : NULL;
+        lock->is_write && lock->first == SQLITE_RESERVED_BYTE && lock->last == SQLITE_RESERVED_BYTE;
+    return is_reserved ? find_sibling(description, SQLITE_DATABASE, SQLITE_JOURNAL) : NULL;
 }
 
 struct inode *database_find_dot_locked(struct mount *mount, uint64_t parent, const char *name)
 {
-    const char *dot = strrchr(name, '.');
-    if (dot == NULL || dot == name || strcmp(dot, ".lock") != 0) {
+    size_t size = sqlite_dot_locked_size(name);
+    if (size == 0) {
         return NULL;
     }
-    char *locked = mem_printf("%.*s", (int)(dot - name), name);
+    char *locked = mem_printf("%.*s", (int)size, name);
     struct inode *inode = knode_find_child(mount, parent, locked);
     mem_free(locked);
     return inode != NULL && data_next(inode, NULL) != NULL ? inode : NULL;
@@ -158,7 +153,7 @@ static bool are_paired(const struct inode *database, const struct inode *log,
     size_t size = strlen(database->name);
     return database->parent == linked || log->parent == linked ||
            (database->parent == log->parent && strncmp(database->name, log->name, size) == 0 &&
-            strcmp(log->name + size, "-wal") == 0);
+            span_equal(span_of_string(log->name + size), sqlite_suffix(SQLITE_WAL)));
 }
 
 /* Goes by what the mount has seen. A file that this host has removed stays usable, as on a disk. */
@@ -267,9 +262,9 @@ static void sync_first(struct op *op, int error)
 
 static struct ownership *borrow(struct description *log)
 {
-    struct data *database = find_sibling(log, "-wal", "");
+    struct data *database = find_sibling(log, SQLITE_WAL, SQLITE_DATABASE);
     if (database == NULL && log->data->inode->parent == log->data->mount->inodes.linked) {
-        database = find_sibling(log, "-journal", "");
+        database = find_sibling(log, SQLITE_JOURNAL, SQLITE_DATABASE);
     }
     if (database == NULL || !owner_is_exclusive_here(database->inode) ||
         log->data->role != DATA_WORKING_COPY || ownership_find(database) != NULL) {
@@ -287,8 +282,8 @@ static bool ends_borrowing(const struct ownership *self, const struct shm_call *
     const struct flock *flock = &call->flock;
     return self != NULL && self->stage == STAGE_BORROWING && self->database == description->data &&
            description->locker != NULL && (description->locker->holds & HOLDS_WRITE_RANGE) &&
-           !call->is_test && flock->l_type != F_WRLCK && flock->l_start <= SHARED_FIRST &&
-           (flock->l_len == 0 || flock->l_len > SHARED_FIRST - flock->l_start);
+           !call->is_test && flock->l_type != F_WRLCK && flock->l_start <= SQLITE_SHARED_FIRST &&
+           (flock->l_len == 0 || flock->l_len > SQLITE_SHARED_FIRST - flock->l_start);
 }
 
 void database_admit_sync(fuse_req_t request, struct shm_call *call)
@@ -406,15 +401,17 @@ static void owned(struct op *op, int error)
 static void own(struct op *op, int error)
 {
     if (!op_failed(op, error)) {
-        struct lock all = { .first = PENDING_BYTE, .last = SHARED_LAST, .is_write = true };
+        struct lock all = { .first = SQLITE_PENDING_BYTE,
+                            .last = SQLITE_SHARED_LAST,
+                            .is_write = true };
         lock_database(op, all, owned);
     }
 }
 
 static bool is_read_mark(const struct flock *flock)
 {
-    return flock->l_type == F_RDLCK && flock->l_start >= READ_MARK_FIRST &&
-           flock->l_start <= READ_MARK_LAST;
+    return flock->l_type == F_RDLCK && flock->l_start >= SQLITE_READ_MARK_FIRST &&
+           flock->l_start <= SQLITE_READ_MARK_LAST;
 }
 
 /* A write transaction has the writer's byte and a read mark. With SQLITE_ENABLE_SETLK_TIMEOUT, the
@@ -425,8 +422,8 @@ static bool is_for_writing(const struct shm_call *call)
     const struct flock *flock = &call->flock;
     const struct description *description = description_of(&call->file);
     struct lock writer = { .owner = call->file.lock_owner,
-                           .first = WRITE_BYTE,
-                           .last = WRITE_BYTE };
+                           .first = SQLITE_WRITE_BYTE,
+                           .last = SQLITE_WRITE_BYTE };
     if (call->is_test || flock->l_len != 1) {
         return false;
     }
@@ -434,8 +431,8 @@ static bool is_for_writing(const struct shm_call *call)
         return lock_object_has(lockers_object(description->knode->inode), &writer);
     }
     bool has_read = description->member != NULL && description->member->has_read;
-    return flock->l_type == F_WRLCK &&
-           (flock->l_start == CHECKPOINT_BYTE || (flock->l_start == WRITE_BYTE && has_read));
+    return flock->l_type == F_WRLCK && (flock->l_start == SQLITE_CHECKPOINT_BYTE ||
+                                        (flock->l_start == SQLITE_WRITE_BYTE && has_read));
 }
 
 /* --- Attaching */
@@ -474,7 +471,7 @@ static void store_log(struct op *op, int error)
 /* Makes SQLite close the index and try again. It would take a failed GETLK for an I/O error. */
 static void reply_busy(fuse_req_t request, const struct shm_call *call)
 {
-    struct flock held = { .l_type = F_WRLCK, .l_start = OPEN_BYTE, .l_len = 1, .l_pid = -1 };
+    struct flock held = { .l_type = F_WRLCK, .l_start = SQLITE_OPEN_BYTE, .l_len = 1, .l_pid = -1 };
     if (call->is_test) {
         fuse_reply_lock(request, &held);
     } else {
@@ -509,7 +506,9 @@ static void database_tested(struct op *op, int error)
 
 static void test_database(struct op *op, int error)
 {
-    struct lock shared = { .first = SHARED_FIRST, .last = SHARED_LAST, .is_write = true };
+    struct lock shared = { .first = SQLITE_SHARED_FIRST,
+                           .last = SQLITE_SHARED_LAST,
+                           .is_write = true };
     const struct ownership *self = HELD(op)->ownership;
     if (error != 0 || self->is_lost) {
         older_mounts_tested(op, self->is_lost ? EIO : error);
@@ -522,7 +521,7 @@ static void test_database(struct op *op, int error)
 /* An older mount stores the log between its releases of the other two files, in either order. */
 static void test_older_mounts(struct op *op, int error)
 {
-    struct lock open = { .first = OPEN_BYTE, .last = OPEN_BYTE, .is_write = true };
+    struct lock open = { .first = SQLITE_OPEN_BYTE, .last = SQLITE_OPEN_BYTE, .is_write = true };
     HELD(op)->until_us = clock_now_us() + READERS_WAIT_US;
     if (error != 0) {
         older_mounts_tested(op, error);
@@ -534,7 +533,7 @@ static void test_older_mounts(struct op *op, int error)
 static void bar_older_mounts(struct op *op, int error)
 {
     struct held_call *self = HELD(op);
-    struct lock writers = { .first = WRITE_BYTE, .last = CHECKPOINT_BYTE };
+    struct lock writers = { .first = SQLITE_WRITE_BYTE, .last = SQLITE_CHECKPOINT_BYTE };
     if (!op_failed(op, error)) {
         held_call_lock(op, self->ownership->on_memory, &self->placing.place, writers,
                        test_older_mounts);
@@ -552,7 +551,7 @@ static void attach(struct op *op)
 {
     struct ownership *self = HELD(op)->ownership;
     const struct lock_object *connections = lockers_object(self->database->inode);
-    struct lock shared = { .first = SHARED_FIRST, .last = SHARED_LAST };
+    struct lock shared = { .first = SQLITE_SHARED_FIRST, .last = SQLITE_SHARED_LAST };
     if (!op_failed(op, connections == NULL ? EAGAIN : 0)) {
         held_call_lock(op, self->on_database, lock_object_place(connections), shared,
                        find_index_place);
@@ -573,8 +572,8 @@ static void store_commits(struct ownership *self)
 static void note_unlock(struct ownership *self, const struct flock *flock)
 {
     bool is_due = self->due_us != 0 && self->on_due == store_commits;
-    if (self->stage == STAGE_OWNING && flock->l_start == WRITE_BYTE && data_is_dirty(self->log) &&
-        !is_due) {
+    if (self->stage == STAGE_OWNING && flock->l_start == SQLITE_WRITE_BYTE &&
+        data_is_dirty(self->log) && !is_due) {
         ownership_wake_at(self, clock_now_us() + STORE_AFTER_US, store_commits);
     }
 }
@@ -601,8 +600,8 @@ static void begin(struct op *op, int error)
 /* Returns an errno if the description belongs to an index, but cannot use it. */
 static int join(struct description *description)
 {
-    struct data *database = find_sibling(description, "-shm", "");
-    struct data *log = find_sibling(description, "-shm", "-wal");
+    struct data *database = find_sibling(description, SQLITE_SHM, SQLITE_DATABASE);
+    struct data *log = find_sibling(description, SQLITE_SHM, SQLITE_WAL);
     struct ownership *self = ownership_find(description->data);
     if (self == NULL && (database == NULL || log == NULL || !inode_has_locks(database->inode))) {
         return 0;
@@ -641,8 +640,9 @@ void database_admit(fuse_req_t request, struct shm_call *call)
         judge_files(self); /* a new connection may have opened other files by their names */
     }
     int error = is_lock && self != NULL && self->is_lost ? refusal_after_loss(call) : 0;
-    if (error == 0 && is_lock && description->member == NULL && flock->l_start == OPEN_BYTE &&
-        flock->l_len == 1 && (self == NULL || self->database != NULL)) {
+    if (error == 0 && is_lock && description->member == NULL &&
+        flock->l_start == SQLITE_OPEN_BYTE && flock->l_len == 1 &&
+        (self == NULL || self->database != NULL)) {
         error = join(description);
     }
     self = description->member != NULL ? description->member->ownership : NULL;

@@ -36,9 +36,9 @@
 #include "region.h"
 
 #include <errno.h>
-#include <string.h>
 
 #include "base/check.h"
+#include "base/file_family.h"
 #include "base/mem.h"
 #include "fsformat/xattr_list.h"
 #include "fuse/file/pages.h"
@@ -52,7 +52,6 @@ enum {
     NEW_FILE_US = 5500 * 1000,     /* file/background.c has stored it by then */
     POLL_US = 20 * 1000,
     UNSURE_READS_MAX = 8,
-    BERKELEY_NAME_BYTES = sizeof "__db.001" - 1,
 };
 
 /* A flock(2) lock, which any user may take. */
@@ -66,30 +65,15 @@ static bool may_be_region(const struct description *description)
 }
 
 /* R6 */
-static bool has_berkeley_name(const char *name)
-{
-    const size_t prefix_size = strlen("__db.");
-    return strlen(name) == BERKELEY_NAME_BYTES && strncmp(name, "__db.", prefix_size) == 0 &&
-           strspn(name + prefix_size, "0123456789") == BERKELEY_NAME_BYTES - prefix_size;
-}
-
 static bool is_berkeley_file(const struct data *data)
 {
     struct known_name names[KNOWN_NAMES_MAX];
     for (size_t i = knode_list_names(data->mount, data->inode, names); i-- > 0;) {
-        if (has_berkeley_name(names[i].text)) {
+        if (berkeley_is_region(names[i].text)) {
             return true;
         }
     }
     return false;
-}
-
-/* LMDB has lock.mdb beside data.mdb, or NAME-lock beside NAME. */
-static bool are_lmdb_names(const char *lock, const char *data)
-{
-    size_t size = strlen(data);
-    return (strcmp(lock, "lock.mdb") == 0 && strcmp(data, "data.mdb") == 0) ||
-           (strncmp(lock, data, size) == 0 && strcmp(lock + size, "-lock") == 0);
 }
 
 static bool has_process(const struct ownership *self, const struct description *description)
@@ -108,10 +92,10 @@ static bool is_data_file_of(const struct ownership *self, const struct descripti
                             struct known_name region, struct known_name file)
 {
     return region.directory == file.directory &&
-           (has_berkeley_name(region.text)
-                ? !has_berkeley_name(file.text) && has_process(self, description) &&
+           (berkeley_is_region(region.text)
+                ? !berkeley_is_region(file.text) && has_process(self, description) &&
                       !lock_object_has_wide(lockers_object(description->data->inode))
-                : are_lmdb_names(region.text, file.text));
+                : lmdb_is_lock_of(region.text, file.text));
 }
 
 /* R7. Either file can have hard links. */
