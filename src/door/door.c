@@ -8,6 +8,7 @@
 
 #include "base/check.h"
 #include "base/limits.h"
+#include "base/value_limits.h"
 #include "door/door_private.h"
 #include "door/grpc/grpc.h"
 #include "door/http/http_text.h"
@@ -105,7 +106,7 @@ int door_open(struct env *env, struct logger *logger, const struct door_config *
     door->config = *config;
     door->config.loop = config->loop ? config->loop : env;
     door->config.listen = copy(config->listen);
-    door->config.value_bytes = config->value_bytes ? config->value_bytes : 1 << 30;
+    door->config.value_bytes = config->value_bytes ? config->value_bytes : VALUE_LARGEST_BYTES;
     door->config.names = copy(config->names);
     door->config.advertise = copy(config->advertise);
     door->config.endpoints = copy(config->endpoints);

@@ -1,5 +1,6 @@
 /* Opening a node and freeing it: its configuration, its cluster's store, log and partitions, in this order. */
 #include "base/check.h"
+#include "base/value_limits.h"
 #include "node/membership/displaced.h"
 #include "node/node_private.h"
 #include "wire/secret.h"
@@ -307,7 +308,7 @@ static void copy_config(struct node *node, const struct node_config *config)
     own->flush_idle_ms = config->flush_idle_ms ? config->flush_idle_ms : 2000;
     own->image_chunk_bytes = config->image_chunk_bytes ? config->image_chunk_bytes : 512 << 10;
     own->chunk_file_bytes = config->chunk_file_bytes ? config->chunk_file_bytes : 256 << 10;
-    own->value_bytes = config->value_bytes ? config->value_bytes : 1 << 30;
+    own->value_bytes = config->value_bytes ? config->value_bytes : VALUE_LARGEST_BYTES;
     own->keep_replaced_ms = config->keep_replaced_ms ? config->keep_replaced_ms : 11 * 60 * 1000;
     own->upload_ms = config->upload_ms ? config->upload_ms : 3600 * 1000;
     own->scrub_interval_ms =

@@ -48,7 +48,7 @@ is("$status " . decode_json($body)->{code}, '404 ERR_NOT_FOUND', 'errors');
 is((curl("$at/v1/kv/a", '-H', 'Host: evil.example'))[0], 403, 'a foreign name');
 is((curl('-X', 'PUT', '-d', 'x', "$at/v1/kv/a", '-H', 'Origin: http://evil.example'))[0], 403, 'a foreign page');
 is((curl("$at/v1/kv/a", map { ('-H', "X-$_: 1") } 1 .. 200))[0], 431, '200 fields');
-truncate "$folder/value", (1 << 30) + 1;
+truncate "$folder/value", (256 << 30) + 1;
 is((curl('-T', "$folder/value", "$at/v1/kv/a"))[0], 413, 'a value that is too large');
 
 # Malformed input, and a client that sends its first bytes one by one.

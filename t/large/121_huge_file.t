@@ -27,7 +27,7 @@ use Cairn::Timing qw(timing_ok);
 my $MIB   = 1 << 20;
 my @SIZES = split ' ', $ENV{HUGE_MIB} // 96;
 my ($CLIENT_MIB_MAX, $NODE_MIB_MAX) = (80, 256);
-my @ARGS  = qw(--value-bytes 256GiB --image-bytes-per-second 1GiB);
+my @ARGS  = qw(--image-bytes-per-second 1GiB);
 my %MARKS = ((1 << 32) - 3 => 'across', (10 << 30) - 3 => 'end');    # of the sparse file
 my ($noise, %rates);
 $noise .= pack 'N', rand 2**32 for 1 .. $MIB / 4 - 1;

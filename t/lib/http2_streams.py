@@ -63,7 +63,7 @@ def concurrent_streams(link):
     check("with refused streams", [s.status for s in refused], [400, 413, 413, 431])
     check("and small writes", {s.status for s in small}, {204})
     check("413 names the limit without a length", b"limited to 8388608 bytes" in refused[1].content)
-    check("413 names --value-bytes", b"1073741824 bytes (--value-bytes)" in refused[2].content)
+    check("413 names --value-bytes", b"274877906944 bytes (--value-bytes)" in refused[2].content)
     check("a cancelled upload stores nothing", link.finish(get(link, "cancelled")).status, 404)
 
     downloads = [get(link, f"up/{i}") for i in range(3)]

@@ -6,10 +6,11 @@
 #include "base/internal_key.h"
 #include "base/quota.h"
 #include "base/units.h"
+#include "base/value_limits.h"
 #include "client/capacity.h"
 #include "tools/watch/ctl_follow.h"
 
-enum { DEFAULT_VALUE_BYTES = 1 << 30, ROOM_TIMEOUT_MS = 10 * 1000, STEP_US = 100 * 1000 };
+enum { ROOM_TIMEOUT_MS = 10 * 1000, STEP_US = 100 * 1000 };
 
 /* --- Opening */
 
@@ -81,7 +82,7 @@ int target_open(struct target *target, struct ctl *ctl, struct span prefix)
         fetch_room(target);
     }
     uint64_t limit = cairn_value_bytes_max(ctl_open(ctl));
-    target->value_bytes_max = target->is_offline ? DEFAULT_VALUE_BYTES
+    target->value_bytes_max = target->is_offline ? VALUE_LARGEST_BYTES
                               : limit > 0        ? limit
                                                  : CAIRN_VALUE_BYTES_MAX; /* nodes of 0.1.0-alpha */
     follow_until_signal();

@@ -70,11 +70,11 @@ for my $kind (@kinds) {
 
 make_file('sparse');
 my $sparse = opened('sparse', O_WRONLY | O_TRUNC, 'new');
-is(error_of(sub { truncate $sparse, 1 << 31 }), 'EFBIG', 'a rewrite cannot get its size');
+is(error_of(sub { truncate $sparse, 1 << 39 }), 'EFBIG', 'a rewrite cannot get its size');
 is(error_of(sub { close $sparse }),             'EFBIG', 'so its close fails');
 is(read_bytes("$T/sparse"),                     'old',   'and the old file remains');
 $sparse = opened('sparse', O_WRONLY | O_TRUNC, 'new');
-truncate $sparse, 1 << 31;
+truncate $sparse, 1 << 39;
 ok(truncate($sparse, 4) && close $sparse, 'unless the program settles for another size');
 
 # The writes are accepted before the quota is exceeded.
