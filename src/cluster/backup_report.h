@@ -6,6 +6,7 @@
 /* In place of a commit time: nothing can be restored. Nodes of 0.3.0 refuse 0, and show this as a
  * very old backup. */
 enum { BACKUP_TIME_NONE = 1 };
+enum { BACKUP_CAUSE_BYTES_MAX = 255 };
 
 /* A backup reads each layer from a snapshot that is named by this prefix, 8 digits that stand for
  * the backup's directory, a hyphen, and the layer's id. */
@@ -24,6 +25,11 @@ enum backup_trouble {
     /* With BACKUP_RESTORING: only the users are left. They may lock out the client, so the record
      * ends by itself when the cluster has users. */
     BACKUP_USERS_DUE = 16,
+    /* From LEVEL_0_5 on. The last attempt has failed. Unless the report also has BACKUP_DAMAGED, the
+     * record keeps its time. */
+    BACKUP_FAILED = 32,
+    /* From LEVEL_0_5 on. No backup directory, but a copy of one. It has no part in the age. */
+    BACKUP_COPY = 64,
 };
 
 #endif
