@@ -41,13 +41,14 @@ struct env_timer {
 
 /* --- Jobs: `work` on a helper thread, then `done` on the loop. A job sees only what was handed to it and nobody changes.
  * Jobs of one class run one after another, in order, on that class's own thread; classes run beside each other. */
-enum { ENV_FILE_THREADS = 4 };
+enum { ENV_FILE_THREADS = 4, ENV_FETCH_THREADS = 16 };
 enum env_job_class {
     ENV_JOB_LOG,
     ENV_JOB_FLUSH,
     ENV_JOB_READ,
     ENV_JOB_FILE, /* the first of ENV_FILE_THREADS classes that write the log's chunk files */
-    ENV_JOB_CLASSES = ENV_JOB_FILE + ENV_FILE_THREADS,
+    ENV_JOB_FETCH = ENV_JOB_FILE + ENV_FILE_THREADS, /* the first of those that read cold data */
+    ENV_JOB_CLASSES = ENV_JOB_FETCH + ENV_FETCH_THREADS,
 };
 struct env_job {
     struct list link; /* the env's until done */
@@ -161,6 +162,7 @@ struct env {
     const struct env_ops *ops;
     struct mem_gates *gates; /* NULL, but where allocations are refused on purpose */
     uint32_t file_block;     /* 0: ENV_FILE_BLOCK */
+    struct page_cache *page_cache; /* env/page_cache.h; NULL if it cannot be asked */
 };
 
 /* What the disk writes in one piece, in bytes: a power of two, 512 at least. When the power fails it may lose the whole of a block that is

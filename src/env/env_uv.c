@@ -436,7 +436,7 @@ static void env_uv_init_workers(struct env_uv *env)
     for (size_t i = 0; i < ENV_JOB_CLASSES; i++) {
         struct worker *worker = &env->workers[i];
         worker->env = env;
-        worker->name = i < ENV_JOB_FILE ? names[i] : "cairn-file";
+        worker->name = i < ENV_JOB_FILE ? names[i] : i < ENV_JOB_FETCH ? "cairn-file" : "cairn-fetch";
         list_init(&worker->jobs);
         CHECK(uv_mutex_init(&worker->mutex) == 0);
         CHECK(uv_sem_init(&worker->posted, 0) == 0);
@@ -476,6 +476,7 @@ int env_uv_new(struct env **out, struct err *err)
     memory_keep();
     signal(SIGPIPE, SIG_IGN); /* libuv writes with writev: a peer that left would end the process */
     env->base.ops = &env_uv_ops;
+    env->base.page_cache = env_uv_page_cache();
     CHECK(uv_prepare_init(&env->loop, &env->prepare) == 0 &&
           uv_prepare_start(&env->prepare, prepare_turn) == 0);
     CHECK(uv_check_init(&env->loop, &env->check) == 0 &&

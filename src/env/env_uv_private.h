@@ -173,6 +173,7 @@ int env_uv_file_remove(struct env *env, const char *path, struct err *err);
 int env_uv_file_identify(struct env *env, const char *path, struct env_file_id *out,
                          struct err *err);
 bool env_uv_can_map(uint64_t bytes);
+struct page_cache *env_uv_page_cache(void);
 int env_uv_dir_make(struct env *env, const char *path, struct err *err);
 int env_uv_dir_sync(struct env *env, const char *path, struct err *err);
 int env_uv_dir_room(struct env *env, const char *path, uint64_t *out, struct err *err);

@@ -450,7 +450,7 @@ struct store_stats {
     uint64_t compactions; /* how often the file was replaced */
     uint64_t gets, scans, applied, flushes, flush_us_total, flushed_operations, flushed_bytes, used_bytes, quota_bytes, keys,
         pinned_bytes, overlay_bytes, checksum_failures, sessions, damages, moments_lost;
-    uint64_t chunk_copies, chunk_files_refused; /* see tbl/metrics.def */
+    uint64_t fetches, chunk_copies, chunk_files_refused; /* see tbl/metrics.def */
     uint64_t state_reads; /* searches of history */
     struct latency flush_times;
 };

@@ -1,0 +1,94 @@
+/* The page cache of Linux; see page_cache.h. */
+#include "env/env_uv_private.h"
+
+#include <fcntl.h>
+#include <sys/mman.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include "env/page_cache.h"
+
+enum {
+    PIECE_BYTES = 128 << 10, /* the kernel may cut a longer request for read-ahead */
+    WINDOW_PIECES = 16,      /* that one thread has under way */
+};
+
+static bool has(struct page_cache *cache, const void *mapped, size_t size)
+{
+    unsigned char flags[256];
+    size_t page = (size_t)getpagesize(), before = (uintptr_t)mapped % page;
+    uint8_t *at = (uint8_t *)mapped - before;
+
+    for (size_t left = (before + size + page - 1) / page; left > 0;) {
+        size_t count = left < sizeof flags ? left : sizeof flags;
+        if (mincore(at, count * page, flags) != 0) {
+            return true;
+        }
+        for (size_t i = 0; i < count; i++) {
+            if (!(flags[i] & 1)) {
+                return false;
+            }
+        }
+        at += count * page;
+        left -= count;
+    }
+    return true;
+}
+
+/* Read-ahead reports no end, so this reads the last byte of a piece. */
+static void await_piece(int fd, uint64_t end)
+{
+    uint8_t byte;
+    ssize_t got = pread(fd, &byte, 1, (off_t)end - 1);
+    (void)got;
+}
+
+static void load(struct page_cache *cache, const char *path, const struct extent *extents,
+                 size_t count)
+{
+    uint64_t ends[WINDOW_PIECES];
+    size_t begun = 0, ended = 0;
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+
+    if (fd < 0) {
+        return;
+    }
+    for (size_t i = 0; i < count; i++) {
+        uint64_t end = extents[i].offset + extents[i].size;
+        for (uint64_t at = extents[i].offset; at < end; at += PIECE_BYTES) {
+            uint64_t size = end - at < PIECE_BYTES ? end - at : PIECE_BYTES;
+            if (begun - ended == WINDOW_PIECES) {
+                await_piece(fd, ends[ended++ % WINDOW_PIECES]);
+            }
+            (void)posix_fadvise(fd, (off_t)at, (off_t)size, POSIX_FADV_WILLNEED);
+            ends[begun++ % WINDOW_PIECES] = at + size;
+        }
+    }
+    while (ended < begun) {
+        await_piece(fd, ends[ended++ % WINDOW_PIECES]);
+    }
+    close(fd);
+}
+
+/* Dropping the pages at once would keep a store cold that fits in memory. Kernels before 5.4 refuse
+ * the advice. */
+static void release(struct page_cache *cache, const void *mapped, size_t size)
+{
+    size_t before = (uintptr_t)mapped % (size_t)getpagesize();
+
+    (void)madvise((uint8_t *)mapped - before, before + size, MADV_COLD);
+}
+
+static uint64_t major_faults(struct page_cache *cache)
+{
+    struct rusage usage;
+
+    return getrusage(RUSAGE_THREAD, &usage) == 0 ? (uint64_t)usage.ru_majflt : 0;
+}
+
+struct page_cache *env_uv_page_cache(void)
+{
+    static struct page_cache cache = { has, load, release, major_faults };
+
+    return &cache;
+}
