@@ -84,7 +84,7 @@ cairn(qw(put s/large), { input => $large });
 cairn(qw(put s/a 1));
 cairn(qw(snapshot create before s/));
 cairn(@$_) for [qw(put s/a 2)], [qw(put s/a 3)], [qw(put s/b 1)], [qw(put s/large small)];
-like(cairn(qw(undo s/ --to before)), qr/changed 3 keys\nthis cannot be undone/, 'a snapshot needs no rule');
+like(cairn(qw(undo s/ --to before)), qr/changed 3 keys\na snapshot keeps .*\nto undo this: /, 'a snapshot needs no rule');
 ok(cairn(qw(get s/large)) eq $large, 'a large value is restored');
 is(cairn(qw(ls -R .cairn)), '', 'and its copy is gone');
 like(cairn(qw(undo s/ --to before)), qr/nothing to undo/, 'an equal large value is not copied again');

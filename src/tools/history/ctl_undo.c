@@ -9,6 +9,7 @@
 #include "tools/cli/ctl_progress.h"
 #include "tools/history/ctl_undo_files.h"
 #include "tools/history/ctl_undo_last.h"
+#include "tools/history/way_back.h"
 #include "tools/index/index_duplicates.h"
 
 enum { CHANGES_SHOWN = 20 }; /* after an undo; a dry run and conflicts are listed whole */
@@ -25,7 +26,9 @@ struct job {
     struct cairn_commit *done; /* the transactions that the command has committed */
     size_t done_count;
     struct index_check indexes;
-    bool has_undone; /* some undo has succeeded */
+    struct way_back way_back; /* of --to */
+    bool has_undone;          /* some undo has succeeded */
+    bool may_have_changed;    /* a transaction has committed, or its outcome is unknown */
 };
 
 /* Says which time a WHEN or --last stands for. Standard error stays empty for cron jobs. */
@@ -167,10 +170,14 @@ static void show_progress(void *arg, uint64_t done, uint64_t total)
     progress_update(progress, done);
 }
 
-/* An undo to a named snapshot needs no rule, but without one the replaced values are not kept. */
-static bool is_undoable(struct ctl *ctl)
+static int keep_way_back(struct ctl *ctl, struct job *job)
 {
-    return !ctl_option(ctl, "to") || past_is_kept(ctl, span_of_string(ctl->argv[0]));
+    job->way_back = (struct way_back){ .ctl = ctl,
+                                       .command = WAY_BACK_FROM_UNDO,
+                                       .scope = job->scope,
+                                       .target = job->options.to,
+                                       .is_large = job->options.in_parts };
+    return ctl_option(ctl, "to") && !job->options.is_dry_run ? way_back_begin(&job->way_back) : 0;
 }
 
 static json_t *id_json(struct cairn_commit commit)
@@ -227,6 +234,9 @@ static void add_json(struct job *job, int status, const struct cairn_undo_report
     for (size_t i = 0; i < report->commit_count; i++) {
         json_array_append_new(json_object_get(job->json, "transactions"),
                               id_json(report->commits[i]));
+    }
+    if (job->way_back.kind == WAY_BACK_SNAPSHOT && job->may_have_changed) {
+        json_object_set_new(job->json, "snapshot", json_string(job->way_back.point));
     }
     if (status == 0 && job->options.to == 0) {
         json_array_append_new(json_object_get(job->json, "undone"), id_json(job->options.commit));
@@ -360,13 +370,6 @@ static void print_result(struct ctl *ctl, struct job *job, const struct cairn_un
                past_plural(report->conflict_count));
     }
     putchar('\n');
-    if (count > 0 && !is_undoable(ctl)) {
-        puts(options->is_dry_run
-                 ? "no rule keeps these keys, so create a snapshot first if you may "
-                   "want their present values back"
-                 : "this cannot be undone, because no rule keeps these keys");
-        job->done_count = 0;
-    }
 }
 
 static void print_text(struct ctl *ctl, int status, struct job *job,
@@ -463,6 +466,8 @@ static int undo_target(struct ctl *ctl, struct job *job, size_t index)
             }
         }
     }
+    job->may_have_changed =
+        job->done_count > 0 || status == CAIRN_UNKNOWN_OUTCOME || status == CAIRN_CANCELLED;
     if (report && ctl_is_json(ctl)) {
         add_json(job, status, report);
     } else if (report) {
@@ -471,8 +476,10 @@ static int undo_target(struct ctl *ctl, struct job *job, size_t index)
     if (status != 0 || index + 1 == job->target_count) {
         if (job->json) {
             ctl_print_json(job->json, ctl->output == CTL_JSON);
-        } else {
+        } else if (job->way_back.kind == WAY_BACK_RULE) {
             print_commits(job);
+        } else if (!ctl_is_json(ctl)) {
+            way_back_print(&job->way_back, stdout, job->may_have_changed);
         }
     }
     if (status == 0 && !ctl_is_json(ctl)) {
@@ -493,6 +500,7 @@ int ctl_undo(struct ctl *ctl)
     struct job job = { .targets = mem_zalloc(((size_t)ctl->argc + 1) * sizeof *job.targets) };
     int exit_code = read_options(ctl, &job);
     exit_code = exit_code ? exit_code : index_check_begin(&job.indexes, ctl);
+    exit_code = exit_code ? exit_code : keep_way_back(ctl, &job);
     for (size_t i = 0; i < job.target_count && exit_code == 0; i++) {
         exit_code = undo_target(ctl, &job, i);
     }
@@ -502,6 +510,7 @@ int ctl_undo(struct ctl *ctl)
               "read, those are not undone\n",
               stderr);
     }
+    way_back_end(&job.way_back, job.may_have_changed);
     int duplicates = index_check_end(&job.indexes);
     series_clear(&job.last.series);
     mem_free(job.targets);

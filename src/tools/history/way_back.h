@@ -1,0 +1,49 @@
+/* The way back from a command that replaces the keys of a prefix: `undo --to` and `restore --exact`.
+ *
+ * Unless a rule keeps those keys, the command first takes a named snapshot of them, which expires
+ * after a day. Call way_back_begin before the first write, then way_back_print, and way_back_end.
+ *
+ * Invariants
+ * W1  Every run takes its own snapshot, because others may have written since an interrupted run.
+ * W2  The runs of one user with the same keys and target have the same tag in their snapshots' names.
+ *     So a repetition finds the state before the first run, and never removes it.
+ * W3  A user keeps at most 20 of these snapshots, so that a script cannot use up the user's share. */
+#ifndef TOOLS_WAY_BACK_H
+#define TOOLS_WAY_BACK_H
+
+#include "tools/history/ctl_past.h"
+
+enum { WAY_BACK_NAME_BYTES = 65 };
+
+enum way_back_kind {
+    WAY_BACK_RULE,     /* history keeps the replaced values */
+    WAY_BACK_SNAPSHOT, /* this run's snapshot does */
+    WAY_BACK_NONE,     /* the snapshot was refused, and the command goes on */
+};
+
+struct way_back {
+    /* Set by the caller, which zeroes the rest. */
+    struct ctl *ctl;
+    enum { WAY_BACK_FROM_UNDO, WAY_BACK_FROM_RESTORE } command;
+    struct past_scope scope;
+    uint64_t target; /* the undo's commit time, or the backup's date */
+    bool is_large;   /* going back may need --in-parts */
+
+    enum way_back_kind kind;
+    /* The state before this run, as a commit time and as a WHEN. Both stay empty for an undo under a
+     * rule, whose own transactions are the more exact way back. */
+    uint64_t time;
+    char point[WAY_BACK_NAME_BYTES];
+    char first[WAY_BACK_NAME_BYTES]; /* the snapshot of the first earlier run (W2), or "" */
+};
+
+/* If the cluster refuses the snapshot, a restore fails unless it has --force, and an undo asks on a
+ * terminal. Returns 0, or prints an error and returns the exit code. */
+int way_back_begin(struct way_back *way);
+/* Prints the commands that go back and that remove the snapshot. If this run changes nothing, it
+ * prints only the way back from earlier runs. */
+void way_back_print(const struct way_back *way, FILE *file, bool may_change);
+/* Removes the snapshot if the run has certainly changed nothing. It accepts a zeroed struct. */
+void way_back_end(const struct way_back *way, bool may_have_changed);
+
+#endif
