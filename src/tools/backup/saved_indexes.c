@@ -4,6 +4,7 @@
 
 #include "client/index/indexes.h"
 #include "query/index_name.h"
+#include "tools/history/missing_index.h"
 
 static int append_index(const struct index_definition *index, json_t *saved)
 {
@@ -76,6 +77,26 @@ json_t *saved_indexes_move(const json_t *saved, struct span from, struct span to
         mem_free(packed);
     }
     return moved;
+}
+
+void saved_indexes_name_missing(struct cairn *cairn, struct span settings, struct span prefix)
+{
+    json_t *all = json_loadb((const char *)settings.data, settings.size, JSON_ALLOW_NUL, NULL);
+    const json_t *saved = json_object_get(all, SAVED_INDEXES_MEMBER);
+    struct index_list *list = NULL;
+    if (json_array_size(saved) > 0 && indexes_read(cairn, &list) != 0) {
+        ctl_warn("cannot compare the indexes with the backup's: %s", cairn_last_error(cairn));
+    }
+    for (size_t i = 0; list && i < json_array_size(saved); i++) {
+        struct index_definition index;
+        char *packed = unpack_index(json_array_get(saved, i), &index);
+        if (packed) {
+            missing_index_warn(list, &index, prefix, "--settings restores it");
+        }
+        mem_free(packed);
+    }
+    index_list_unref(list);
+    json_decref(all);
 }
 
 int saved_indexes_mirror(struct cairn *cairn, const json_t *saved)

@@ -16,6 +16,9 @@ int saved_indexes_create(struct cairn *cairn, const json_t *saved);
 /* Returns a new array with the indexes whose prefix begins with `from`. That part is replaced by
  * `to`. */
 json_t *saved_indexes_move(const json_t *saved, struct span from, struct span to);
+/* Warns of each index in a backup's settings that covers keys with the prefix, and that the cluster
+ * lacks. */
+void saved_indexes_name_missing(struct cairn *cairn, struct span settings, struct span prefix);
 /* Creates and removes indexes until the cluster has exactly those in the array. */
 int saved_indexes_mirror(struct cairn *cairn, const json_t *saved);
 

@@ -154,6 +154,12 @@ static bool is_spared(const struct cairn_request *put, const struct cairn_meta *
 
 /* --- Sending */
 
+/* Returns the status by which to decide on a retry. */
+static int for_retry(const struct load *load, int status)
+{
+    return status == CAIRN_QUOTA && time(NULL) < load->awaits_quota_until ? CAIRN_BUSY : status;
+}
+
 /* Frees and removes the first `count` requests. */
 static void drop(struct batch *batch, size_t count)
 {
@@ -268,7 +274,7 @@ static int sort_out(struct load *load, size_t count, size_t *wrong)
     struct batch *batch = &load->batch;
     size_t left = 0;
     for (size_t i = 0; i < count; i++) {
-        int status = batch->results[i].status;
+        int status = for_retry(load, batch->results[i].status);
         if (status != 0 && !retry_may_help(status) && status != CAIRN_EXISTS) { /* see is_spared */
             *wrong = i;
             return status;
@@ -331,7 +337,7 @@ int load_flush(struct load *load)
         if (batch->count < count_before) {
             retry = (struct retry){ 0 };
         }
-        if (status != 0 && !retry_after(&retry, status)) {
+        if (status != 0 && !retry_after(&retry, for_retry(load, status))) {
             return ctl_fail_last(load->ctl, status);
         }
     }
@@ -464,9 +470,9 @@ static int put_large(struct load *load, const struct cairn_request *put,
             exit_code = reader->exit_code;
         } else if (status == NAMES_LOCKED) {
             exit_code = cairn_error(CAIRN_EXISTS)->exit_code;
-        } else if (!retry_may_help(status)) {
+        } else if (!retry_may_help(for_retry(load, status))) {
             exit_code = ctl_fail_key(load->ctl, status, put->key, put->key_size);
-        } else if (!retry_after(&retry, status)) {
+        } else if (!retry_after(&retry, for_retry(load, status))) {
             exit_code = ctl_fail_last(load->ctl, status);
         }
         client_upload_end(ctl_open(load->ctl), upload); /* last: it changes the error text */
@@ -540,7 +546,7 @@ static int put_sequence(struct load *load, const struct cairn_request *put)
     int status;
     while ((status = try_sequence(ctl_open(load->ctl), *put)) != 0) {
         bool is_overtaken = status == CAIRN_CONDITION_FAILED || status == CAIRN_EXISTS;
-        if (!retry_after(&retry, is_overtaken ? CAIRN_ABORTED : status)) {
+        if (!retry_after(&retry, is_overtaken ? CAIRN_ABORTED : for_retry(load, status))) {
             return ctl_fail_key(load->ctl, status, put->key, put->key_size);
         }
     }

@@ -10,6 +10,8 @@
 #ifndef TOOLS_CTL_LOAD_H
 #define TOOLS_CTL_LOAD_H
 
+#include <time.h>
+
 #include "base/bytes.h"
 #include "tools/cli/ctl_batch.h"
 
@@ -29,6 +31,8 @@ struct load {
     bool removes_rights;    /* and those are removed instead; it needs feature level 14 */
     bool spares_existing;   /* the next puts leave a key alone if it exists when they arrive */
     bool rewinds_sequences; /* see client/history/sequence_key.h */
+    /* Until then, ERR_QUOTA is a temporary error, because the caller has just made room. */
+    time_t awaits_quota_until;
 };
 
 void load_begin(struct load *load, struct ctl *ctl);
