@@ -48,7 +48,7 @@ must($cluster, 'export', "$work/p.jsonl", 'p/');
 subtest 'unchanged keys' => sub {
     must($cluster, qw(put plain/a old));
     my $before = must($cluster, qw(scan -o jsonl));
-    like(merge('plain/'), qr/\A0 3\ncairn: restoring backup 1 of 2\d\d\d-\S+Z\n\z/, 'are counted');
+    like(merge('plain/'), qr/\A0 3\ncairn: restoring backup 1 of 2\d\d\d-\S+Z\ncairn: changed 0 keys\n.*--at.*\n\z/, 'are counted');
     like(merge(), qr/\A0 /, 'in a merge of everything too');
     ok(must($cluster, qw(scan -o jsonl)) eq $before, 'but not written');
     like(merge('--dry-run'), qr/\A0 would change 0 keys\n/, 'or listed');
@@ -75,7 +75,7 @@ subtest '--missing' => sub {
 
 subtest 'one key' => sub {
     must($cluster, 'put', $_, 'new') for qw(users/42 users/420);
-    like(merge(qw(--key users/42)), qr/\A0 1\n[^\n]*\n\z/, '--key');
+    like(merge(qw(--key users/42)), qr/\A0 1\n[^\n]*\ncairn: changed 1 key\n\z/, '--key');
     is(sh('cat users/42 users/420'), 'oldnew', 'spares longer keys');
     like(merge(qw(--key users/4)), qr{\A3 .*has no readable key users/4 }s, 'and must exist');
     like(merge(qw(users/ --key users/42)), qr/\A2 /, 'and replaces the prefix');

@@ -817,7 +817,7 @@ const struct ctl_command ctl_commands[] = {
             "needs a history rule or a snapshot from before the mistake; `cairn history list` "
             "shows the rules.\n\n"
             "An undo restores values, modes, owners, times, links and extended attributes in one "
-            "transaction, which can itself be undone while a rule keeps the keys. Locks and "
+            "transaction, and prints the command that takes it back. Locks and "
             "expired keys are not restored. Of a transaction, only the keys that have history and "
             "that you may read are undone.\n\n"
             "--last undoes one whole transaction. If that removed a directory, it also undoes the "
@@ -1054,9 +1054,12 @@ const struct ctl_command ctl_commands[] = {
         .options = {
             { "list", 0, NULL, "list the backups in DIR instead of restoring; needs no cluster" },
             { "at", 0, "WHEN",
-              "the backup to restore: a number from --list, or a time such as "
+              "the backup to restore: a number from --list, or a time such as 10m (ago) or "
               "2026-01-31T12:34:56Z (local time without Z) for the last backup before it "
               "(default: the newest)" },
+            { "exact", 0, NULL, "like --merge, but also delete the keys of PREFIX that the backup lacks" },
+            { "force", 0, NULL,
+              "with --exact: go on if the backup lacks PREFIX, or the restore could not be undone" },
             { "merge", 0, NULL,
               "allow a cluster that already has keys: keys in the backup are overwritten, and "
               "other keys are kept" },
@@ -1104,7 +1107,7 @@ const struct ctl_command ctl_commands[] = {
             "matches afterwards. A merge does not write the keys that are unchanged, and sets a "
             "sequence back only with --key. It restores the other keys and exits with 4 if a name "
             "would be both a file and a directory, or if a unique index has duplicates.",
-        .examples = { "cairn restore --list ./backups", "cairn restore --merge ./backups config/",
+        .examples = { "cairn restore --list ./backups", "cairn restore --exact --at 10m ./backups app/",
                       "cairn restore --merge --dry-run ./backups users/" },
     },
     {

@@ -14,6 +14,8 @@
  * and running it again with --merge finishes it. Until then, the cluster has a record of it, which
  * `cairn health` reports.
  *
+ * With --exact, a merge first deletes the keys that the backup lacks (restore_exact.c).
+ *
  * With --into, the keys get another prefix. They are copies then, and get no fences: the locks that
  * gave those numbers protect the original keys. */
 #include <inttypes.h>
@@ -125,6 +127,18 @@ static int check_scope(const struct restore *restore)
                : ctl_fail(CAIRN_CANCELLED, "nothing was restored");
 }
 
+static int keep_way_back(struct restore *restore)
+{
+    enum { LARGE_KEYS = 30000 }; /* an undo writes 100,000 records, and a file can have several */
+    restore->way_back =
+        (struct way_back){ .ctl = restore->ctl,
+                           .command = WAY_BACK_FROM_RESTORE,
+                           .scope = { .prefix = restore->prefix, .text = restore->ctl->argv[1] },
+                           .target = restore->backup->end.snapshot_us,
+                           .is_large = restore->matches + restore->surplus > LARGE_KEYS };
+    return way_back_begin(&restore->way_back);
+}
+
 /* --- The cluster's record of an unfinished restore */
 
 /* One key is written at once, and needs no record. */
@@ -226,16 +240,26 @@ static int write_all(struct restore *restore, int *duplicates)
     bool has_others = restore->is_merge || restore->into.size > 0;
     int exit_code = has_others ? index_check_begin(&restore->indexes, restore->ctl) : 0;
     exit_code = exit_code ? exit_code : restore_all(restore);
+    if (!restore->has_written) {
+        way_back_print(&restore->way_back, stderr, false);
+    }
+    way_back_end(&restore->way_back, restore->has_written);
     *duplicates = follow_is_over() ? 0 : check_indexes(restore);
     if (exit_code == 0 && restore_is_whole(restore) && !restore_is_at_home(restore)) {
         source_expect_backup(restore->ctl, restore->set.directory);
+    }
+    if (exit_code == 0 && restore->is_merge) {
+        restore_report_merge(restore);
     }
     exit_code = exit_code ? exit_code : recheck_references(restore);
     exit_code = exit_code ? exit_code : end_records(restore);
     if (exit_code == 0 && (exit_code = restore_users_last(restore)) != 0) {
         begin_record(restore);
     }
-    if (exit_code != 0) {
+    if (exit_code != 0 && restore->is_exact) { /* an age would choose a later backup by then */
+        fprintf(stderr, "cairn: to finish the restore, repeat the command with --at %u\n",
+                restore->backup->number);
+    } else if (exit_code != 0) {
         fprintf(stderr, "cairn: %" PRIu64 " keys were restored; to finish, repeat the command%s\n",
                 restore->load.stored + restore->unsent, restore->is_merge ? "" : " with --merge");
     } else {
@@ -254,13 +278,16 @@ static int report_omissions(struct restore *restore, int exit_code)
     }
     exit_code = exit_code ? exit_code : restore_report_damage(restore);
     if (restore->conflicts > 0) {
-        int conflict = ctl_fail(CAIRN_CONDITION_FAILED,
-                                "%" PRIu64 " key%s a conflict; move away what is in the way and "
-                                "repeat the command, or use --into",
-                                restore->conflicts, restore->conflicts == 1 ? " has" : "s have");
+        const char *remedy =
+            restore->is_exact
+                ? "stop the programs that use the prefix, and repeat the command"
+                : "move away what is in the way and repeat the command, or use --into";
+        int conflict =
+            ctl_fail(CAIRN_CONDITION_FAILED, "%" PRIu64 " key%s a conflict; %s", restore->conflicts,
+                     restore->conflicts == 1 ? " has" : "s have", remedy);
         exit_code = exit_code ? exit_code : conflict;
     }
-    if (exit_code == 0 && restore->prefix.size > 0 && restore->matches == 0) {
+    if (exit_code == 0 && restore->prefix.size > 0 && restore->matches == 0 && !restore->is_exact) {
         fprintf(stderr, "cairn: warning: no key was restored; check the prefix\n");
     }
     return exit_code;
@@ -269,13 +296,17 @@ static int report_omissions(struct restore *restore, int exit_code)
 static int preview(struct restore *restore)
 {
     restore->changes = ctl_is_json(restore->ctl) ? json_array() : NULL;
-    int exit_code = restore_keys(restore);
+    int exit_code = restore->is_exact ? restore_exact_delete(restore) : 0;
+    exit_code = exit_code ? exit_code : restore_keys(restore);
     if (restore->changes) {
         ctl_print_json(json_pack("{s:b, s:o}", "dry_run", true, "changes", restore->changes),
                        restore->ctl->output == CTL_JSON);
     } else if (exit_code == 0) {
-        printf("would change %" PRIu64 " key%s\n", restore->listed,
-               restore->listed == 1 ? "" : "s");
+        printf("would change %" PRIu64 " key%s\n", restore->changed,
+               restore->changed == 1 ? "" : "s");
+    }
+    if (exit_code == 0 && restore->is_merge) {
+        restore_report_merge(restore);
     }
     return ctl_finish_output(report_omissions(restore, exit_code));
 }
@@ -287,14 +318,17 @@ static int run(struct restore *restore)
     exit_code = exit_code ? exit_code : restore_open_backup(restore);
     exit_code = exit_code ? exit_code : restore_survey(restore);
     exit_code = exit_code ? exit_code : check_scope(restore);
+    exit_code = exit_code || !restore->is_exact ? exit_code : restore_exact_check(restore);
     if (exit_code != 0 || restore->is_dry_run) {
         return exit_code ? exit_code : preview(restore);
     }
     look_for_records(restore);
     exit_code = restore_read_fences(restore);
     exit_code = exit_code ? exit_code : restore_raise_versions(restore);
+    exit_code = exit_code || !restore->is_exact ? exit_code : keep_way_back(restore);
     exit_code = exit_code ? exit_code : begin_record(restore);
     if (exit_code != 0) {
+        way_back_end(&restore->way_back, false);
         return exit_code;
     }
     load_begin(&restore->load, restore->ctl);
@@ -339,7 +373,9 @@ int ctl_restore(struct ctl *ctl)
     const char *key = ctl_option(ctl, "key");
     struct restore restore = { .ctl = ctl,
                                .is_one_key = key != NULL,
-                               .is_merge = ctl_flag(ctl, "merge") || ctl_flag(ctl, "missing"),
+                               .is_merge = ctl_flag(ctl, "merge") || ctl_flag(ctl, "missing") ||
+                                           ctl_flag(ctl, "exact"),
+                               .is_exact = ctl_flag(ctl, "exact"),
                                .is_missing_only = ctl_flag(ctl, "missing"),
                                .is_dry_run = ctl_flag(ctl, "dry-run") };
     size_t at = 0;
@@ -353,6 +389,7 @@ int ctl_restore(struct ctl *ctl)
         restore.prefix = span_of_string(key ? key : ctl->argv[1]);
     }
     int exit_code = take_into(&restore);
+    exit_code = exit_code ? exit_code : restore_exact_check_options(&restore);
     if (exit_code != 0) {
         return exit_code;
     }

@@ -106,6 +106,10 @@ static int choose(const struct ctl *ctl, const struct backup_set *set, size_t *o
     }
     /* Never fall back to an older backup silently. */
     const struct backup_layer *damaged = backup_set_find_newer_damage(set, until);
+    if (damaged && ctl_flag(ctl, "exact")) {
+        return ctl_fail(damaged->err.code, "%s; --at NUMBER chooses another backup",
+                        damaged->err.text);
+    }
     if (damaged && !at) {
         return ctl_fail(damaged->err.code,
                         "%s; --at chooses an older backup, and --skip-damaged restores the intact "

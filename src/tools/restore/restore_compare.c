@@ -7,6 +7,8 @@
 
 #include "base/mem.h"
 #include "base/reference.h"
+#include "client/lock/lock.h"
+#include "tools/backup/backup_io.h"
 #include "tools/transfer/xattrs.h"
 
 enum { PATIENCE_MS = 60 * 1000 }; /* as long as the loader retries */
@@ -16,7 +18,8 @@ static uint32_t timeout_ms_of(const struct restore *restore)
     return restore->ctl->timeout_ms > PATIENCE_MS ? restore->ctl->timeout_ms : PATIENCE_MS;
 }
 
-int restore_scan_open(struct restore *restore, bool has_values, struct restore_scan *scan)
+int restore_scan_open(struct restore *restore, bool has_values,
+                      const struct cairn_snapshot *snapshot, struct restore_scan *scan)
 {
     struct span target = restore_target(restore);
     struct cairn_scan_options options = { .prefix = target.data,
@@ -29,6 +32,8 @@ int restore_scan_open(struct restore *restore, bool has_values, struct restore_s
     if (!restore->is_merge) {
         return 0;
     }
+    options.consistency = snapshot ? CAIRN_SNAPSHOT : CAIRN_LINEARIZABLE;
+    options.snapshot = snapshot;
     int status = cairn_scan_open(ctl_open(restore->ctl), &options, &scan->scan);
     return status ? ctl_fail_last(restore->ctl, status) : restore_scan_next(restore, scan);
 }
@@ -85,6 +90,18 @@ int restore_get(struct restore *restore, enum cairn_verb verb, struct span key,
 }
 
 /* --- Comparing */
+
+bool restore_is_lock(const struct cairn_result *there)
+{
+    return there->status == 0 && (there->meta.attributes.mask & CAIRN_ATTR_EXPIRES) &&
+           lock_is_value(there->value, there->value_size);
+}
+
+bool restore_has_expired(const struct cairn_attributes *attributes)
+{
+    return attributes->mask & CAIRN_ATTR_EXPIRES &&
+           attributes->expires_at_us <= backup_io_wall_us();
+}
 
 static uint32_t flags_of(const struct cairn_meta *meta)
 {

@@ -1,6 +1,7 @@
 /* Keeps a restore from damaging SQLite databases (client/history/sqlite_files.h). The first pass
  * notes the files of each name on both sides. This file then makes them obstacles if the restore
- * would put the database beside a log of another time, or change it while it is open.
+ * would put the database beside a log of another time, or change it while it is open. --exact
+ * leaves no such log, but it counts every open database, even one that the backup lacks.
  *
  * A restore is not atomic, and takes no locks. So the second pass looks at a database again just
  * before its first write, and leaves it alone if a program has used it. It looks once more after its
@@ -148,7 +149,7 @@ static const char *judge_logs(struct restore *restore, struct span name,
 {
     const struct restore_file_state *saved = database->saved, *present = database->present;
     const char *remark = NULL;
-    for (enum sqlite_file log = SQLITE_WAL; log <= SQLITE_JOURNAL; log++) {
+    for (enum sqlite_file log = SQLITE_WAL; log <= SQLITE_JOURNAL && !restore->is_exact; log++) {
         if (!differs(database, log)) {
             continue;
         }
@@ -169,9 +170,9 @@ int restore_judge_database(struct restore *restore, struct span name,
                            struct restore_database *database)
 {
     struct restore_file_state *present = database->present;
-    bool is_changed = false, is_open = false;
+    bool is_changed = restore->is_exact, is_open = false;
     int exit_code = 0;
-    if (!database->saved->exists || !may_be_database(database)) {
+    if (!(database->saved->exists || restore->is_exact) || !may_be_database(database)) {
         return 0;
     }
     for (enum sqlite_file file = 0; file < SQLITE_SHM && exit_code == 0; file++) {
@@ -248,15 +249,36 @@ static int find_use(struct restore *restore, struct guarded_database *database)
     return exit_code;
 }
 
-int restore_enter_database(struct restore *restore, struct span key, const char **remark)
+static struct guarded_database *find_guarded(const struct restore *restore, struct span key)
 {
-    enum sqlite_file file = sqlite_file_of(key);
-    struct span name = span_of(key.data, key.size - sqlite_suffix(file).size);
+    struct span name = span_of(key.data, key.size - sqlite_suffix_size(key));
     struct guarded_database *database =
         hashtab_find(&restore->databases, hash_bytes(name.data, name.size));
     while (database && !span_equal(name, span_of(database->name, database->name_size))) {
         database = database->same_hash;
     }
+    return database;
+}
+
+int restore_check_deletion(struct restore *restore, struct span key, bool *is_database,
+                           const char **remark)
+{
+    struct guarded_database *database = find_guarded(restore, key);
+    if (!database) {
+        return 0;
+    }
+    int exit_code = database->remark ? 0 : find_use(restore, database);
+    database->is_entered = database->remark != NULL; /* the writes then leave it alone too */
+    database->files.present[sqlite_file_of(key)] = (struct restore_file_state){ 0 };
+    *is_database = true;
+    *remark = database->remark;
+    return exit_code;
+}
+
+int restore_enter_database(struct restore *restore, struct span key, const char **remark)
+{
+    enum sqlite_file file = sqlite_file_of(key);
+    struct guarded_database *database = find_guarded(restore, key);
     if (!database || restore->is_dry_run) {
         return 0;
     }

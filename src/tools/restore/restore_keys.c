@@ -23,13 +23,11 @@
 #include "client/files/names.h"
 #include "client/history/sequence_key.h"
 #include "client/repair/references.h"
-#include "tools/backup/backup_io.h"
 #include "tools/backup/backup_record.h"
 #include "tools/transfer/table_definition.h"
 #include "tools/transfer/xattrs.h"
 
 enum { LEFT_OUT = -1 }; /* in place of an exit code: the key is skipped, and the restore goes on */
-enum { KEY_TEXT_BYTES = 4 * CAIRN_KEY_BYTES_MAX + 8 };
 
 struct pass {
     struct restore *restore;
@@ -39,41 +37,17 @@ struct pass {
     struct cairn_result there;         /* its present record; the status is not 0 if it has none */
 };
 
-static void list(struct pass *pass, const char *action, const char *remark)
+/* Returns whether to write the key, which a dry run only lists. */
+static bool note_change(struct pass *pass, const char *remark)
 {
-    struct restore *restore = pass->restore;
-    struct span key = pass->record->key;
-    if (restore->changes) {
-        json_t *object = json_pack("{s:s}", "action", action);
-        ctl_json_bytes(object, "key", key.data, key.size);
-        json_array_append_new(restore->changes, object);
-    } else {
-        printf("%-10s  ", action);
-        ctl_print_escaped(key.data, key.size);
-        puts(remark);
-    }
-}
-
-static int list_change(struct pass *pass, const char *remark)
-{
-    list(pass, pass->there.status == 0 ? "update" : "create", remark);
-    pass->restore->listed++;
-    return 0;
+    restore_report_change(pass->restore, pass->there.status == 0 ? "update" : "create",
+                          pass->record->key, remark);
+    return !pass->restore->is_dry_run;
 }
 
 static int report_conflict(struct pass *pass, const char *remark)
 {
-    struct span key = pass->record->key;
-    char text[KEY_TEXT_BYTES];
-    pass->restore->conflicts++;
-    if (pass->restore->is_dry_run) {
-        snprintf(text, sizeof text, "  %s", remark);
-        list(pass, "conflict", text);
-    } else {
-        progress_end(&pass->restore->progress);
-        fprintf(stderr, "cairn: conflict: %s: %s\n",
-                ctl_escape(key.data, key.size, text, sizeof text), remark);
-    }
+    restore_report_conflict(pass->restore, pass->record->key, remark);
     return 0;
 }
 
@@ -195,6 +169,7 @@ static int write_uncounted(struct pass *pass, struct span key, bool is_new)
     bool spared = load->spares_existing;
     int exit_code = load_flush(load);
     uint64_t stored = load->stored;
+    restore_report_write(pass->restore);
     load->spares_existing = is_new;
     exit_code = exit_code ? exit_code : write_source(pass, key);
     exit_code = exit_code ? exit_code : load_flush(load);
@@ -205,8 +180,7 @@ static int write_uncounted(struct pass *pass, struct span key, bool is_new)
 
 static int write_key(struct pass *pass)
 {
-    return pass->restore->is_dry_run ? list_change(pass, "")
-                                     : write_source(pass, pass->record->key);
+    return note_change(pass, "") ? write_source(pass, pass->record->key) : 0;
 }
 
 /* --- Broken keys */
@@ -239,9 +213,9 @@ static int restore_only_xattrs(struct pass *pass)
         file.key_size = strlen(inode);
     }
     pass->restore->unsent++;
-    return pass->restore->is_dry_run
-               ? list_change(pass, "  (its extended attributes)")
-               : xattrs_store_list(pass->restore->ctl, buf_span(&pass->source.xattrs), &file);
+    return note_change(pass, "(its extended attributes)")
+               ? xattrs_store_list(pass->restore->ctl, buf_span(&pass->source.xattrs), &file)
+               : 0;
 }
 
 /* --- Hard links */
@@ -373,7 +347,8 @@ static int restore_alone(struct pass *pass)
     }
     renew_fence(pass);
     index_check_note_key(&restore->indexes, pass->record->key);
-    return write_key(pass);
+    /* The loader leaves such a sequence alone, and says so. */
+    return stays_ahead(pass) ? write_source(pass, pass->record->key) : write_key(pass);
 }
 
 static int restore_link(struct pass *pass)
@@ -401,19 +376,14 @@ static int restore_link(struct pass *pass)
             return exit_code;
         }
         index_check_note_key(&restore->indexes, pass->record->key);
+        note_change(pass, "");
     }
     if (is_linked) {
         restore->unsent++;
-        return file->is_rewritten && restore->is_dry_run ? list_change(pass, "") : 0;
+        return 0;
     }
     renew_fence(pass);
-    return restore->is_dry_run ? list_change(pass, "") : write_link(pass, file, is_first);
-}
-
-static bool has_expired(const struct cairn_attributes *attributes)
-{
-    return attributes->mask & CAIRN_ATTR_EXPIRES &&
-           attributes->expires_at_us <= backup_io_wall_us();
+    return restore->is_dry_run ? 0 : write_link(pass, file, is_first);
 }
 
 /* A copy is made to look at old data, so one whose time has passed gets no expiry. */
@@ -429,7 +399,7 @@ static int restore_value(struct pass *pass)
     if (exit_code != 0) {
         return exit_code;
     }
-    if (restore->into.size > 0 && has_expired(attributes)) {
+    if (restore->into.size > 0 && restore_has_expired(attributes)) {
         restore->expired++;
         attributes->mask &= ~(uint32_t)CAIRN_ATTR_EXPIRES;
         attributes->expires_at_us = 0;
@@ -459,6 +429,9 @@ static int advance_sequence(struct pass *pass)
 static int restore_key(struct pass *pass)
 {
     struct restore *restore = pass->restore;
+    if (restore->is_exact && restore_is_lock(&pass->there)) {
+        return 0;
+    }
     if (restore->is_missing_only && pass->there.status == 0) { /* K2 */
         enum reference_fault fault;
         int exit_code = probe(restore, pass->record->key, &pass->there.meta, &fault);
@@ -469,7 +442,7 @@ static int restore_key(struct pass *pass)
                                                         : 0;
         }
     }
-    if (restore->into.size == 0 && has_expired(&pass->record->meta.attributes)) {
+    if (restore->into.size == 0 && restore_has_expired(&pass->record->meta.attributes)) {
         restore->expired++;
         return 0;
     }
@@ -492,9 +465,7 @@ static int restore_parent(struct pass *pass)
         return exit_code;
     }
     exit_code = read_source(pass);
-    return exit_code             ? exit_code
-           : restore->is_dry_run ? list_change(pass, "")
-                                 : write_uncounted(pass, key, true);
+    return exit_code == 0 && note_change(pass, "") ? write_uncounted(pass, key, true) : exit_code;
 }
 
 /* --- The pass */
@@ -558,8 +529,11 @@ static int visit(struct restore *restore, struct backup_walk *walk, struct layer
 int restore_keys(struct restore *restore)
 {
     struct pass pass = { .restore = restore };
-    int exit_code = restore_scan_open(restore, !restore->is_missing_only, &pass.present);
+    progress_begin(&restore->progress, restore->is_dry_run ? "comparing" : "restoring", "keys",
+                   restore->backup->end.keys);
+    int exit_code = restore_scan_open(restore, !restore->is_missing_only, NULL, &pass.present);
     exit_code = exit_code ? exit_code : restore_each_record(restore, true, visit, &pass);
+    progress_end(&restore->progress);
     restore_scan_close(&pass.present);
     buf_fini(&pass.source.value);
     buf_fini(&pass.source.xattrs);

@@ -9,6 +9,7 @@
 #include "tools/backup/backup_links.h"
 #include "tools/cli/ctl.h"
 #include "tools/cli/ctl_progress.h"
+#include "tools/history/way_back.h"
 #include "tools/index/index_duplicates.h"
 #include "tools/transfer/ctl_load.h"
 
@@ -58,7 +59,7 @@ struct restore {
     const struct backup_layer *backup; /* set.layers[last] */
     size_t last;
     struct span prefix; /* or the key of --key */
-    bool is_one_key, is_merge, is_missing_only, is_dry_run;
+    bool is_one_key, is_merge, is_missing_only, is_exact, is_dry_run;
     struct span into;     /* replaces the prefix; empty without --into */
     bool is_same_cluster; /* the backup was taken from the cluster that it is restored into */
     long long feature_level;
@@ -71,16 +72,20 @@ struct restore {
     struct hashtab databases;   /* by the hash of the name; see restore_databases.c */
     struct guarded_database *unfinished; /* those that are being written */
     uint64_t matches;                    /* the saved keys that are wanted */
+    uint64_t surplus;                    /* the present keys that the backup lacks */
     bool is_prefix_a_key;
     bool is_recorded; /* the cluster knows that it is unfinished */
     bool is_fresh; /* the cluster knows of no unfinished restore that may have written its keys */
     struct index_check indexes;
     struct load load;
+    struct way_back way_back; /* of --exact */
+    bool has_written;         /* a key may have changed */
     json_t *changes; /* of a dry run with JSON output */
     struct progress progress;
     uint64_t seen, expired, conflicts;
     uint64_t unsent;  /* keys that count as restored, although the loader has not stored them */
-    uint64_t listed;  /* the changes of a dry run */
+    uint64_t changed; /* keys that are written or deleted, or would be in a dry run */
+    uint64_t deleted;
     uint64_t damaged; /* keys left out by --skip-damaged */
 };
 
@@ -143,6 +148,8 @@ void restore_add_obstacle(struct restore *restore, struct span name, struct span
                           const char *remark);
 /* Returns why the key cannot be restored, or NULL if it can. */
 const char *restore_find_obstacle(const struct restore *restore, struct span key);
+/* Reports each obstacle as a conflict, but only one file of a database. */
+void restore_report_obstacles(struct restore *restore);
 
 /* --- restore_databases.c */
 
@@ -160,6 +167,9 @@ int restore_judge_lone_log(struct restore *restore, struct span name,
 /* Call it before a key is written. Sets *remark if its database has been used since it was judged.
  * The key must then stay as it is. */
 int restore_enter_database(struct restore *restore, struct span key, const char **remark);
+/* The same before a key is deleted. If it sets *is_database, delete the key before the next call. */
+int restore_check_deletion(struct restore *restore, struct span key, bool *is_database,
+                           const char **remark);
 /* Stores the databases whose files all sort before `key`, or all if it is NULL. It reports a conflict
  * for each that a program has used meanwhile. */
 int restore_leave_databases(struct restore *restore, const struct span *key);
@@ -167,8 +177,9 @@ void restore_free_databases(struct restore *restore);
 
 /* --- restore_compare.c */
 
-/* Opens the scan at its first entry. Close it even after an error. */
-int restore_scan_open(struct restore *restore, bool has_values, struct restore_scan *scan);
+/* Opens the scan at its first entry. `snapshot` may be NULL. Close it even after an error. */
+int restore_scan_open(struct restore *restore, bool has_values,
+                      const struct cairn_snapshot *snapshot, struct restore_scan *scan);
 int restore_scan_next(struct restore *restore, struct restore_scan *scan);
 void restore_scan_close(struct restore_scan *scan);
 /* Returns whether any key of the cluster has the prefix, or a status. */
@@ -176,6 +187,8 @@ int restore_has_keys(struct restore *restore, struct span prefix);
 /* Reads a record as it is stored. out->status is not 0 if it is absent, or may not be read. */
 int restore_get(struct restore *restore, enum cairn_verb verb, struct span key,
                 struct cairn_result *out);
+bool restore_is_lock(const struct cairn_result *there);
+bool restore_has_expired(const struct cairn_attributes *attributes);
 uint64_t restore_mtime_us(const struct cairn_meta *meta);
 /* Whether a stored record has the source's value, attributes and extended attributes. One that
  * cannot be read differs. */
@@ -185,5 +198,23 @@ bool restore_is_same(struct restore *restore, const struct restore_source *sourc
 /* --- restore_keys.c */
 
 int restore_keys(struct restore *restore);
+
+/* --- restore_exact.c */
+
+int restore_exact_check_options(const struct restore *restore);
+/* Call it after the survey. It refuses what would not give the backup's state. */
+int restore_exact_check(struct restore *restore);
+int restore_exact_delete(struct restore *restore);
+
+/* --- restore_report.c */
+
+/* Call it before a key is written or deleted. A dry run lists the key, with the remark. */
+void restore_report_change(struct restore *restore, const char *action, struct span key,
+                           const char *remark);
+/* Call it before a write that does not count as a key's. */
+void restore_report_write(struct restore *restore);
+void restore_report_conflict(struct restore *restore, struct span key, const char *remark);
+/* Says how many keys a finished merge has changed and left. */
+void restore_report_merge(const struct restore *restore);
 
 #endif

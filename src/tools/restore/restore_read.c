@@ -29,7 +29,9 @@ int restore_open_backup(struct restore *restore)
         exit_code = code ? ctl_fail(code, "%s", err.text) : 0;
     }
     if (exit_code != 0 && !restore->set.damage && !follow_is_over()) {
-        fprintf(stderr, "cairn: nothing was restored; --skip-damaged restores the intact values\n");
+        fprintf(stderr,
+                "cairn: nothing was restored; %s--skip-damaged restores the intact values\n",
+                restore->is_exact ? "--merge " : "");
     }
     return exit_code;
 }

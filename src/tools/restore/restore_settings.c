@@ -94,9 +94,8 @@ int restore_all(struct restore *restore)
     struct span settings = choose_settings(restore);
     int exit_code = settings_restore(ctl, settings, SETTINGS_BEFORE_KEYS);
     exit_code = exit_code ? exit_code : fences_raise(ctl, &restore->fences, FENCES_ABSENT_KEYS);
-    progress_begin(&restore->progress, "restoring", "keys", restore->backup->end.keys);
+    exit_code = exit_code || !restore->is_exact ? exit_code : restore_exact_delete(restore);
     exit_code = exit_code ? exit_code : restore_keys(restore);
-    progress_end(&restore->progress);
     exit_code = exit_code ? exit_code : fences_raise(ctl, &restore->fences, FENCES_ALL_KEYS);
     exit_code = exit_code ? exit_code : restore_own_indexes(restore);
     return exit_code ? exit_code : settings_restore(ctl, settings, SETTINGS_AFTER_KEYS);

@@ -9,6 +9,8 @@
  * - the files of SQLite databases that would be damaged, which are obstacles too
  *   (restore_databases.c).
  *
+ * With --exact, the keys that the backup lacks are in nobody's way, because they are deleted first.
+ *
  * It does not notice a file or directory that gets in the way later. */
 #include "tools/restore/restore_private.h"
 
@@ -34,6 +36,7 @@ struct obstacle {
  * prefixes of the current key are undecided. The arrays are indexed by their sizes. */
 struct survey {
     struct restore_scan present;
+    uint64_t seen; /* saved records */
     uint8_t key[CAIRN_KEY_BYTES_MAX];
     size_t key_size;
     uint8_t as_file[CAIRN_KEY_BYTES_MAX + 1], as_directory[CAIRN_KEY_BYTES_MAX + 1]; /* sides */
@@ -107,6 +110,17 @@ const char *restore_find_obstacle(const struct restore *restore, struct span key
     return NULL;
 }
 
+void restore_report_obstacles(struct restore *restore)
+{
+    const struct obstacle *obstacles = (const void *)restore->obstacles.data;
+    for (size_t i = 0; i < restore->obstacles.size / sizeof *obstacles; i++) {
+        struct span key = span_of(obstacles[i].key, obstacles[i].size);
+        if (sqlite_file_of(key) == SQLITE_DATABASE) {
+            restore_report_conflict(restore, key, obstacles[i].remark);
+        }
+    }
+}
+
 /* Decides the names that are no prefixes of `key`, and makes it the current key. */
 static int move_to(struct restore *restore, struct survey *survey, struct span key)
 {
@@ -119,11 +133,11 @@ static int move_to(struct restore *restore, struct survey *survey, struct span k
     for (size_t size = survey->key_size; size > common; size--) {
         int file = survey->as_file[size], directory = survey->as_directory[size];
         if (file != 0 && directory != 0 && (file & directory) == 0 &&
-            survey->key[size - 1] != '/') {
+            survey->key[size - 1] != '/' && !restore->is_exact) {
             add_obstacle(restore, span_of(survey->key, size), directory == SAVED);
         }
         struct span name = span_of(survey->key, size);
-        if (exit_code == 0 && (file & SAVED)) {
+        if (exit_code == 0 && ((file & SAVED) || (restore->is_exact && file != 0))) {
             exit_code = restore_judge_database(restore, name, &survey->databases[size]);
         } else if (exit_code == 0 && restore->is_merge) {
             exit_code = restore_judge_lone_log(restore, name, &survey->databases[size]);
@@ -163,6 +177,8 @@ static int note_present(struct restore *restore, struct survey *survey, const st
             break;
         }
         exit_code = note_key(restore, survey, there, PRESENT);
+        restore->surplus += !(survey->as_file[there.size] & SAVED) && !restore->is_one_key &&
+                            !internal_key_is_inside(there);
         restore_note_file(&database_of(survey, there)->present[sqlite_file_of(there)],
                           &present->entry.meta);
         exit_code = exit_code ? exit_code : restore_scan_next(restore, present);
@@ -249,6 +265,7 @@ static int visit(struct restore *restore, struct backup_walk *walk, struct layer
     bool fits = record->key.size + restore->into.size <= CAIRN_KEY_BYTES_MAX + restore->prefix.size;
     uint8_t room[CAIRN_KEY_BYTES_MAX];
     char text[100];
+    progress_update(&restore->progress, ++survey->seen);
     if (is_wanted && !fits) {
         return ctl_fail(ERR_KEY_TOO_LONG,
                         "with the prefix of --into, the key %s would be longer than %d bytes; "
@@ -281,7 +298,8 @@ int restore_survey(struct restore *restore)
 {
     struct survey *survey = MEM_NEW(struct survey);
     restore->files = mem_zalloc((restore->links.files.count + 1) * sizeof *restore->files);
-    int exit_code = restore_scan_open(restore, false, &survey->present);
+    progress_begin(&restore->progress, "comparing", "keys", restore->backup->end.keys);
+    int exit_code = restore_scan_open(restore, false, NULL, &survey->present);
     exit_code = exit_code ? exit_code : restore_each_record(restore, false, visit, survey);
     exit_code = exit_code ? exit_code : note_present(restore, survey, NULL);
     exit_code = exit_code ? exit_code : move_to(restore, survey, span_of(NULL, 0));
@@ -290,6 +308,7 @@ int restore_survey(struct restore *restore)
         qsort(restore->obstacles.data, restore->obstacles.size / sizeof(struct obstacle),
               sizeof(struct obstacle), compare_obstacles);
     }
+    progress_end(&restore->progress);
     restore_scan_close(&survey->present);
     mem_free(survey);
     return exit_code;
