@@ -4,12 +4,12 @@
 #define FUSE_DATA_H
 
 #include "base/list.h"
-#include "buffer.h"
-#include "creator.h"
+#include "fuse/bytes/buffer.h"
+#include "fuse/op/creator.h"
 #include "draft.h"
 #include "fuse/inode/inode.h"
 #include "fuse/op/op.h"
-#include "ranges.h"
+#include "fuse/bytes/ranges.h"
 
 enum data_role {
     DATA_WORKING_COPY, /* inode->data: follows the stored file */

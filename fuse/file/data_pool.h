@@ -3,7 +3,7 @@
 #define FUSE_POOL_H
 
 #include "base/list.h"
-#include "buffer.h"
+#include "fuse/bytes/buffer.h"
 #include "fuse/op/op_queue.h"
 
 /* backlog.c */

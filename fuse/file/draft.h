@@ -4,8 +4,8 @@
 
 #include <sys/types.h>
 
-#include "buffer.h"
-#include "ranges.h"
+#include "fuse/bytes/buffer.h"
+#include "fuse/bytes/ranges.h"
 
 struct data;
 struct inode;

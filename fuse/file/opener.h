@@ -2,7 +2,7 @@
 #ifndef FUSE_OPENER_H
 #define FUSE_OPENER_H
 
-#include "creator.h"
+#include "fuse/op/creator.h"
 #include "fuse/op/op.h"
 
 struct data;

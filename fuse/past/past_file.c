@@ -10,7 +10,7 @@
 
 #include "base/check.h"
 #include "fsformat/xattr_list.h"
-#include "fuse/file/buffer.h"
+#include "fuse/bytes/buffer.h"
 #include "fuse/inode/meta.h"
 #include "fuse/op/errors.h"
 #include "past_handlers.h"

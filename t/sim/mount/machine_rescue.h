@@ -2,7 +2,7 @@
 #ifndef SIM_MACHINE_RESCUE_H
 #define SIM_MACHINE_RESCUE_H
 
-#include "fuse/file/ranges.h"
+#include "fuse/bytes/ranges.h"
 #include "sim/mount/machine.h"
 
 struct machine_saved {

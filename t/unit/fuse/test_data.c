@@ -14,7 +14,7 @@
 #include "fake_cairn.h"
 #include "fuse/file/data.h"
 #include "fuse/file/description.h"
-#include "fuse/file/ranges.h"
+#include "fuse/bytes/ranges.h"
 #include "fuse/file/background.h"
 #include "fuse/ops/tick.h"
 #include "fuse/sys/notifier.h"
