@@ -49,7 +49,7 @@ enum {
     EXIT_MOUNT_FAILED = 32,
     RETRY_MOUNT_MS = 200,
     STOPPED_MS = 1000,      /* a wait that ends so late was not scheduled: SIGSTOP, or a suspend */
-    MESSAGES_PER_TURN = 32, /* of the kernel, before the cluster has its turn */
+    MESSAGES_PER_PASS = 32, /* of the kernel, before the cluster is served */
 };
 
 struct daemon {
@@ -472,7 +472,7 @@ static bool refuse(struct daemon *daemon)
 /* False when the kernel has let go of the mount. */
 static bool serve_kernel(struct daemon *daemon)
 {
-    for (int i = 0; i < MESSAGES_PER_TURN; i++) {
+    for (int i = 0; i < MESSAGES_PER_PASS; i++) {
         int size = fuse_session_receive_buf(daemon->session, &daemon->buf);
         if (size == -EAGAIN || size == -EINTR) {
             return true;
@@ -610,7 +610,7 @@ static void loop(struct daemon *daemon)
     struct cairn *cairn = daemon->mount.cairn;
     int events_fd = open_events(daemon);
     uint64_t woke_us = clock_boot_us();
-    bool has_replied = false; /* in the last turn, and no operation is left */
+    bool has_replied = false; /* in the last pass, and no operation is left */
     while (!may_end(daemon)) {
         int timeout_ms = sooner_ms(cairn_timeout_ms(cairn), mount_timeout_ms(&daemon->mount));
         timeout_ms = sooner_ms(timeout_ms, notify_timeout_ms(&daemon->mount));

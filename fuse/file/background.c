@@ -100,7 +100,7 @@ void background_review(struct data *data)
         data->must_us = clock_now_us() + EDIT_AFTER_US;
     }
     wake_at(data->mount, data->must_us);
-    if (data->turns > 0) {
+    if (data->closes > 0) {
         mount_tick_at(data->mount, 0); /* backlog_tick */
     }
 }
@@ -154,7 +154,7 @@ bool background_is_due_for_snapshot(const struct data *data)
     bool is_edited = data->role == DATA_WORKING_COPY && data->changes.kind != DATA_REPLACED &&
                      !description_has_locking_writer(data) && !description_has_lost_lock(data);
     return (data_can_be_stored(data) || data->is_in_background) &&
-           (data->turns > 0 || may_be_partial(data) || is_pid_file(data) || is_edited);
+           (data->closes > 0 || may_be_partial(data) || is_pid_file(data) || is_edited);
 }
 
 struct check {
@@ -202,7 +202,7 @@ static void commit_if_due(struct data *data)
     } else {
         is_due |= data->must_us != 0;
     }
-    if (is_due && data->turns == 0 && data_can_be_stored(data)) {
+    if (is_due && data->closes == 0 && data_can_be_stored(data)) {
         background_start(data);
     }
 }

@@ -1,22 +1,23 @@
-/* The backlog: closed files that are not stored yet. Each close that leaves changes behind takes a
- * *turn*, which holds the file's data. That is a close that has failed, one that `-o writeback` has
- * answered early (an *untold* turn), or one of which the mount has learned only at RELEASE.
+/* The backlog: closed files that are not stored yet. Each close that leaves changes behind gets an
+ * *entry*, which holds the file's data. That is a close that has failed, one that `-o writeback`
+ * has answered early (a *deferred* entry), or one of which the mount has learned only at RELEASE.
  *
- * B1  A turn ends when its changes are stored, superseded by a local replacement or removal, or
+ * B1  An entry ends when its changes are stored, superseded by a local replacement or removal, or
  *     saved. Until then the commit is repeated, however long an outage lasts.
  * B2  The changes are overdue (data.h) once their close has failed, or has long returned.
  * B3  A file for which the nodes have no room stays too. It is saved only if it is refused again
- *     after it was *pressed*: by an unlock, by a full backlog, or by the end of the mount. Any
+ *     after it was *forced*: by an unlock, by a full backlog, or by the end of the mount. Any
  *     other refusal is final as soon as the file has no writer.
- * B4  No other turn's commit begins before the untold turns ahead of it have ended (writeback.c,
- *     W3). A turn is no longer untold once writeback.c has recorded its loss.
+ * B4  No other entry's commit begins before the deferred entries ahead of it have ended
+ *     (writeback.c, W3). An entry is no longer deferred once writeback.c has recorded its loss.
  * B5  While the backlog is full, writes that make a file grow wait.
  * B6  A file that has lost bytes is *damaged* (damage.c). If the nodes have refused a closed file
  *     for good, the directories above it are incomplete too (writeback.c, W5).
- * B7  A wait for all turns also lasts until no earlier change that has timed out, such as the unlink
- *     of a lock file, can be applied any more, and until earlier deferred unlinks have ended.
+ * B7  A wait for all entries also lasts until no earlier change that has timed out, such as the
+ *     unlink of a lock file, can be applied any more, and until earlier deferred unlinks have
+ *     ended.
  *
- * Turns and waits end only in backlog_tick, so no caller meets a callback or a freed data. */
+ * Entries and waits end only in backlog_tick, so no caller meets a callback or a freed data. */
 #include "backlog.h"
 
 #include <errno.h>
@@ -35,35 +36,35 @@
 #include "writeback.h"
 
 enum {
-    TURNS_MAX = 4096,
+    ENTRIES_MAX = 4096,
     BYTES_MAX = 256 << 20,
     FILE_BYTES_MAX = 16 << 20, /* of a longer file, the other chunks are on the nodes */
     OVERDUE_AFTER_US = 5 * 1000 * 1000,
     DOUBT_POLL_US = 10 * 1000,
 };
 
-struct turn {
-    struct list link;  /* in backlog.turns */
+struct entry {
+    struct list link;  /* in backlog.entries */
     struct data *data; /* a reference */
     uint64_t serial;
-    uint64_t untold_bytes;
-    bool is_untold;
-    unsigned failures_max; /* if it is pressed: data->failures at which it is saved; else 0 */
+    uint64_t deferred_bytes;
+    bool is_deferred;
+    unsigned failures_max; /* if it is forced: data->failures at which it is saved; else 0 */
 };
 
 struct wait {
     struct list link; /* in backlog.waits */
     uint64_t serial;
     uint64_t doubts;    /* B7: how many writes had ended in doubt */
-    bool is_for_untold; /* and not for all turns */
+    bool is_for_deferred; /* and not for all entries */
     data_done done;
     void *arg;
 };
 
-#define TURN(link_) container_of(link_, struct turn, link)
+#define ENTRY(link_) container_of(link_, struct entry, link)
 #define WAIT(link_) container_of(link_, struct wait, link)
 
-/* --- Turns */
+/* --- Entries */
 
 static void count_bytes(struct data *data, uint64_t bytes)
 {
@@ -74,58 +75,58 @@ static void count_bytes(struct data *data, uint64_t bytes)
     self->bytes += data->backlog_bytes;
 }
 
-static void take_turn(struct data *data, bool is_untold)
+static void add_entry(struct data *data, bool is_deferred)
 {
     struct backlog *self = &data->mount->pool.backlog;
     count_bytes(data, data_size(data));
     mount_tick_at(data->mount, 0);
-    /* The next put is the first for the last turn, and takes the new changes along. */
-    if (data->turns > 0 && data->turn_serial > data->sent_serial &&
-        data->turn_serial > data->stored_serial && (!is_untold || data->untold_turns > 0)) {
+    /* The next put is the first for the last entry, and takes the new changes along. */
+    if (data->closes > 0 && data->close_serial > data->sent_serial &&
+        data->close_serial > data->stored_serial && (!is_deferred || data->deferred_closes > 0)) {
         return;
     }
-    struct turn *turn = mem_alloc(sizeof *turn);
-    *turn = (struct turn){
+    struct entry *entry = mem_alloc(sizeof *entry);
+    *entry = (struct entry){
         .data = data_ref(data),
         .serial = ++data->mount->pool.last_serial,
-        .untold_bytes = is_untold && data->untold_turns == 0 ? data_size(data) : 0,
-        .is_untold = is_untold,
+        .deferred_bytes = is_deferred && data->deferred_closes == 0 ? data_size(data) : 0,
+        .is_deferred = is_deferred,
     };
-    list_append(&self->turns, &turn->link);
-    self->turn_count++;
-    self->untold_count += is_untold;
-    self->untold_bytes += turn->untold_bytes;
-    data->turns++;
-    data->untold_turns += is_untold;
-    data->turn_serial = turn->serial;
+    list_append(&self->entries, &entry->link);
+    self->entry_count++;
+    self->deferred_count += is_deferred;
+    self->deferred_bytes += entry->deferred_bytes;
+    data->closes++;
+    data->deferred_closes += is_deferred;
+    data->close_serial = entry->serial;
 }
 
-static void end_untold(struct turn *turn)
+static void end_deferred(struct entry *entry)
 {
-    struct backlog *self = &turn->data->mount->pool.backlog;
-    if (turn->is_untold) {
-        CHECK(self->untold_count > 0 && self->untold_bytes >= turn->untold_bytes);
-        turn->is_untold = false;
-        turn->data->untold_turns--;
-        self->untold_count--;
-        self->untold_bytes -= turn->untold_bytes;
+    struct backlog *self = &entry->data->mount->pool.backlog;
+    if (entry->is_deferred) {
+        CHECK(self->deferred_count > 0 && self->deferred_bytes >= entry->deferred_bytes);
+        entry->is_deferred = false;
+        entry->data->deferred_closes--;
+        self->deferred_count--;
+        self->deferred_bytes -= entry->deferred_bytes;
     }
 }
 
-static void end_turn(struct backlog *self, struct turn *turn)
+static void end_entry(struct backlog *self, struct entry *entry)
 {
-    struct data *data = turn->data;
-    CHECK(data->turns > 0 && self->turn_count > 0);
-    end_untold(turn);
-    list_remove(&turn->link);
-    CHECK(self->turns.next != &turn->link); /* for the static analyzer */
-    free(turn);
-    self->turn_count--;
+    struct data *data = entry->data;
+    CHECK(data->closes > 0 && self->entry_count > 0);
+    end_deferred(entry);
+    list_remove(&entry->link);
+    CHECK(self->entries.next != &entry->link); /* for the static analyzer */
+    free(entry);
+    self->entry_count--;
     self->progress_us = clock_now_us();
-    if (--data->turns == 0) {
+    if (--data->closes == 0) {
         count_bytes(data, 0);
     }
-    if (data->turns == 0 && data_is_dirty(data)) {
+    if (data->closes == 0 && data_is_dirty(data)) {
         background_note_change(data); /* of another writer */
     }
     data_close(data);
@@ -135,7 +136,7 @@ static void end_turn(struct backlog *self, struct turn *turn)
 static void cancel_closed_drafts(const struct data *finished)
 {
     for (struct data *at = finished->inode->copies; at != NULL; at = at->next_copy) {
-        if (at != finished && at->turns > 0 && at->turn_serial > at->stored_serial) {
+        if (at != finished && at->closes > 0 && at->close_serial > at->stored_serial) {
             data_cancel(at);
         }
     }
@@ -146,27 +147,27 @@ void backlog_add(struct data *data, enum backlog_close close)
     if (!data_needs_commit(data) || data->torn_error != 0) {
         return;
     }
-    if (close == BACKLOG_FAILED && data->turns == 0 && data->store_error == 0) {
+    if (close == BACKLOG_FAILED && data->closes == 0 && data->store_error == 0) {
         background_log_failure(data, EIO);
     }
-    if (close == BACKLOG_FAILED || data->writers == 0 || close == BACKLOG_UNTOLD) {
+    if (close == BACKLOG_FAILED || data->writers == 0 || close == BACKLOG_DEFERRED) {
         data_set_overdue(data, clock_now_us() + (close == BACKLOG_FAILED ? 0 : OVERDUE_AFTER_US));
     }
-    if (data->role == DATA_DRAFT && data->turns == 0) {
+    if (data->role == DATA_DRAFT && data->closes == 0) {
         cancel_closed_drafts(data);
         drafts_end_empty(data);
     }
-    take_turn(data, close == BACKLOG_UNTOLD);
+    add_entry(data, close == BACKLOG_DEFERRED);
     if (data->failures == 0 &&
-        (close == BACKLOG_UNTOLD || data->mount->pool.backlog.untold_count == 0)) {
+        (close == BACKLOG_DEFERRED || data->mount->pool.backlog.deferred_count == 0)) {
         background_start(data);
     }
 }
 
 void backlog_note_late_change(struct data *data)
 {
-    if (data->turns > 0) {
-        take_turn(data, data->untold_turns > 0);
+    if (data->closes > 0) {
+        add_entry(data, data->deferred_closes > 0);
     }
 }
 
@@ -178,14 +179,14 @@ void backlog_note_stored(struct data *data, bool is_replacement)
     if (is_replacement) {
         damage_forget(data->mount, data->inode);
     }
-    if (is_replacement && data->role == DATA_DRAFT && !data->is_conflicted && data->turns == 0) {
+    if (is_replacement && data->role == DATA_DRAFT && !data->is_conflicted && data->closes == 0) {
         cancel_closed_drafts(data);
     }
 }
 
 void backlog_note_superseded(struct data *data)
 {
-    if (data->turns > 0) {
+    if (data->closes > 0) {
         data->stored_serial = ++data->mount->pool.last_serial;
         mount_tick_at(data->mount, 0);
     }
@@ -194,11 +195,11 @@ void backlog_note_superseded(struct data *data)
 void backlog_note_dropped(struct data *data, int error)
 {
     bool is_loss = false;
-    for (struct list *link = data->mount->pool.backlog.turns.next; data->untold_turns > 0;
+    for (struct list *link = data->mount->pool.backlog.entries.next; data->deferred_closes > 0;
          link = link->next) {
-        if (TURN(link)->data == data) {
-            is_loss |= TURN(link)->is_untold && TURN(link)->serial > data->stored_serial;
-            end_untold(TURN(link));
+        if (ENTRY(link)->data == data) {
+            is_loss |= ENTRY(link)->is_deferred && ENTRY(link)->serial > data->stored_serial;
+            end_deferred(ENTRY(link));
         }
     }
     if (is_loss) {
@@ -210,14 +211,14 @@ void backlog_note_dropped(struct data *data, int error)
 /* --- Waits */
 
 /* B3. A file that was refused gets one more attempt, at once. */
-static void press(struct mount *mount)
+static void force(struct mount *mount)
 {
-    LIST_FOR(link, &mount->pool.backlog.turns)
+    LIST_FOR(link, &mount->pool.backlog.entries)
     {
-        struct turn *turn = TURN(link);
-        if (turn->failures_max == 0) {
-            turn->failures_max = turn->data->failures + 1;
-            turn->data->must_us = 1;
+        struct entry *entry = ENTRY(link);
+        if (entry->failures_max == 0) {
+            entry->failures_max = entry->data->failures + 1;
+            entry->data->must_us = 1;
             mount_tick_at(mount, 0);
         }
     }
@@ -225,7 +226,7 @@ static void press(struct mount *mount)
 
 static bool is_full(const struct backlog *self)
 {
-    return self->turn_count >= TURNS_MAX || self->bytes >= BYTES_MAX;
+    return self->entry_count >= ENTRIES_MAX || self->bytes >= BYTES_MAX;
 }
 
 bool backlog_blocks_writes(struct mount *mount)
@@ -233,7 +234,7 @@ bool backlog_blocks_writes(struct mount *mount)
     struct backlog *self = &mount->pool.backlog;
     if (is_full(self)) {
         self->has_blocked_writes = true;
-        press(mount);
+        force(mount);
     }
     return is_full(self);
 }
@@ -241,14 +242,14 @@ bool backlog_blocks_writes(struct mount *mount)
 struct data *backlog_next(const struct mount *mount, const struct inode *inode, uint64_t *cursor,
                           uint64_t last)
 {
-    LIST_FOR(link, &mount->pool.backlog.turns)
+    LIST_FOR(link, &mount->pool.backlog.entries)
     {
-        const struct turn *turn = TURN(link);
-        if (turn->serial > *cursor && turn->serial <= last &&
-            turn->serial > turn->data->stored_serial && data_is_dirty(turn->data) &&
-            inode_is_within(turn->data->inode, inode)) {
-            *cursor = turn->serial;
-            return turn->data;
+        const struct entry *entry = ENTRY(link);
+        if (entry->serial > *cursor && entry->serial <= last &&
+            entry->serial > entry->data->stored_serial && data_is_dirty(entry->data) &&
+            inode_is_within(entry->data->inode, inode)) {
+            *cursor = entry->serial;
+            return entry->data;
         }
     }
     return NULL;
@@ -279,13 +280,13 @@ static void end_wait(struct wait *wait, int error)
 void data_await_closed(struct mount *mount, data_done done, void *arg)
 {
     uint64_t doubts = write_guard_doubts(mount->cairn);
-    bool is_empty = mount->pool.backlog.turn_count == 0 && mount->pool.unlinks.count == 0;
+    bool is_empty = mount->pool.backlog.entry_count == 0 && mount->pool.unlinks.count == 0;
     if (is_empty && write_guard_is_settled(mount->cairn, doubts)) {
         done(arg, 0);
     } else {
         add_wait(mount, (struct wait){ .doubts = doubts, .done = done, .arg = arg });
         mount_tick_at(mount, 0);
-        press(mount);
+        force(mount);
     }
 }
 
@@ -302,13 +303,13 @@ static void cancel(struct op *op)
     }
 }
 
-void op_await_untold(struct op *op, data_done done, op_step step)
+void op_await_deferred(struct op *op, data_done done, op_step step)
 {
-    if (op->mount->pool.backlog.untold_count == 0) {
+    if (op->mount->pool.backlog.deferred_count == 0) {
         op->step = step;
         done(op, 0);
     } else {
-        struct wait wait = { .is_for_untold = true, .done = done, .arg = op };
+        struct wait wait = { .is_for_deferred = true, .done = done, .arg = op };
         op_wait(op, step, OP_UNTIL_DEADLINE, cancel, add_wait(op->mount, wait));
     }
 }
@@ -318,20 +319,21 @@ static struct wait *find_ended_wait(struct mount *mount)
 {
     const struct backlog *self = &mount->pool.backlog;
     uint64_t first = UINT64_MAX;
-    uint64_t first_untold = UINT64_MAX;
-    for (struct list *link = self->turns.next; link != &self->turns && first_untold == UINT64_MAX;
-         link = link->next) {
-        first = first == UINT64_MAX ? TURN(link)->serial : first;
-        first_untold = TURN(link)->is_untold ? TURN(link)->serial : first_untold;
+    uint64_t first_deferred = UINT64_MAX;
+    for (struct list *link = self->entries.next;
+         link != &self->entries && first_deferred == UINT64_MAX; link = link->next) {
+        first = first == UINT64_MAX ? ENTRY(link)->serial : first;
+        first_deferred = ENTRY(link)->is_deferred ? ENTRY(link)->serial : first_deferred;
     }
     first = unlinks_oldest(mount) < first ? unlinks_oldest(mount) : first;
     LIST_FOR(link, &self->waits)
     {
         /* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): end_wait unlinks what it frees */
-        if (WAIT(link)->serial >= (WAIT(link)->is_for_untold ? first_untold : first)) {
+        if (WAIT(link)->serial >= (WAIT(link)->is_for_deferred ? first_deferred : first)) {
             continue;
         }
-        if (WAIT(link)->is_for_untold || write_guard_is_settled(mount->cairn, WAIT(link)->doubts)) {
+        if (WAIT(link)->is_for_deferred ||
+            write_guard_is_settled(mount->cairn, WAIT(link)->doubts)) {
             return WAIT(link);
         }
         mount_tick_at(mount, clock_now_us() + DOUBT_POLL_US); /* B7 */
@@ -344,7 +346,7 @@ static void end_waits(struct mount *mount)
     struct backlog *self = &mount->pool.backlog;
     for (struct wait *wait;
          !list_is_empty(&self->waits) && (wait = find_ended_wait(mount)) != NULL;) {
-        if (wait->is_for_untold) {
+        if (wait->is_for_deferred) {
             struct op *op = wait->arg;
             op->ends_us += clock_now_us() - op->started_us; /* its own work is still to come */
         }
@@ -354,9 +356,9 @@ static void end_waits(struct mount *mount)
 
 /* --- Time */
 
-static bool is_over(const struct turn *turn)
+static bool is_over(const struct entry *entry)
 {
-    return turn->serial < turn->data->stored_serial || !data_needs_commit(turn->data);
+    return entry->serial < entry->data->stored_serial || !data_needs_commit(entry->data);
 }
 
 static bool is_refusal(int error)
@@ -366,18 +368,18 @@ static bool is_refusal(int error)
 }
 
 /* B3. Those who still write the file keep their changes, as if a lock had ended. */
-static void settle_refusal(struct turn *turn)
+static void settle_refusal(struct entry *entry)
 {
-    struct data *data = turn->data;
+    struct data *data = entry->data;
     int error = data->store_error;
     const char *reason = error == EDQUOT ? "quota" : error == ENOSPC ? "no-space" : "refused";
-    bool is_pressed = turn->failures_max != 0 && data->failures >= turn->failures_max;
+    bool is_forced = entry->failures_max != 0 && data->failures >= entry->failures_max;
     bool has_writers = data->writers > 0 && !data->mount->pool.backlog.is_ending;
     backlog_note_dropped(data, error);
-    if (!has_writers && (is_pressed || !error_lacks_room(error))) {
+    if (!has_writers && (is_forced || !error_lacks_room(error))) {
         writeback_note_gap(data);
         data_abandon(data, reason);
-    } else if (is_pressed) {
+    } else if (is_forced) {
         if (data_has_bytes_to_store(data) && data_size(data) > 0) {
             rescue_data(data, reason); /* a copy, so the file is not damaged */
         }
@@ -394,24 +396,24 @@ static void wake(struct data *data)
 void backlog_tick(struct mount *mount, uint64_t now_us)
 {
     struct backlog *self = &mount->pool.backlog;
-    bool is_behind_untold = false;
-    LIST_FOR_SAFE(link, &self->turns)
+    bool is_behind_deferred = false;
+    LIST_FOR_SAFE(link, &self->entries)
     {
-        struct turn *turn = TURN(link);
-        struct data *data = turn->data;
+        struct entry *entry = ENTRY(link);
+        struct data *data = entry->data;
         bool is_idle = data->task == NULL && !data->is_in_background && data_can_be_stored(data);
-        if (is_idle && !is_over(turn) && is_refusal(data->store_error)) {
-            settle_refusal(turn);
+        if (is_idle && !is_over(entry) && is_refusal(data->store_error)) {
+            settle_refusal(entry);
         }
-        if (is_over(turn)) {
-            end_turn(self, turn);
+        if (is_over(entry)) {
+            end_entry(self, entry);
             continue;
         }
-        if (is_idle && (turn->is_untold || !is_behind_untold) && /* B4 */
+        if (is_idle && (entry->is_deferred || !is_behind_deferred) && /* B4 */
             (data->failures == 0 || data->must_us <= now_us)) {
             background_start(data);
         }
-        is_behind_untold |= turn->is_untold;
+        is_behind_deferred |= entry->is_deferred;
     }
     end_waits(mount);
     if (self->has_blocked_writes && !is_full(self)) {
@@ -422,7 +424,7 @@ void backlog_tick(struct mount *mount, uint64_t now_us)
 
 static void close_for_end(struct data *data)
 {
-    if (data->turns == 0 && data_can_be_stored(data)) {
+    if (data->closes == 0 && data_can_be_stored(data)) {
         backlog_add(data, BACKLOG_UNATTENDED);
     }
 }
@@ -432,9 +434,9 @@ bool backlog_finish(struct mount *mount)
     struct backlog *self = &mount->pool.backlog;
     self->is_ending = true;
     data_visit_all(mount, close_for_end);
-    press(mount);
+    force(mount);
     backlog_tick(mount, clock_now_us());
-    return self->turn_count > 0;
+    return self->entry_count > 0;
 }
 
 static void save_at_end(struct data *data)

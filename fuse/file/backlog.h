@@ -14,7 +14,7 @@
 enum backlog_close {
     BACKLOG_FAILED,     /* it got an error, so the changes are overdue at once */
     BACKLOG_UNATTENDED, /* nothing, because the mount learned of the last close afterwards */
-    BACKLOG_UNTOLD,     /* it got 0 under `-o writeback` */
+    BACKLOG_DEFERRED,   /* it got 0 under `-o writeback` */
 };
 
 /* Keeps the closed file until the changes that it has now are stored or saved. Does nothing if it
@@ -42,13 +42,13 @@ struct data *backlog_next(const struct mount *mount, const struct inode *inode, 
                           uint64_t last);
 /* Whether there is any such file so far. */
 bool backlog_has(const struct mount *mount, const struct inode *inode);
-/* Waits for the untold turns so far. Then calls `done` with the operation, which must call op_wake.
- * The error is EIO after the mount's timeout without progress, or EINTR. */
-void op_await_untold(struct op *op, data_done done, op_step step);
+/* Waits for the deferred entries so far. Then calls `done` with the operation, which must call
+ * op_wake. The error is EIO after the mount's timeout without progress, or EINTR. */
+void op_await_deferred(struct op *op, data_done done, op_step step);
 
 /* --- Time */
 
-/* Ends the turns and waits that are over, and starts the commits that are due. */
+/* Ends the entries and waits that are over, and starts the commits that are due. */
 void backlog_tick(struct mount *mount, uint64_t now_us);
 /* Before the mount ends: treats all files as closed. Returns true while some are not stored. */
 bool backlog_finish(struct mount *mount);

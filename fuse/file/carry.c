@@ -75,7 +75,7 @@ void carry_end(struct carry *carry)
     use_draft(carry, NULL);
     if (working != NULL) {
         working->carries--;
-        data_pump_all(working->inode);
+        data_dispatch_all(working->inode);
         data_close(working);
     }
 }

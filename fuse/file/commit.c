@@ -237,8 +237,8 @@ static void sent(void *arg, struct cairn_result *result)
         task->must_be_whole = true;
         commit_send(data);
     } else if (status == CAIRN_EXISTS || status == CAIRN_CONDITION_FAILED ||
-               status == CAIRN_NOT_FOUND || (may_stay_unstored && task->defeats == 0)) {
-        task->defeats++;
+               status == CAIRN_NOT_FOUND || (may_stay_unstored && task->conflicts == 0)) {
+        task->conflicts++;
         merge_start(data);
     } else if (status == WRITE_GUARD_REFUSED) {
         data_abandon(data, "lock-lost"); /* as after a conflict, only the writers hear of it */
@@ -256,7 +256,7 @@ static void sent(void *arg, struct cairn_result *result)
 static bool must_learn_outcome(const struct data *data, const struct cairn_request *request)
 {
     return request->verb == CAIRN_PUT && !data->is_exclusive &&
-           (data->writers > 0 || data->turns > 0) &&
+           (data->writers > 0 || data->closes > 0) &&
            (request->condition == CAIRN_IF_VERSION || request->condition == CAIRN_IF_ABSENT);
 }
 

@@ -58,7 +58,7 @@ void data_pool_init(struct data_pool *pool)
     *pool = (struct data_pool){ .budget.bytes_max = BUDGET_BYTES, .due_us = UINT64_MAX };
     list_init(&pool->all);
     list_init(&pool->pauses);
-    list_init(&pool->backlog.turns);
+    list_init(&pool->backlog.entries);
     list_init(&pool->backlog.waits);
     list_init(&pool->writeback.losses);
     list_init(&pool->unlinks.pending);
@@ -172,7 +172,7 @@ void data_close(struct data *data)
     }
     CHECK(data->task == NULL && data->waiters == NULL); /* I1 */
     CHECK(list_is_empty(&data->descriptions) && data->progress.first == NULL);
-    CHECK(data->turns == 0);
+    CHECK(data->closes == 0);
     if (data_is_dirty(data)) {
         data_save(data, "not-stored"); /* I5 */
     }
@@ -468,12 +468,12 @@ static bool must_wait(const struct data *data)
            (data->role == DATA_DRAFT && working != NULL && working->carries > 0);
 }
 
-void data_pump(struct data *data)
+void data_dispatch(struct data *data)
 {
-    if (data->is_pumping) {
+    if (data->is_dispatching) {
         return;
     }
-    data_ref(data)->is_pumping = true;
+    data_ref(data)->is_dispatching = true;
     while (data->task == NULL && data->waiters != NULL) {
         enum data_goal goal = data->waiters->goal;
         if (goal == DATA_COMMIT && data->is_kept && data_needs_commit(data)) {
@@ -495,27 +495,27 @@ void data_pump(struct data *data)
         data->task->other.owner = data->task->retired.owner = &data->owner;
         (goal == DATA_COMMIT ? commit_start : load_start)(data);
     }
-    data->is_pumping = false;
+    data->is_dispatching = false;
     data_close(data);
 }
 
-/* Pumps all but `skipped`, which may be NULL. */
-static void pump_others(struct inode *inode, const struct data *skipped)
+/* Dispatches for all but `skipped`, which may be NULL. */
+static void dispatch_others(struct inode *inode, const struct data *skipped)
 {
     struct data *previous = NULL;
     for (struct data *at; (at = data_next(inode, previous)) != NULL; previous = at) {
         data_ref(at);
         data_close(previous);
         if (at != skipped) {
-            data_pump(at);
+            data_dispatch(at);
         }
     }
     data_close(previous);
 }
 
-void data_pump_all(struct inode *inode)
+void data_dispatch_all(struct inode *inode)
 {
-    pump_others(inode, NULL);
+    dispatch_others(inode, NULL);
 }
 
 static void enqueue(struct data *data, struct waiter waiter)
@@ -526,7 +526,7 @@ static void enqueue(struct data *data, struct waiter waiter)
     }
     *link = mem_alloc(sizeof waiter);
     **link = waiter;
-    data_pump(data_ref(data));
+    data_dispatch(data_ref(data));
 }
 
 void data_request(struct data *data, enum data_goal goal, data_done done, void *arg)
@@ -601,7 +601,7 @@ static void end_wait(struct op *op)
             background_review(data);
         }
         answer(data_ref(data), link, error); /* the waiter's reference may be the last */
-        data_pump(data);
+        data_dispatch(data);
         data_close(data);
     }
 }
@@ -673,8 +673,8 @@ void task_end(struct data *data, int error)
     op_queue_wake(&data->progress);
     pause_note_idle(data->mount);
     answer(data, &data->waiters, error);
-    pump_others(data->inode, data); /* first, so that a busy appender starves no draft */
-    data_pump(data);
+    dispatch_others(data->inode, data); /* first, so that a busy appender starves no draft */
+    data_dispatch(data);
     data_close(data);
 }
 
@@ -913,7 +913,7 @@ int data_write(struct data *data, struct data_write *write)
 /* A closed replacement is finished, whatever becomes of a later writer. */
 void data_note_failed_write(struct data *data, uint64_t offset, size_t size, int error)
 {
-    if (data->changes.kind == DATA_REPLACED && !data->is_local && data->turns == 0) {
+    if (data->changes.kind == DATA_REPLACED && !data->is_local && data->closes == 0) {
         data->torn_error = error;
         data->torn_offset = offset;
         data->torn_end = offset < UINT64_MAX - size ? offset + size : UINT64_MAX;
@@ -939,7 +939,7 @@ void data_end_write(struct data *data, struct data_write *write)
         write->is_blocked = false;
         data->blocked_appends--;
         op_queue_wake(&data->progress);
-        data_pump_all(data->inode);
+        data_dispatch_all(data->inode);
     }
 }
 

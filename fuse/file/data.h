@@ -98,11 +98,11 @@ struct data {
     bool has_background_failed; /* the last commit has failed, or is taking too long */
 
     /* backlog.c; serials are the pool's */
-    unsigned turns;         /* its closes whose changes are not stored; if any, it is *closed* */
-    unsigned untold_turns;  /* those that have returned 0 under -o writeback */
-    uint64_t turn_serial;   /* of the last one */
+    unsigned closes;          /* those whose changes are not stored; if any, it is *closed* */
+    unsigned deferred_closes; /* those that have returned 0 under -o writeback */
+    uint64_t close_serial;    /* of the last one */
     uint64_t sent_serial;   /* when the last put or SETATTR was sent */
-    uint64_t stored_serial; /* turns before this one are over */
+    uint64_t stored_serial; /* closes before this one are over */
     uint64_t backlog_bytes;
 
     struct creator creator;  /* of a new file or a replacement */
@@ -132,7 +132,7 @@ struct data {
     /* Private: task.h. */
     struct waiter *waiters;
     struct task *task;
-    bool is_pumping;
+    bool is_dispatching;
     uint32_t blocked_appends;
     struct op_queue progress; /* operations that got EAGAIN */
     uint64_t progress_us;     /* monotonic: when a chunk last moved, or a task succeeded */
@@ -237,7 +237,7 @@ typedef void (*data_done)(void *arg, int error);
 /* In an outage, this waits for as long as a commit of the file does: without limit. */
 void data_request(struct data *data, enum data_goal goal, data_done done, void *arg);
 /* Starts the waiting requests of all the inode's data. */
-void data_pump_all(struct inode *inode);
+void data_dispatch_all(struct inode *inode);
 /* data_request as a wait of an operation. The step gets EIO after the mount's timeout without
  * progress. A request that has begun continues if the wait ends early. */
 void op_data(struct op *op, struct data *data, enum data_goal goal, op_step step);

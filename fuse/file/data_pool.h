@@ -8,10 +8,10 @@
 
 /* backlog.c */
 struct backlog {
-    struct list turns, waits; /* oldest first */
-    unsigned turn_count, untold_count;
-    uint64_t bytes, untold_bytes;
-    uint64_t progress_us; /* monotonic: when a turn last ended */
+    struct list entries, waits; /* oldest first */
+    unsigned entry_count, deferred_count;
+    uint64_t bytes, deferred_bytes;
+    uint64_t progress_us; /* monotonic: when an entry last ended */
     bool has_blocked_writes;
     bool is_ending, has_saved_at_end;
 };

@@ -114,8 +114,8 @@ void description_truncate(struct description *description, bool is_opening)
     pid_t opener = is_opening ? description->holders.opener : description->holders.process;
     description->has_truncated = description->is_used = true;
     description->is_stale = false;
-    description->is_blind = !holders_are_visible(opener);
-    if (description->is_blind && is_opening) {
+    description->is_hidden = !holders_are_visible(opener);
+    if (description->is_hidden && is_opening) {
         host_log_once(
             LOG_WARNING,
             "cannot see a writer's descriptors in /proc, so a file that several processes "
@@ -184,7 +184,7 @@ enum data_change description_change_kind(const struct description *description)
 {
     const struct data *data = description->data;
     /* Any close of a copied descriptor may have stored the replacement too early. */
-    if (description->is_blind && !description->can_read && data->buffer.content == NULL) {
+    if (description->is_hidden && !description->can_read && data->buffer.content == NULL) {
         return DATA_REPLACED;
     }
     /* A client that overwrites an owned file takes no lock, so its version must not be patched. */
@@ -254,9 +254,9 @@ static bool any_description(const struct data *data, bool (*test)(const struct d
     return false;
 }
 
-static bool is_blind(const struct description *description)
+static bool is_hidden(const struct description *description)
 {
-    return description->is_blind && !description->can_read;
+    return description->is_hidden && !description->can_read;
 }
 
 static bool appends(const struct description *description)
@@ -269,9 +269,9 @@ bool description_has_appender(const struct data *data)
     return any_description(data, appends);
 }
 
-bool description_has_blind(const struct data *data)
+bool description_has_hidden(const struct data *data)
 {
-    return any_description(data, is_blind);
+    return any_description(data, is_hidden);
 }
 
 /* --- Versions and locks */
@@ -359,7 +359,7 @@ bool description_may_have_copies(const struct description *description, pid_t cl
 {
     const struct data *data = description->data;
     bool is_replacement = data->changes.kind == DATA_REPLACED;
-    if (description->is_blind) {
+    if (description->is_hidden) {
         return is_replacement && data_size(data) == 0;
     }
     /* /proc cannot tell a copy from another writer. Only a replacement must not be stored early. */

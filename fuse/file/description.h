@@ -19,7 +19,7 @@ struct description {
     bool is_used;                /* truncated or written to */
     bool has_truncated;          /* by O_TRUNC or later */
     bool has_edits, has_appends; /* that are not stored yet */
-    bool is_blind;               /* has truncated, and /proc does not show its descriptors */
+    bool is_hidden;              /* has truncated, and /proc does not show its descriptors */
     bool is_closed;              /* no descriptor is left, but a mapping may be */
     bool was_flushed;            /* some descriptor of it was closed after its last write */
     bool is_stale;               /* its changes were dropped */
@@ -86,7 +86,7 @@ void description_note_dropped(struct data *data, bool with_appends);
 /* The inode has passed to a file that took its name. Only appenders and truncating writers follow. */
 void description_note_succession(struct data *data);
 bool description_has_appender(const struct data *data);
-bool description_has_blind(const struct data *data);
+bool description_has_hidden(const struct data *data);
 
 /* --- Versions and locks */
 

@@ -28,7 +28,7 @@ static struct data *find_by(const struct inode *inode, pid_t caller,
         if (!data_is_dirty(draft)) {
             continue;
         }
-        if (draft->writers == 0 || draft->turns > 0) {
+        if (draft->writers == 0 || draft->closes > 0) {
             return draft; /* it is being stored, and its writer may have told others so */
         }
         LIST_FOR(link, &draft->descriptions)
@@ -115,7 +115,7 @@ bool drafts_end_empty(const struct data *finished)
         bool is_other = draft != finished && draft->role == DATA_DRAFT && draft->writers > 0;
         has_others |= is_other;
         if (is_other && data_can_be_stored(draft) && draft_is_empty(draft) && draft->writers == 1 &&
-            draft->task == NULL && draft->turns == 0 && draft->changes.attributes.mask == 0 &&
+            draft->task == NULL && draft->closes == 0 && draft->changes.attributes.mask == 0 &&
             draft->withheld_mode == 0) {
             draft_drop(draft);
         }

@@ -60,7 +60,7 @@ bool former_has_unstored(struct mount *mount, const struct tenure *tenure)
     {
         const struct data *data = container_of(link, struct data, link);
         const struct writers *writers = &data->inode->writers;
-        if (data_needs_commit(data) && (data->turns > 0 || data->writers == 0) &&
+        if (data_needs_commit(data) && (data->closes > 0 || data->writers == 0) &&
             tenure_covers(tenure, writers->pids, writers->count)) {
             return true;
         }

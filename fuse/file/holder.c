@@ -3,9 +3,9 @@
  *
  * Invariants:
  * H1. The cluster sees a release only after the locked file's changes, and the files that were closed
- *     before its turn, are stored or saved. Changes that the nodes refuse outlive the lock, and are
- *     stored only over the version that the holder saw. No call that has timed out by then can take
- *     effect afterwards (backlog.c, B7).
+ *     before it is served, are stored or saved. Changes that the nodes refuse outlive the lock, and
+ *     are stored only over the version that the holder saw. No call that has timed out by then can
+ *     take effect afterwards (backlog.c, B7).
  * H2. A description has a tenure (op/fence.h) from its first exclusive lock until the last one is
  *     released. If the locks are lost, the tenure lasts until the description is closed. */
 #include "holder.h"

@@ -44,7 +44,7 @@
 
 enum {
     YIELDS_MAX = 300,
-    DEFEATS_MAX = 4, /* then an appender asks the others to yield */
+    CONFLICTS_MAX = 4, /* then an appender asks the others to yield */
 };
 
 /* --- Copying the changes to another version */
@@ -396,13 +396,13 @@ static void ask_to_yield(struct data *data, const struct cairn_meta *meta)
         .attributes = { .mask = CAIRN_ATTR_MTIME, .mtime_us = meta_yield_mark(meta) },
         .ctime_us = meta_ctime_us(meta),
     };
-    data->task->defeats = 0;
+    data->task->conflicts = 0;
     task_submit(data, mark, marked);
 }
 
 /* Another mount's mark says that it is renaming the file, or that its appends keep losing. A record
  * without an id was not written by a mount, and other clients ignore marks. */
-static void take_turn(struct data *data, struct cairn_result *result)
+static void arbitrate(struct data *data, struct cairn_result *result)
 {
     struct task *task = data->task;
     const struct cairn_meta *meta = &result->meta;
@@ -411,7 +411,7 @@ static void take_turn(struct data *data, struct cairn_result *result)
     bool is_appender = data->changes.kind == DATA_APPENDED || data->draft.has_origin;
     if (is_marked && meta->version != task->mark_version && task->yields++ < YIELDS_MAX) {
         task_yield(data, resume);
-    } else if (!is_marked && task->defeats >= DEFEATS_MAX && is_appender && meta->id != 0) {
+    } else if (!is_marked && task->conflicts >= CONFLICTS_MAX && is_appender && meta->id != 0) {
         ask_to_yield(data, meta);
     } else {
         meet_version(data, result);
@@ -436,7 +436,7 @@ static void rival_read(void *arg, struct cairn_result *result)
     } else if (data->is_created) {
         meet_first_creator(data, result);
     } else if (data_is_found(data, result)) {
-        take_turn(data, result);
+        arbitrate(data, result);
     } else if (!task->is_gone) {
         task_locate(data, data->inode, file_located);
     } else if (draft_is_empty(data) && !data->is_conflicted) {

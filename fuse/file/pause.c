@@ -130,6 +130,6 @@ void file_resume(struct mount *mount, struct file_pause *pause)
         data_close(pause->data);
         inode_unref(&mount->inodes, pause->inode);
         *pause = (struct file_pause){ 0 };
-        data_visit_all(mount, data_pump);
+        data_visit_all(mount, data_dispatch);
     }
 }

@@ -9,7 +9,7 @@ struct file_pause {
     struct list link;    /* in the pool */
     struct inode *inode; /* a reference */
     struct data *data;   /* a reference, while it is committed */
-    uint64_t cursor, serial; /* the first and last turn of the backlog that are left */
+    uint64_t cursor, serial; /* the first and last entry of the backlog that are left */
     struct op *op;
     op_step step;
     struct op_queue idle;

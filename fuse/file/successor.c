@@ -19,9 +19,9 @@ static struct inode *make_heir(struct inode_table *table, struct inode *inode, u
     struct inode *occupant = inode_child(table, inode->parent, inode->name);
     inode_move(table, heir, inode->parent, inode->name);
     if (occupant != NULL && occupant != inode) {
-        uint64_t turn = occupant->turn; /* it has had this name all along */
+        uint64_t name_serial = occupant->name_serial; /* it has had this name all along */
         inode_move(table, occupant, inode->parent, inode->name);
-        occupant->turn = turn;
+        occupant->name_serial = name_serial;
     }
     return heir;
 }

@@ -24,7 +24,7 @@ struct task {
     uint64_t yields_until_us; /* monotonic: after_yield is due then; or 0 */
     task_step after_yield;
     unsigned yields;       /* in a row */
-    unsigned defeats;      /* puts that another version has got ahead of */
+    unsigned conflicts;    /* puts that another version has got ahead of */
     uint64_t mark_version; /* of its own request that others yield; or 0 */
     struct owner_check owners;
     bool is_unowned; /* as checked after the version for the next put was read */
@@ -100,7 +100,7 @@ void data_end_creation(struct data *data, const struct cairn_meta *theirs);
 /* Whether a new file may continue in the one that was stored first. */
 bool data_may_join(const struct data *data, const struct cairn_meta *theirs);
 /* Starts waiting requests. */
-void data_pump(struct data *data);
+void data_dispatch(struct data *data);
 void changes_clear(struct changes *changes);
 /* The bytes may differ from the base anywhere. */
 void changes_cover_all(struct changes *changes);

@@ -152,7 +152,7 @@ void data_finish_draft(struct data *draft)
     /* It stays a draft if it was written to meanwhile. So it does if its last close may be yet to
  * come, and another draft could get in between. */
     bool has_others = drafts_end_empty(draft);
-    if (!data_is_dirty(draft) && !(has_others && description_has_blind(draft))) {
+    if (!data_is_dirty(draft) && !(has_others && description_has_hidden(draft))) {
         /* Emptying a log that is being written makes no new version for tail -f. */
         bool is_followed = data_size(draft) == 0 && description_has_appender(working);
         data_follow_inode(working);

@@ -1,5 +1,5 @@
 /* `-o writeback`. The last close of a new file in a new directory puts it in the backlog
- * (backlog.c), as an *untold* turn, and returns at once. Its commit is a *store*. If the file is
+ * (backlog.c), as a *deferred* entry, and returns at once. Its commit is a *store*. If the file is
  * dropped, or the nodes have no room for it, that is a *loss*. A loss for lack of room is forgotten
  * if the file is stored after all.
  *
@@ -312,7 +312,7 @@ static void begin_store(struct data *data)
 {
     data->must_be_first |= data->is_created && !data_is_blank(data); /* W2; a blank one gives way */
     data->is_time_shown = true; /* a stat may come before the put's reply */
-    backlog_add(data, BACKLOG_UNTOLD);
+    backlog_add(data, BACKLOG_DEFERRED);
 }
 
 bool writeback_start(struct data *data)
@@ -322,8 +322,8 @@ bool writeback_start(struct data *data)
     bool is_first_commit = data->is_created && data->waiters == NULL && data->failures == 0;
     if (!data->is_covered || !is_first_commit || !data_can_be_stored(data) ||
         data->changes.appends.count > 0 || !writeback_may_risk(data->mount, data->creator.uid) ||
-        backlog->untold_count >= STORES_MAX ||
-        backlog->untold_bytes + data_size(data) > STORE_BYTES_MAX) {
+        backlog->deferred_count >= STORES_MAX ||
+        backlog->deferred_bytes + data_size(data) > STORE_BYTES_MAX) {
         return false;
     }
     begin_store(data);
@@ -364,10 +364,10 @@ static void checked(void *arg, int error)
 
 void op_await_writeback(struct op *op, op_step step)
 {
-    op_await_untold(op, op_wake, step);
+    op_await_deferred(op, op_wake, step);
 }
 
 void op_check_writeback(struct op *op, op_step step)
 {
-    op_await_untold(op, checked, step);
+    op_await_deferred(op, checked, step);
 }

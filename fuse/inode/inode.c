@@ -158,7 +158,7 @@ static struct inode *make(struct inode_table *table, struct inode *parent, const
 {
     struct inode *inode = mem_zalloc(sizeof *inode);
     inode->number = ++table->last_number;
-    inode->turn = ++table->turn;
+    inode->name_serial = ++table->name_serial;
     inode->is_directory = is_directory;
     inode->is_detached = true;
     inode->parent = parent;
@@ -282,7 +282,7 @@ void inode_move(struct inode_table *table, struct inode *inode, struct inode *di
     }
     inode_displace(table, inode);
     inode->is_displaced = inode->is_lost = inode->is_detached = false;
-    inode->turn = ++table->turn;
+    inode->name_serial = ++table->name_serial;
     if (directory != former_parent || strcmp(name, inode->name) != 0) {
         if (inode->is_directory) {
             uint64_t ids[INODE_DEPTH_MAX];
@@ -533,14 +533,14 @@ struct inode *inode_get_listed(struct inode_table *table, struct inode *director
 bool inode_is_newer(struct inode_table *table, const struct inode *directory, const char *name,
                     const struct cairn_meta *meta, uint64_t since)
 {
-    if (table->turn == since) {
+    if (table->name_serial == since) {
         return false;
     }
     const struct inode *named = inode_child(table, directory, name);
     uint64_t id = meta != NULL ? id_of(table, directory, name, key_is_marker(meta), meta) : 0;
     const struct inode *same = id != 0 ? find_id(table, id) : NULL;
-    return named != same &&
-           ((named != NULL && named->turn > since) || (same != NULL && same->turn > since));
+    return named != same && ((named != NULL && named->name_serial > since) ||
+                             (same != NULL && same->name_serial > since));
 }
 
 struct inode *inode_make_nameless(struct inode_table *table, struct inode *directory,

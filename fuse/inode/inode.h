@@ -50,7 +50,7 @@ struct inode {
     char *path; /* NUL-terminated; "" is the root */
     size_t path_size;
     const char *name; /* the end of `path` */
-    uint64_t turn;    /* the table's turn when the inode got this name */
+    uint64_t name_serial;        /* the table's name_serial when the inode got this name */
     struct former_place *former; /* NULL once the record has been seen at the present path */
     /* The record seen last: a guess for conditions. Its version is 0 after a rename. */
     bool has_meta;
@@ -89,7 +89,7 @@ struct inode_table {
     const struct mapping *mapping;
     struct inode *root;
     struct inode *linked; /* the parent of all files with hard links, named by name_path */
-    uint64_t turn; /* counts the names that inodes were given */
+    uint64_t name_serial; /* counts the names that inodes were given */
     /* Private. */
     struct hashchain indexes[INODE_INDEXES];
     size_t count;
@@ -124,7 +124,7 @@ struct inode *inode_get(struct inode_table *table, struct inode *directory, cons
  * change the name or the id of an inode. */
 struct inode *inode_get_listed(struct inode_table *table, struct inode *directory, const char *name,
                                bool is_directory, const struct cairn_meta *meta);
-/* Whether the name or the record's file got a new inode or name after the table's turn `since`.
+/* Whether the name or the record's file got a new inode or name after the serial `since`.
  * A record that was requested before then may be outdated. */
 bool inode_is_newer(struct inode_table *table, const struct inode *directory, const char *name,
                     const struct cairn_meta *meta, uint64_t since);

@@ -88,7 +88,7 @@ struct knode *knode_new(struct mount *mount, struct inode *inode)
     struct knode *knode = mem_zalloc(sizeof *knode);
     knode->number = ++mount->knodes.last_number;
     knode->inode = inode;
-    knode->turn = inode->turn;
+    knode->name_serial = inode->name_serial;
     knode->made_us = clock_now_us();
     list_init(&knode->dentries);
     list_init(&knode->descriptions);
@@ -126,7 +126,7 @@ void knode_transfer(struct mount *mount, struct knode *knode, struct inode *inod
     list_remove(&knode->sibling);
     list_append(&inode->knodes, &knode->sibling);
     knode->inode = inode;
-    knode->turn = inode->turn;
+    knode->name_serial = inode->name_serial;
     inode_unref(&mount->inodes, former);
 }
 
@@ -139,7 +139,7 @@ void knode_place(struct knode *knode, uint64_t parent, const char *name)
 {
     knode->parent = parent;
     knode->name_hash = knode_hash_name(name);
-    knode->turn = knode->inode->turn;
+    knode->name_serial = knode->inode->name_serial;
     knode->returned_us = clock_now_us();
 }
 
@@ -178,7 +178,7 @@ bool knode_is_in_place(const struct mount *mount, const struct knode *knode)
     while (knode->number != INODE_ROOT) {
         const struct knode *parent = knode_find(mount, knode->parent);
         if (parent == NULL || parent->inode != knode->inode->parent ||
-            knode->turn != knode->inode->turn) {
+            knode->name_serial != knode->inode->name_serial) {
             return false;
         }
         knode = parent;

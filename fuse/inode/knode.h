@@ -21,8 +21,8 @@ struct knode {
     struct inode *inode;
     struct list sibling;  /* in inode->knodes */
     struct list dentries; /* struct dentry */
-    /* The reply that returned it last: the directory's knode, the name, and the inode's turn. */
-    uint64_t parent, name_hash, turn, returned_us;
+    /* The reply that returned it last: the directory's knode, the name, and its serial. */
+    uint64_t parent, name_hash, name_serial, returned_us;
     uint64_t made_us;
     uint64_t attributes_until_us; /* the kernel may cache them until then; 0: it does not */
     uint64_t timed_until_us;      /* the latest timeout of a name, even if revoked; 0: none */
@@ -36,7 +36,7 @@ struct knode {
     struct protection *protection; /* not NULL: requests are never refused */
 
     /* ops/revisit.c */
-    uint64_t revisited_us, revisited_turn;
+    uint64_t revisited_us, revisited_name_serial;
     bool is_revisiting;
 
     /* file/pages.c */

@@ -26,7 +26,7 @@ static int set_path(struct name *name, struct mount *mount)
     int status = name->text[0] == 0 ? 0
                                     : mapping_join(directory->path, directory->path_size,
                                                    name->text, &found->path);
-    name->turn = mount->inodes.turn;
+    name->name_serial = mount->inodes.name_serial;
     name->marker_version = inode_marker_version(directory);
     return -(status != 0 ? status
                          : mapping_path_to_key(&mount->mapping, found->path.text, found->path.size,
@@ -63,7 +63,7 @@ void name_init_of(struct name *name, struct inode *inode)
 bool name_has_moved(const struct name *name)
 {
     const struct inode *at = name->directory;
-    while (at != NULL && at->turn <= name->turn) {
+    while (at != NULL && at->name_serial <= name->name_serial) {
         at = at->parent;
     }
     return at != NULL;
@@ -136,7 +136,7 @@ static void directory_located(struct op *op, int error)
          name->rereads++ < LOCATE_REREADS_MAX) ||
         (found->kind != RESOLVE_NONE && !name_is_link(name) &&
          inode_is_newer(&op->mount->inodes, directory, name->text, name_record(name),
-                        name->turn))) {
+                        name->name_serial))) {
         find(op, name);
     } else if (name_is_link(name)) {
         op_locate_linked(op, &name->locate, &found->value_meta, linked_read);

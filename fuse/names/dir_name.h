@@ -15,7 +15,7 @@ struct name {
     unsigned refusals;    /* writes of this name that got CAIRN_MOVED */
     /* Private. */
     op_step step;
-    uint64_t turn, marker_version;
+    uint64_t name_serial, marker_version;
     unsigned attempts, rereads;
     bool is_reread;
 };

@@ -30,7 +30,7 @@ struct dir_time {
     struct label label; /* of all who have changed them since the last write; "" if they differ */
     bool is_pending, is_busy;
     unsigned attempts;
-    uint64_t turn;          /* of the inode when the request was sent */
+    uint64_t name_serial;   /* of the inode when the request was sent */
     uint64_t modified_us;   /* what is being written */
     struct cairn_meta sent; /* the record that results */
 };
@@ -45,7 +45,7 @@ static void submit(struct dir_time *self, struct cairn_request *request, cairn_d
         request->claim = claim_make(&claim, self->mount, self->writer, &self->label);
         request->key = marker.key;
         request->key_size = marker.key_size;
-        self->turn = self->inode->turn;
+        self->name_serial = self->inode->name_serial;
         self->is_busy = cache_submit(self->mount->cache, request, done, self, NULL) == 0;
     }
 }
@@ -55,7 +55,7 @@ static void marker_read(void *arg, struct cairn_result *result)
     struct dir_time *self = arg;
     self->is_busy = false;
     op_queue_wake(&self->mount->dir_time_waiters);
-    if (self->turn != self->inode->turn) {
+    if (self->name_serial != self->inode->name_serial) {
         self->is_pending = true;
     } else if (result->status == 0 &&
                inode_is_file(&self->mount->inodes, self->inode, &result->meta)) {

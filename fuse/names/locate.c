@@ -77,7 +77,7 @@ static void start(struct locate *locate)
     }
     locate->path.size = inode->path_size;
     memcpy(locate->path.text, inode->path, inode->path_size + 1);
-    locate->turn = locate->mount->inodes.turn;
+    locate->name_serial = locate->mount->inodes.name_serial;
     locate->has_tried_former = false;
     locate->left_count = 0;
     check(locate);
@@ -103,7 +103,7 @@ static bool is_interrupted(struct locate *locate, int error)
         return true;
     }
     for (const struct inode *at = locate->inode; at != NULL; at = at->parent) {
-        if (at->turn > locate->turn ||
+        if (at->name_serial > locate->name_serial ||
             (at == locate->inode && at->is_directory && at->is_detached)) {
             locate->steps++;
             start(locate);
@@ -217,9 +217,9 @@ static void arrive(struct locate *locate, struct inode *directory, const char *n
                 : NULL;
         inode_move(table, inode, directory, name);
         if (keeper != NULL) {
-            uint64_t turn = keeper->turn; /* it has had this name all along */
+            uint64_t name_serial = keeper->name_serial; /* it has had this name all along */
             inode_move(table, keeper, directory, name);
-            keeper->turn = turn;
+            keeper->name_serial = name_serial;
         }
     }
     bool is_implicit = inode->is_directory && !key_is_marker(&locate->meta);
@@ -276,7 +276,7 @@ static void walked(void *arg, int error)
     struct inode *directory =
         inode_get(table, locate->directory, found->path.text + parent_size + (parent_size > 0),
                   true, found->has_marker ? &found->marker_meta : NULL);
-    locate->turn = table->turn; /* that may have moved the inode along */
+    locate->name_serial = table->name_serial; /* that may have moved the inode along */
     if (locate->meta.id != 0 && strchr(locate->path.text + found->path.size + 1, '/') == NULL) {
         enter(locate, directory);
         resolve_part(locate, locate->path.size, locate->inode->is_directory, rechecked);

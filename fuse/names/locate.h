@@ -34,7 +34,7 @@ struct locate {
     struct resolve resolve;
     uint64_t *ancestors; /* of `path`; NULL before the first note */
     size_t ancestor_count;
-    uint64_t turn, cache_turn, request_id;
+    uint64_t name_serial, cache_turn, request_id;
     unsigned steps, misses;
     bool is_cancelled, has_tried_former;
     uint64_t left[LOCATE_LEFT_MAX]; /* hashes of the keys whose own notes it has followed */

@@ -50,7 +50,7 @@ static void name_found(struct op *op, int error)
     struct inode *inode = self->inode;
     if (error == 0 && inode->parent == NULL) {
         inode_note(inode, name_record(&self->name));
-    } else if (error == 0 && (inode->turn > self->name.turn || inode->is_detached)) {
+    } else if (error == 0 && (inode->name_serial > self->name.name_serial || inode->is_detached)) {
         op_refresh_inode(op, self, self->refreshed); /* renamed or removed meanwhile */
         return;
     } else if (error == 0 && name_match(&self->name, op->mount) != inode) {
@@ -102,7 +102,8 @@ static void change_answered(struct op *op, struct cairn_result *result)
     } else if (inode->is_detached) {
         self->changed(op, 0);
     } else {
-        self->result.version = inode->turn > self->name.turn ? 0 : result->meta.version;
+        self->result.version =
+            inode->name_serial > self->name.name_serial ? 0 : result->meta.version;
         self->result.time_us = result->meta.time_us;
         if (self->attempts > BY_VERSION_MAX) {
             self->result.version = 0; /* the rest of the record is not known for certain */
@@ -179,7 +180,7 @@ static void change(struct op *op, int error)
     self->result.attributes.mask |= CAIRN_ATTR_MTIME;
     self->result.attributes.mtime_us = meta_mtime_us(&inode->meta);
     data_merge_attributes(&self->result.attributes, &write.attributes);
-    self->name.turn = op->mount->inodes.turn;
+    self->name.name_serial = op->mount->inodes.name_serial;
     self->changed_version = write.version;
     op_request_for(op, self, &write, change_answered);
 }

@@ -200,7 +200,7 @@ static void add_for_each_knode(struct delivery *delivery, const struct inode *in
 static bool has_come_along(const struct inode *inode)
 {
     const struct inode *above = inode->parent;
-    while (above != NULL && above->turn < inode->turn) {
+    while (above != NULL && above->name_serial < inode->name_serial) {
         above = above->parent;
     }
     return above != NULL;

@@ -12,7 +12,7 @@
 
 enum {
     NOTIFY_QUEUED_MAX = 65536, /* then the watches are not read, and may fall behind */
-    NOTIFY_PER_TICK = 256,     /* changes or names, before the kernel has its turn */
+    NOTIFY_PER_TICK = 256,     /* changes or names, before the kernel is served */
     NOTIFY_KNODES_MAX = 8,     /* of one file that get an event */
     NOTIFY_MOVES_MAX = 16,
     NOTIFY_OWN_SLOTS = 8192,

@@ -311,10 +311,10 @@ void op_queue_wait(struct op *op, struct op_queue *queue, enum op_until until, o
 
 void op_queue_wake(struct op_queue *queue)
 {
-    uint64_t turn = 0; /* times long past, which keep the order */
+    uint64_t order = 0; /* times long past, which keep the order */
     for (struct op *op = queue->first; op != NULL; op = op->next_queued) {
         op->queue = NULL;
-        op->wake_us = ++turn;
+        op->wake_us = ++order;
         mount_tick_at(op->mount, 0);
     }
     queue->first = NULL;

@@ -258,7 +258,7 @@ static void directory_found(struct attr *self)
     const struct inode *inode = knode->inode;
     if (revisit_is_due(mount, knode)) {
         revisit_start(mount, knode);
-    } else if (knode->turn == inode->turn) {
+    } else if (knode->name_serial == inode->name_serial) {
         revoke_other_names(mount, knode, knode->parent, inode->name);
     }
     self->dir = mount->counts_links

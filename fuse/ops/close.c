@@ -9,8 +9,8 @@
  * A thread cannot know that another one is starting a child, which has a copy of every descriptor
  * until its exec. So a FLUSH waits for such copies to go, and then for the commit.
  *
- * If /proc is blind, every FLUSH commits, except that a truncation is not stored before a write has
- * followed it.
+ * If /proc hides the writer, every FLUSH commits, except that a truncation is not stored before a
+ * write has followed it.
  *
  * A close or fsync that fails drops nothing. The mount keeps trying (file/backlog.c).
  *
@@ -74,7 +74,7 @@ static int known_result(const struct description *description, bool is_close)
     return data_needs_commit(data) && may_store ? -1 : data->lost_error;
 }
 
-static void commit_in_turn(struct op *op, int error)
+static void commit_in_order(struct op *op, int error)
 {
     struct description *description = OP_STATE(struct sync, op)->description;
     if (has_failed(op, error)) {
@@ -92,8 +92,8 @@ static void closed_stored(struct op *op, int error)
 {
     struct sync *self = OP_STATE(struct sync, op);
     file_resume(op->mount, &self->closed);
-    commit_in_turn(op,
-                   error != 0 ? error : damage_check(op->mount, self->description->data->inode));
+    commit_in_order(op,
+                    error != 0 ? error : damage_check(op->mount, self->description->data->inode));
 }
 
 static void store_closed(struct op *op, int error)
@@ -116,11 +116,11 @@ static void commit(fuse_req_t request, struct description *description, bool is_
     self->op.is_close = is_close;
     self->description = description;
     if (is_close && data->is_created && data->is_covered) {
-        commit_in_turn(&self->op, 0);
+        commit_in_order(&self->op, 0);
     } else if (!is_close && !description->can_write) {
         op_check_writeback(&self->op, store_closed);
     } else {
-        (is_close ? op_await_writeback : op_check_writeback)(&self->op, commit_in_turn);
+        (is_close ? op_await_writeback : op_check_writeback)(&self->op, commit_in_order);
     }
 }
 
@@ -153,7 +153,8 @@ static bool may_be_spawning(const struct description *description, pid_t closing
                               .is_append = description->is_append,
                               .can_read = description->can_read,
                               .is_only_writer = true };
-    return !description->is_blind && holders_may_be_spawning(&description->holders, closing, &file);
+    return !description->is_hidden &&
+           holders_may_be_spawning(&description->holders, closing, &file);
 }
 
 /* The child's own FLUSH finds out that it is the last. */
@@ -166,7 +167,7 @@ static void await_spawn(struct op *op, int error)
     }
     if (description->is_closed || !data_needs_commit(description->data)) {
         op->is_close = true;
-        op_await_writeback(op, commit_in_turn);
+        op_await_writeback(op, commit_in_order);
     } else if (waited_us < SPAWN_US && may_be_spawning(description, op->thread)) {
         op_sleep(op, SPAWN_POLL_US + waited_us / 4, await_spawn);
     } else {
@@ -200,9 +201,9 @@ static void store_rest(struct data *data, bool has_written, bool is_late)
 {
     if (data->writers == 0 && data->torn_error != 0) {
         data_abandon(data, "write-failed");
-    } else if (is_late || (data->writers == 0 && data->turns == 0)) {
+    } else if (is_late || (data->writers == 0 && data->closes == 0)) {
         backlog_add(data, BACKLOG_UNATTENDED);
-    } else if (has_written && data->turns == 0 && data_can_be_stored(data)) {
+    } else if (has_written && data->closes == 0 && data_can_be_stored(data)) {
         background_start(data);
     }
     background_review(data);

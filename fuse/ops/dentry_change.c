@@ -112,7 +112,7 @@ void dentry_change_moved(struct mount *mount, const struct name *from, const str
     if (dentry != NULL) {
         struct knode *knode = dentry->knode;
         knode_place(knode, to->parent, to->text);
-        knode->turn = knode->inode == inode ? knode->turn : 0;
+        knode->name_serial = knode->inode == inode ? knode->name_serial : 0;
     }
     if (dentry != NULL && dentry->timed_us != 0) {
         revoke_name(mount, to->parent, to->text,

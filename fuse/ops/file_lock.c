@@ -59,7 +59,7 @@ static struct locking *locking_start(fuse_req_t request, const struct fuse_file_
     return self;
 }
 
-/* --- Waiting for a turn */
+/* --- Waiting in the queue */
 
 static void interrupt(struct op *op)
 {

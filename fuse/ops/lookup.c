@@ -38,9 +38,9 @@ enum {
 struct lookup {
     struct op op;
     struct name name;
-    uint64_t turn;      /* of the inode table, at the start */
+    uint64_t name_serial; /* of the inode table, at the start */
     struct data *data;  /* a reference to the working copy while it is needed, or NULL */
-    uint64_t data_turn; /* its inode's, before the load */
+    uint64_t data_name_serial; /* its inode's, before the load */
     unsigned loads;
     bool is_protected; /* the lookup may be the retry of a refused call (refusal.h) */
     /* The other links of a knode. */
@@ -99,7 +99,8 @@ static int suitability(const struct lookup *self, const struct knode *knode,
     }
     if (owner == NULL) {
         /* A lost name that is still cached must go on being refused. */
-        bool has_lost_name = knode->turn != knode->inode->turn && knode_is_timed(knode);
+        bool has_lost_name =
+            knode->name_serial != knode->inode->name_serial && knode_is_timed(knode);
         return knode_is_awaited(knode) ||
                !(has_lost_name || (self->is_protected && !cache_covers_name(mount->cache, knode)));
     }
@@ -256,7 +257,8 @@ static void lookup_reply(struct lookup *self, struct knode *knode, bool may_rena
     }
     release_data(self);
     /* The reply may revalidate a dentry that another lookup has moved since the request. */
-    bool may_have_moved = inode->is_directory && knode->lookups > 0 && inode->turn > self->turn;
+    bool may_have_moved =
+        inode->is_directory && knode->lookups > 0 && inode->name_serial > self->name_serial;
     /* A hard link is never timed, so only a rename can be holding it under this name. */
     struct dentry *dentry = may_rename || !name_is_link(name)
                                 ? dentry_add(op->mount, knode, name->parent, name->text)
@@ -307,7 +309,7 @@ static void lookup_loaded(struct op *op, int error)
         op_fail(op, error);
         return;
     }
-    if (inode->turn != self->data_turn || inode_path_error(inode) != 0) {
+    if (inode->name_serial != self->data_name_serial || inode_path_error(inode) != 0) {
         release_data(self);
         lookup_again(op, 0);
         return;
@@ -351,7 +353,7 @@ static void load(struct lookup *self, struct inode *inode)
     struct data *data = data_open(op->mount, inode);
     release_data(self);
     self->data = data;
-    self->data_turn = inode->turn;
+    self->data_name_serial = inode->name_serial;
     if (self->loads++ >= LOADS_MAX) {
         choose(self, inode);
     } else if (data_is_ready(data)) {
@@ -371,7 +373,8 @@ static void lookup_fail(struct lookup *self, int error)
     struct fuse_entry_param absent = { 0 };
     struct inode *known =
         error == 0 ? inode_child(&mount->inodes, name->directory, name->text) : NULL;
-    if (known != NULL && known->is_directory && known->id != 0 && known->turn <= name->turn) {
+    if (known != NULL && known->is_directory && known->id != 0 &&
+        known->name_serial <= name->name_serial) {
         inode_displace(&mount->inodes, known); /* the kernel drops its dentry too */
     }
     for (struct dentry *at = dentry_first(mount, name->parent, name->text); at != NULL;
@@ -414,7 +417,7 @@ void ops_lookup(fuse_req_t request, fuse_ino_t parent, const char *text)
 {
     struct lookup *self = OP_START(struct lookup, request, lookup_finish);
     struct mount *mount = self->op.mount;
-    self->turn = mount->inodes.turn;
+    self->name_serial = mount->inodes.name_serial;
     if (op_failed(&self->op, name_init(&self->name, mount, parent, text))) {
         return;
     }

@@ -178,7 +178,7 @@ void file_keep_end(struct file_keep *keep)
     }
     if (data != NULL) {
         op_queue_wake(&data->progress);
-        data_pump_all(data->inode);
+        data_dispatch_all(data->inode);
     }
     data_close(data);
     *keep = (struct file_keep){ 0 };

@@ -183,7 +183,7 @@ static bool describe_cached(struct readdir *self, const char *name, struct fuse_
     }
     struct knode *knode =
         list_is_empty(&inode->knodes) ? knode_new(mount, inode) : KNODE(inode->knodes.next);
-    if (knode->lookups > 0 && (knode->is_dead || knode->turn != inode->turn ||
+    if (knode->lookups > 0 && (knode->is_dead || knode->name_serial != inode->name_serial ||
                                !knode_may_have_name(knode, self->number, name))) {
         return false;
     }

@@ -52,8 +52,8 @@ static size_t slot_of(const char *name)
  * mount. Only requests that keep coming after the refusals cannot be from a cached name. */
 bool refusal_is_due(const struct mount *mount, const struct knode *knode, bool is_missing)
 {
-    return (is_missing || knode->turn != knode->inode->turn) && knode->timed_until_us != 0 &&
-           !knode_is_awaited(knode) &&
+    return (is_missing || knode->name_serial != knode->inode->name_serial) &&
+           knode->timed_until_us != 0 && !knode_is_awaited(knode) &&
            (knode->refused_us <= knode->returned_us || may_be_retrying(mount, knode->refused_us));
 }
 

@@ -72,7 +72,7 @@ static double grant(struct mount *mount, struct knode *knode, struct dentry *den
 {
     const struct inode *inode = knode->inode;
     bool must_ask =
-        knode->turn != inode->turn ||
+        knode->name_serial != inode->name_serial ||
         (mount->awaits_event != NULL && mount->awaits_event(mount, knode)) ||
         (inode->is_directory && (!knode_is_in_place(mount, knode) ||
                                  meta_asks_to_yield(&inode->meta, clock_wall_us(mount))));

@@ -85,7 +85,7 @@ static void truncation_stored(struct op *op, int error)
 {
     struct truncation *self = OP_STATE(struct truncation, op);
     struct data *data = self->data;
-    if (error != 0 && data->writers == 0 && !data->is_created && data->turns == 0) {
+    if (error != 0 && data->writers == 0 && !data->is_created && data->closes == 0) {
         data_cancel(data);
     }
     if (error == ESTALE) {
@@ -169,7 +169,7 @@ static void resize_drafts(struct op *op, int error)
     /* A draft is left to its writer, unless that has closed it already. */
     const struct data *data = self->data;
     if (description == NULL &&
-        (data->role != DATA_DRAFT || data->writers == 0 || data->turns > 0)) {
+        (data->role != DATA_DRAFT || data->writers == 0 || data->closes > 0)) {
         self->carry_error = error;
         op_data(op, self->data, DATA_COMMIT, truncation_stored);
     } else {

@@ -31,7 +31,7 @@ bool revisit_is_due(const struct mount *mount, const struct knode *directory)
     uint64_t now_us = clock_now_us();
     bool is_displaced = directory->inode->knodes.next != &directory->sibling &&
                         now_us > directory->returned_us + GAP_US;
-    bool has_failed = directory->revisited_turn == mount->inodes.turn &&
+    bool has_failed = directory->revisited_name_serial == mount->inodes.name_serial &&
                       now_us < directory->revisited_us + GAP_US;
     return !directory->is_revisiting && !has_failed &&
            (is_displaced || !knode_is_in_place(mount, directory));
@@ -55,7 +55,7 @@ static void visited(void *arg, int error)
         return;
     }
     visit->knode->is_revisiting = false;
-    visit->knode->revisited_turn = visit->mount->inodes.turn;
+    visit->knode->revisited_name_serial = visit->mount->inodes.name_serial;
     knode_forget(visit->mount, visit->knode, 1);
     free(visit);
 }

@@ -1,5 +1,5 @@
 /* See rescue_directory.h. A version is two files: NAME has the bytes, and NAME.info says what they
- * are. Several mounts may share the directory, and take turns by flock.
+ * are. Several mounts may share the directory, and exclude each other by flock.
  *
  * Invariants:
  * R1. No symbolic link is followed, and no existing file is changed or removed.
@@ -298,7 +298,7 @@ static int write_version(int directory, const char *name, const struct rescue *r
 
 /* Other users who may read the directory could hold its lock for ever, so the mount then does not
  * wait. Without the lock, two mounts can only overshoot the bound. */
-static void take_turn(int directory)
+static void lock_directory(int directory)
 {
     struct stat found;
     bool is_private = fstat(directory, &found) == 0 && !(found.st_mode & (S_IRGRP | S_IROTH));
@@ -314,7 +314,7 @@ const char *rescue_directory_save(const struct rescue_directory *directory,
     if (error != NULL || listing == NULL) {
         return error != NULL ? error : strerror(ENOENT);
     }
-    take_turn(dirfd(listing));
+    lock_directory(dirfd(listing));
     uint64_t needed = rescue->data_bytes + 2 * (uint64_t)BLOCK_BYTES;
     /* The first version may have any size, because nobody could make room for it. */
     if (measure(listing, &count) + needed > directory->bytes_max && count > 0) {

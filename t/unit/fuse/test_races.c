@@ -1610,7 +1610,7 @@ static void test_a_lost_file_counts_once(void **state)
     release_single(host, &file);
     start_chmod(host, 0600);
     await_reply(&host->request);
-    assert_int_equal(host->mount.pool.backlog.untold_count, 2);
+    assert_int_equal(host->mount.pool.backlog.deferred_count, 2);
     mount_operations.fsyncdir(&host->request, INODE_ROOT, false, NULL);
     assert_int_equal(await_result(&host->request), EDQUOT);
     assert_int_equal(host->mount.pool.writeback.loss_count, 1);
@@ -1693,7 +1693,7 @@ static void test_a_failed_close_is_stored_later(void **state)
         refusal = 0;
         pass_seconds(host, 5);
         assert_file(host, 0, "+new");
-        assert_int_equal(host->mount.pool.backlog.turn_count, 0);
+        assert_int_equal(host->mount.pool.backlog.entry_count, 0);
         end_single(host);
     }
 }
@@ -1720,7 +1720,7 @@ static void test_a_late_store_yields_to_other_hosts(void **state)
         refusal = 0;
         pass_seconds(host, 5);
         assert_file(host, 0, change == REMOVED ? "-" : "theirs");
-        assert_int_equal(host->mount.pool.backlog.turn_count, 0);
+        assert_int_equal(host->mount.pool.backlog.entry_count, 0);
         assert_int_equal(host->mount.pool.damage.count, 1); /* it was saved */
         end_single(host);
     }
@@ -1740,7 +1740,7 @@ static void test_a_later_local_change_cancels_a_late_store(void **state)
             assert_int_equal(rewrite(host, results[change]), change == KEPT_REWRITE ? EDQUOT : 0);
         }
         pass_seconds(host, 1);
-        assert_int_equal(host->mount.pool.backlog.turn_count, change == KEPT_REWRITE);
+        assert_int_equal(host->mount.pool.backlog.entry_count, change == KEPT_REWRITE);
         refusal = 0;
         pass_seconds(host, 5);
         assert_file(host, 0, results[change]);
@@ -1832,7 +1832,7 @@ static void test_a_file_that_has_lost_bytes_gets_no_new_name(void **state)
     struct host *host = begin_refusing(CAIRN_DENIED);
     assert_int_equal(write_and_close(host, create_single(host, INODE_ROOT, "b"), "+new"), EACCES);
     pass_seconds(host, 1);
-    assert_int_equal(host->mount.pool.backlog.turn_count, 0);
+    assert_int_equal(host->mount.pool.backlog.entry_count, 0);
     mount_operations.rename(&host->request, INODE_ROOT, "b", INODE_ROOT, "a", 0);
     assert_int_equal(await_result(&host->request), EIO);
     assert_file(host, 0, "old");
