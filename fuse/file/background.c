@@ -53,13 +53,13 @@ static bool is_log(const struct data *data)
 static bool may_be_partial(const struct data *data)
 {
     return data->role == DATA_WORKING_COPY &&
-           (data->is_new || is_log(data) || data->changes.kind == DATA_CLEAN ||
+           (data_is_new(data) || is_log(data) || data->changes.kind == DATA_CLEAN ||
             data->mount->is_inplace);
 }
 
 static bool is_pid_file(const struct data *data)
 {
-    return (data->changes.kind == DATA_REPLACED || data->is_new) && data_size(data) > 0 &&
+    return (data->changes.kind == DATA_REPLACED || data_is_new(data)) && data_size(data) > 0 &&
            data_size(data) <= PID_FILE_BYTES_MAX && description_has_locking_writer(data);
 }
 
@@ -107,7 +107,7 @@ void background_review(struct data *data)
 
 void background_note_change(struct data *data)
 {
-    schedule(data, data->has_background_failed ? STORE_AFTER_US : APPEND_AFTER_US);
+    schedule(data, data->store_health != STORE_HEALTHY ? STORE_AFTER_US : APPEND_AFTER_US);
     background_review(data);
 }
 
@@ -120,19 +120,19 @@ void background_log_failure(const struct data *data, int error)
 
 void background_note_result(struct data *data, int error)
 {
-    if (error != 0 && error != data->store_error && !data->is_exclusive) {
+    if (error != 0 && error != data->store_error && !data_is_exclusive(data)) {
         background_log_failure(data, error);
     }
     data->store_error = error;
     data->failures = error != 0 ? data->failures + 1 : 0;
-    data->has_background_failed = error != 0;
+    data_handle(data, ON_COMMIT_ENDED);
     data->must_us = error != 0 ? 0 : data->must_us;
 }
 
 static void committed(void *arg, int error)
 {
     struct data *data = arg;
-    data->is_in_background = false;
+    data_handle(data, ON_BACKGROUND_ENDED);
     if (data->failures == 0 && data->due_us == 0 && data_is_dirty(data)) {
         schedule(data, 0); /* its time came during this commit */
     }
@@ -143,7 +143,7 @@ static void committed(void *arg, int error)
 void background_start(struct data *data)
 {
     if (!data->is_in_background) {
-        data->is_in_background = true;
+        data_handle(data, ON_BACKGROUND_STARTED);
         data_request(data_ref(data), DATA_COMMIT, committed, data);
     }
 }
@@ -173,8 +173,8 @@ static void start_check(struct data *data)
 {
     struct check *check = mem_zalloc(sizeof *check);
     check->data = data_ref(data);
-    locate_start(&check->locate, data->mount, data->is_created ? data->inode->parent : data->inode,
-                 checked, check);
+    locate_start(&check->locate, data->mount,
+                 data_is_unstored(data) ? data->inode->parent : data->inode, checked, check);
 }
 
 static void commit_if_due(struct data *data)
@@ -212,7 +212,7 @@ static void check_if_named(struct data *data)
     background_note_open(data->mount);
     buffer_renew(&data->buffer);
     loose_list_review(data);
-    if (!data->is_local && !data_is_current(data)) {
+    if (!data_is_local(data) && !data_is_current(data)) {
         start_check(data);
     }
 }

@@ -179,7 +179,8 @@ void backlog_note_stored(struct data *data, bool is_replacement)
     if (is_replacement) {
         damage_forget(data->mount, data->inode);
     }
-    if (is_replacement && data->role == DATA_DRAFT && !data->is_conflicted && data->closes == 0) {
+    if (is_replacement && data->role == DATA_DRAFT && !data_is_dropping(data) &&
+        data->closes == 0) {
         cancel_closed_drafts(data);
     }
 }

@@ -64,12 +64,12 @@ void commit_start(struct data *data)
 {
     data->task->is_mere_truncation = is_mere_truncation(data);
     /* A new file must not bring back a directory that was removed since the open. */
-    if (data->is_created && !data->is_exclusive && data->task->locate == NULL &&
+    if (data_is_unstored(data) && !data_is_exclusive(data) && data->task->locate == NULL &&
         data->meta.time_us + LATELY_US < clock_wall_us(data->mount)) {
         task_locate(data, data->inode->parent, parent_located);
         return;
     }
-    if (data->is_created) {
+    if (data_is_unstored(data)) {
         data->meta.version = 0;
     } else if (!data_needs_base(data) && data->inode->meta.version > data->meta.version) {
         data->meta = data->inode->meta;
@@ -83,16 +83,18 @@ void commit_start(struct data *data)
 static struct cairn_attributes attributes_to_store(const struct data *data, uint64_t *ctime_us)
 {
     const struct cairn_attributes *known = &data->meta.attributes;
-    struct cairn_attributes attributes = data->is_created ? *known : (struct cairn_attributes){ 0 };
+    struct cairn_attributes attributes =
+        data_is_unstored(data) ? *known : (struct cairn_attributes){ 0 };
     if (data_needs_base(data) && (known->mask & CAIRN_ATTR_EXPIRES)) {
         attributes.mask |= CAIRN_ATTR_EXPIRES;
         attributes.expires_at_us = known->expires_at_us;
     }
-    if (data->changed_us != 0 && data->mount->knows_nodes_clock &&
-        (data->is_time_shown || data->changed_us + LATELY_US < clock_wall_us(data->mount))) {
+    if (data_has_write_time(data) && data->mount->knows_nodes_clock &&
+        (data->mtime_source == MTIME_SHOWN ||
+         data->changed_us + LATELY_US < clock_wall_us(data->mount))) {
         attributes.mask |= CAIRN_ATTR_MTIME;
         attributes.mtime_us = data->changed_us;
-        *ctime_us = data->is_time_shown ? data->changed_us : 0;
+        *ctime_us = data->mtime_source == MTIME_SHOWN ? data->changed_us : 0;
     }
     struct cairn_attributes pending = data_pending_attributes(data);
     data_merge_attributes(&attributes, &pending);
@@ -138,7 +140,8 @@ static void stored(struct data *data, const struct cairn_meta *written)
     const struct cairn_meta *sent = &task->other_meta;
     bool was_put = task->sent.size != UINT64_MAX;
     bool is_replacement = was_put && data->changes.kind == DATA_REPLACED;
-    bool is_new_entry = data->is_created && data->key[data->key_size - 1] != '/'; /* not "%E" */
+    bool is_new_entry =
+        data_is_unstored(data) && data->key[data->key_size - 1] != '/'; /* not "%E" */
     if (was_put) {
         writeback_note_put(data, task->sent.size);
         drafts_note_put(data, task->sent.size);
@@ -155,22 +158,21 @@ static void stored(struct data *data, const struct cairn_meta *written)
         meta->attributes.mask |= CAIRN_ATTR_MTIME;
         meta->attributes.mtime_us = meta->time_us;
     }
-    data->is_outdated = !was_put && (sent->version == 0 || sent->version != data->base_version);
-    data->base_version = data->is_outdated ? data->base_version : written->version;
+    bool is_outdated = !was_put && (sent->version == 0 || sent->version != data->base_version);
+    data_handle(data, is_outdated ? ON_OUTDATED : ON_CONFIRMED);
+    data->base_version = is_outdated ? data->base_version : written->version;
     data_merge_attributes(&meta->attributes, &sent->attributes);
     meta->version = written->version;
     meta->time_us = written->time_us;
     meta->id = sent->id;
     meta->ctime_us = sent->ctime_us;
     data_pass_version(data->inode, sent->version, written->version);
-    drafts_pass_record(data->inode, data->is_created ? NULL : &replaced, meta);
+    drafts_pass_record(data->inode, data_is_unstored(data) ? NULL : &replaced, meta);
     data->seen_version = written->version;
-    data->is_created = data->is_exclusive = data->is_late = false;
     changes_clear(&data->changes);
     data->changes = task->recent;
     task->recent = (struct changes){ 0 };
-    data->changed_us = data->changes.kind == DATA_CLEAN ? 0 : data->changed_us;
-    data->is_in_doubt = false;
+    data_handle(data, ON_STORED);
     data->overdue_us = data->changes.kind == DATA_CLEAN ? 0 : data->overdue_us;
     backlog_note_stored(data, is_replacement);
     bool has_moved = data_follow_inode(data);
@@ -181,7 +183,7 @@ static void stored(struct data *data, const struct cairn_meta *written)
     }
     description_note_stored(data, data->changes.kind);
     for (struct data *draft = data->inode->copies; draft != NULL; draft = draft->next_copy) {
-        draft->is_created = false;
+        data_handle(draft, ON_RECORD_EXISTS);
     }
     if (data->role == DATA_DRAFT && was_put) {
         data_finish_draft(data);
@@ -210,8 +212,8 @@ static void parent_located(struct data *data)
 /* A blank file gives way to any record, and the loser of O_EXCL is not stored again. */
 static void note_doubt(struct data *data)
 {
-    if (!data->task->was_replaced && !data->is_exclusive && !data_is_blank(data)) {
-        data->is_in_doubt = true;
+    if (!data->task->was_replaced && !data_is_exclusive(data) && !data_is_blank(data)) {
+        data_handle(data, ON_OUTCOME_FORGOTTEN);
         data->seen_version = data->task->other_meta.version;
     }
 }
@@ -255,7 +257,7 @@ static void sent(void *arg, struct cairn_result *result)
  * must not take effect after an outage, and neither must a put that replaces any version. */
 static bool must_learn_outcome(const struct data *data, const struct cairn_request *request)
 {
-    return request->verb == CAIRN_PUT && !data->is_exclusive &&
+    return request->verb == CAIRN_PUT && !data_is_exclusive(data) &&
            (data->writers > 0 || data->closes > 0) &&
            (request->condition == CAIRN_IF_VERSION || request->condition == CAIRN_IF_ABSENT);
 }
@@ -263,7 +265,7 @@ static bool must_learn_outcome(const struct data *data, const struct cairn_reque
 /* Whether the request puts an array in place of the base. */
 static bool puts_over_base(const struct data *data, const struct cairn_request *request)
 {
-    return request->verb == CAIRN_PUT && data->buffer.content == NULL && !data->is_created &&
+    return request->verb == CAIRN_PUT && data->buffer.content == NULL && !data_is_unstored(data) &&
            request->condition == CAIRN_IF_VERSION && request->version == data->base_version;
 }
 
@@ -333,8 +335,8 @@ static void owners_checked(void *arg, int error)
     }
     if (error == EAGAIN) {
         task_yield(data, check_owners);
-    } else if (error != 0 || data->is_conflicted) {
-        task_end(data, error == ETXTBSY || data->is_conflicted ? ESTALE : error);
+    } else if (error != 0 || data_is_dropping(data)) {
+        task_end(data, error == ETXTBSY || data_is_dropping(data) ? ESTALE : error);
     } else {
         data->task->is_unowned = true;
         commit_send(data);
@@ -359,7 +361,7 @@ static bool needs_owner_check(struct data *data)
 {
     struct task *task = data->task;
     if (!task->is_unowned && data_is_dirty(data) && data->changes.kind != DATA_CLEAN &&
-        !data->is_created && data->databases == 0 && !owner_is_exclusive_here(data->inode)) {
+        !data_is_unstored(data) && data->databases == 0 && !owner_is_exclusive_here(data->inode)) {
         owner_check_add_inode(&task->owners, data->mount, data->inode,
                               is_locked_here(data) ? OWNER_FOR_LOCKED_STORE : OWNER_FOR_STORE);
     }
@@ -371,7 +373,7 @@ static bool must_give_way(const struct data *data)
 {
     uint64_t old_size = data->draft.truncated.size;
     bool has_grown = old_size > 0 && data->meta.size > old_size;
-    return data->meta.version != 0 && !data->is_conflicted &&
+    return data->meta.version != 0 && !data_is_dropping(data) &&
            draft_is_overtaken(data, &data->meta) && !(has_grown && data->task->is_mere_truncation);
 }
 
@@ -410,7 +412,7 @@ void commit_send(struct data *data)
         task_end(data, !data_is_dirty(data) ? 0 : data->torn_error != 0 ? data->torn_error : EBUSY);
         return;
     }
-    if (data->is_created && inode_path_error(data->inode->parent) == ENOENT) {
+    if (data_is_unstored(data) && inode_path_error(data->inode->parent) == ENOENT) {
         task->is_gone = true;
         parent_located(data);
         return;
@@ -428,11 +430,12 @@ void commit_send(struct data *data)
     struct cairn_request request = {
         .verb = data_has_bytes_to_store(data) ? CAIRN_PUT : CAIRN_SETATTR,
         .condition = CAIRN_IF_VERSION,
-        .version = rests_on_base && !data->is_created ? data->base_version : data->meta.version,
+        .version =
+            rests_on_base && !data_is_unstored(data) ? data->base_version : data->meta.version,
         .id = data->inode->id,
     };
     request.attributes = attributes_to_store(data, &request.ctime_us);
-    if (data->is_created) {
+    if (data_is_unstored(data)) {
         request.condition = request.version == 0 ? CAIRN_IF_ABSENT : CAIRN_IF_VERSION;
         request.ancestors = ancestors;
         request.ancestor_count =

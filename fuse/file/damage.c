@@ -31,7 +31,7 @@ void damage_note(const struct data *data)
 {
     struct damage *self = &data->mount->pool.damage;
     bool is_incomplete =
-        data->is_new || data->changes.kind == DATA_REPLACED || data->store_error != 0;
+        data_is_new(data) || data->changes.kind == DATA_REPLACED || data->store_error != 0;
     size_t index;
     if (is_incomplete && data->inode->id != 0 && !find(self, data->inode->id, &index)) {
         self->ids = mem_realloc(self->ids, (self->count + 1) * sizeof *self->ids);

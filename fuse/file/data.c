@@ -120,9 +120,12 @@ struct data *data_open_copy(struct data *original, enum data_role role)
     inode->copies = copy;
     copy->writer = original->writer;
     copy->label = original->label;
-    copy->is_local = (original->is_local && !original->is_kept) || role == DATA_OLD_VERSION;
-    if (original->is_created && role == DATA_DRAFT) {
-        copy->is_created = true;
+    if ((data_is_local(original) && original->naming != NAMING_UNLINKING) ||
+        role == DATA_OLD_VERSION) {
+        data_handle(copy, ON_MADE_LOCAL);
+    }
+    if (data_is_unstored(original) && role == DATA_DRAFT) {
+        data_handle(copy, ON_RECORD_MISSING);
         copy->creator = original->creator;
         copy->meta = original->meta;
     }
@@ -178,7 +181,7 @@ void data_close(struct data *data)
     }
     /* A patch leaves no value in the cache, and the next open or a rename would fetch it. */
     if (data->patched_version != 0 && data->patched_version == data->base_version &&
-        data->is_loaded && !data_is_changed(data) && data->buffer.content == NULL) {
+        data_is_loaded(data) && !data_is_changed(data) && data->buffer.content == NULL) {
         cache_keep_value(data->mount->cache, span_of(data->key, data->key_size), data->base_version,
                          span_of(data->buffer.bytes, data_size(data)));
     }
@@ -210,14 +213,14 @@ bool data_follow_inode(struct data *data)
     memcpy(data->key, target.key, target.key_size);
     data->base_version = data->meta.version = data->seen_version = 0; /* I4 */
     data->patched_version = 0;
-    data->is_outdated = !data->is_created;
+    data_handle(data, data_is_unstored(data) ? ON_CONFIRMED : ON_OUTDATED);
     return true;
 }
 
 void data_pass_version(const struct inode *inode, uint64_t from, uint64_t to)
 {
     for (struct data *at = NULL; (at = data_next(inode, at)) != NULL;) {
-        if (at->seen_version == from && (from != 0 || at->is_created) && !at->is_in_doubt) {
+        if (at->seen_version == from && (from != 0 || data_is_unstored(at)) && !at->is_in_doubt) {
             at->seen_version = to;
         }
     }
@@ -225,7 +228,7 @@ void data_pass_version(const struct inode *inode, uint64_t from, uint64_t to)
 
 void data_set_overdue(struct data *data, uint64_t from_us)
 {
-    if (!data_is_pinned(data) && !data->is_created &&
+    if (!data_is_pinned(data) && !data_is_unstored(data) &&
         data->inode->meta.version > data->seen_version) {
         data->seen_version = data->inode->meta.version;
     }
@@ -246,7 +249,7 @@ bool data_is_found(const struct data *data, const struct cairn_result *result)
 uint64_t data_settled_size(const struct data *data)
 {
     const struct task *task = data->task;
-    if (!data_is_dirty(data) || data->is_conflicted || data->role != DATA_WORKING_COPY ||
+    if (!data_is_dirty(data) || data_is_dropping(data) || data->role != DATA_WORKING_COPY ||
         data->mount->outage.began_us != 0) {
         return data_size(data);
     }
@@ -260,7 +263,7 @@ uint64_t data_settled_size(const struct data *data)
 
 bool data_is_current(struct data *data)
 {
-    if (data->task != NULL || data_follow_inode(data) || !data->is_loaded) {
+    if (data->task != NULL || data_follow_inode(data) || !data_is_loaded(data)) {
         return false;
     }
     const struct cairn_meta *record = cache_record(data->mount->cache, data->key, data->key_size);
@@ -272,7 +275,9 @@ void data_note_version(struct data *data)
     if (data->task == NULL) {
         data_follow_inode(data);
     }
-    data->is_outdated |= !data_is_changed(data) && data->inode->meta.version != data->base_version;
+    if (!data_is_changed(data) && data->inode->meta.version != data->base_version) {
+        data_handle(data, ON_OUTDATED);
+    }
 }
 
 struct cairn_attributes data_pending_attributes(const struct data *data)
@@ -295,25 +300,25 @@ struct cairn_attributes data_pending_attributes(const struct data *data)
 struct cairn_meta data_show(struct data *data)
 {
     struct cairn_meta meta = data->meta;
-    if (!data->is_created && !data->is_removed) {
+    if (!data_is_unstored(data) && data->naming != NAMING_TAKEN) {
         struct cairn_attributes rights = data->inode->meta.attributes;
         rights.mask &= META_RIGHTS;
         data_merge_attributes(&meta.attributes, &rights);
     }
-    if (data->changed_us != 0) {
+    if (data_has_write_time(data)) {
         meta.time_us = meta.ctime_us = data->changed_us;
         meta.attributes.mask &= ~(uint32_t)CAIRN_ATTR_MTIME;
-        data->is_time_shown = true;
+        data_handle(data, ON_TIME_SHOWN);
     }
     struct cairn_attributes pending = data_pending_attributes(data);
     data_merge_attributes(&meta.attributes, &pending);
-    meta.size = data->is_loaded ? data_size(data) : meta.size;
+    meta.size = data_is_loaded(data) ? data_size(data) : meta.size;
     return meta;
 }
 
 void data_lose_name(struct data *data)
 {
-    data->is_outdated = false;
+    data_handle(data, ON_CONFIRMED);
     inode_detach(&data->mount->inodes, data->inode);
 }
 
@@ -325,15 +330,14 @@ void data_create(struct data *data, const struct creator *creator)
     data->changes.kind = creator->flags & O_TRUNC ? DATA_REPLACED : DATA_CLEAN;
     data->creator = *creator;
     data->writer = creator->uid;
-    data->is_created = data->is_new = true;
-    data->is_exclusive = creator->flags & O_EXCL;
+    data_handle(data, creator->flags & O_EXCL ? ON_CREATED_EXCLUSIVE : ON_CREATED);
     background_note_change(data);
 }
 
 void data_take_name(struct data *data)
 {
-    CHECK(data->is_created);
-    data->is_local = false;
+    CHECK(data_is_unstored(data));
+    data_handle(data, ON_LINKED);
     data_follow_inode(data);
     if (data->key[data->key_size - 1] == '/') {
         data->meta.attributes.mask |= CAIRN_ATTR_FLAGS; /* it may replace a directory's marker */
@@ -342,7 +346,7 @@ void data_take_name(struct data *data)
 
 bool data_is_blank(const struct data *data)
 {
-    return data->is_created && !data->is_local && data_size(data) == 0;
+    return data_is_unstored(data) && !data_is_local(data) && data_size(data) == 0;
 }
 
 bool data_may_join(const struct data *data, const struct cairn_meta *theirs)
@@ -350,31 +354,30 @@ bool data_may_join(const struct data *data, const struct cairn_meta *theirs)
     struct stat file;
     mount_stat(data->mount, data->inode, theirs, &file);
     return theirs->id == data->inode->id ||
-           (!data->must_be_first && creator_may_adopt(&data->creator, &file) &&
+           (!data_is_promised(data) && creator_may_adopt(&data->creator, &file) &&
             openers_may_follow(data, theirs));
 }
 
 static void join_first(struct data *data, const struct cairn_meta *theirs)
 {
     if (data_is_blank(data)) {
-        data->is_loaded = false;
         data->changes.kind = DATA_CLEAN; /* its attributes, as from touch, are still to be set */
-        data->changed_us = 0;
+        data_handle(data, ON_UNLOADED);
         description_defer_truncation(data);
     }
-    data->is_created = data->is_new = false;
-    data->is_late = true;
+    data_handle(data, ON_FILE_JOINED);
+    data_handle(data, ON_RECORD_EXISTS);
     data->meta = *theirs;
 }
 
 void data_end_creation(struct data *data, const struct cairn_meta *theirs)
 {
     for (struct data *at = NULL; (at = data_next(data->inode, at)) != NULL;) {
-        if (at != data && at->is_created && !at->is_local && !at->must_be_first) {
+        if (at != data && data_is_unstored(at) && !data_is_local(at) && !data_is_promised(at)) {
             join_first(at, theirs);
         }
     }
-    data->is_created = false;
+    data_handle(data, ON_RECORD_EXISTS);
 }
 
 void data_yield(struct data *data, struct cairn_result *first)
@@ -382,13 +385,15 @@ void data_yield(struct data *data, struct cairn_result *first)
     const struct cairn_meta *theirs = &first->meta;
     struct data *working = data->inode->data;
     bool was_blank = working != NULL && data_is_blank(working);
+    bool was_outdated = was_blank && working->freshness == FRESHNESS_OUTDATED;
     CHECK(data_is_blank(data));
     join_first(data, theirs);
     data_end_creation(data, theirs);
     inode_rebind(&data->mount->inodes, data->inode, theirs);
-    if (was_blank && !working->is_loaded && first->value != NULL &&
+    if (was_blank && !data_is_loaded(working) && first->value != NULL &&
         buffer_take(&working->buffer, first) == 0) {
-        working->is_loaded = true;
+        data_handle(working, ON_LOADED);
+        data_handle(working, was_outdated ? ON_OUTDATED : ON_CONFIRMED);
         working->base_version = theirs->version;
         working->base = (struct buffer_digest){ .size = theirs->size };
     }
@@ -402,7 +407,7 @@ void data_refuse_creator(struct data *data, int error)
         }
         backlog_note_dropped(data, error != 0 ? error : EIO);
     }
-    data->is_local = true;
+    data_handle(data, ON_MADE_LOCAL);
     data->lost_error = error;
     background_review(data);
     inode_detach(&data->mount->inodes, data->inode);
@@ -430,8 +435,8 @@ static int known_answer(struct data *data, enum data_goal goal)
                : data->torn_error != 0 ? data->torn_error
                                        : -1;
     }
-    if (data->is_local) {
-        return data->is_loaded ? 0 : ESTALE;
+    if (data_is_local(data)) {
+        return data_is_loaded(data) ? 0 : ESTALE;
     }
     if (goal == DATA_LOAD) {
         return data_is_ready(data) ? 0 : -1;
@@ -476,10 +481,10 @@ void data_dispatch(struct data *data)
     data_ref(data)->is_dispatching = true;
     while (data->task == NULL && data->waiters != NULL) {
         enum data_goal goal = data->waiters->goal;
-        if (goal == DATA_COMMIT && data->is_kept && data_needs_commit(data)) {
+        if (goal == DATA_COMMIT && data->naming == NAMING_UNLINKING && data_needs_commit(data)) {
             break;
         }
-        if (goal == DATA_LOAD && data->is_created && find_busy(data->inode) != NULL) {
+        if (goal == DATA_LOAD && data_is_unstored(data) && find_busy(data->inode) != NULL) {
             break; /* an unlink must know whether a draft has stored the file */
         }
         int error = known_answer(data, goal);
@@ -551,12 +556,12 @@ uint64_t task_limit_us(const struct data *data)
 static bool may_skip_refresh(const struct data *data)
 {
     const struct data *busy = find_busy(data->inode);
-    if (busy == NULL || busy->task->endless_us == 0 || !data->is_loaded) {
+    if (busy == NULL || busy->task->endless_us == 0 || !data_is_loaded(data)) {
         return false;
     }
     return data->mount->outage.began_us != 0 ||
-           (data->has_background_failed && data_is_dirty(data) &&
-            (data->is_created || data->changes.kind == DATA_REPLACED));
+           (data->store_health != STORE_HEALTHY && data_is_dirty(data) &&
+            (data_is_unstored(data) || data->changes.kind == DATA_REPLACED));
 }
 
 /* I6. Returns false if the wait has reached its deadline only because the work is not done yet. */
@@ -570,7 +575,9 @@ static bool has_timed_out(struct op *op, struct data *data)
         op->ends_us = task_limit_us(busy);
         return false;
     }
-    data->has_background_failed |= busy == data;
+    if (busy == data) {
+        data_handle(data, ON_COMMIT_STALLED);
+    }
     return true;
 }
 
@@ -638,11 +645,11 @@ void task_end(struct data *data, int error)
 {
     struct task *task = data->task;
     CHECK(task != NULL && data->waiters != NULL && error != EAGAIN); /* I1 */
-    if (error != 0 && !data->is_conflicted && buffer_is_lost(&data->buffer)) {
+    if (error != 0 && !data_is_dropping(data) && buffer_is_lost(&data->buffer)) {
         data_abandon(data, "upload-lost");
     }
     if (data->waiters->goal == DATA_COMMIT) {
-        background_note_result(data, data->is_conflicted || !data_is_dirty(data) ? 0 : error);
+        background_note_result(data, data_is_dropping(data) || !data_is_dirty(data) ? 0 : error);
         loose_list_review(data);
     }
     data->progress_us = error == 0 ? clock_now_us() : data->progress_us;
@@ -653,7 +660,7 @@ void task_end(struct data *data, int error)
     }
     /* From a commit, ESTALE means that changes were dropped, which only their writers hear of. */
     if (error == ESTALE && data->waiters->goal == DATA_COMMIT && data_is_dirty(data) &&
-        !data->is_conflicted) {
+        !data_is_dropping(data)) {
         error = EIO;
     }
     error = error == 0 && task->has_dropped_edits ? ESTALE : error;
@@ -663,7 +670,7 @@ void task_end(struct data *data, int error)
     free(task->locate);
     free(task);
     data->task = NULL;
-    if (data->is_conflicted) {
+    if (data_is_dropping(data)) {
         drop(data, data->drop_reason);
     }
     if (!data_is_dirty(data)) {
@@ -776,13 +783,13 @@ static void changes_add(struct changes *changes, enum data_change kind, uint64_t
 
 static void note_change(struct data *data, enum data_change kind, uint64_t start, uint64_t end)
 {
-    CHECK(data->is_loaded && kind != DATA_CLEAN); /* I3 */
+    CHECK(data_is_loaded(data) && kind != DATA_CLEAN); /* I3 */
     changes_add(&data->changes, kind, start, end);
     if (data->task != NULL && data->task->is_sending) {
         changes_add(&data->task->recent, kind, start, end); /* I2 */
     }
     data->changed_us = clock_wall_us(data->mount);
-    data->is_time_shown = false;
+    data_handle(data, ON_CHANGED);
     background_note_change(data);
     if (data->writers == 0) {
         backlog_note_late_change(data);
@@ -837,7 +844,7 @@ static int choose_form(struct data *data, enum data_change kind, uint64_t size)
 static int prepare_change(struct data *data, enum data_change kind, uint64_t size)
 {
     CHECK(data->role != DATA_OLD_VERSION);
-    if (!data->is_loaded) {
+    if (!data_is_loaded(data)) {
         return ESTALE; /* I3 */
     }
     if (data->lost_error != 0) {
@@ -846,10 +853,10 @@ static int prepare_change(struct data *data, enum data_change kind, uint64_t siz
     if (size > data_bytes_max(data->mount)) {
         return EFBIG;
     }
-    if (data->task != NULL && (data->task->resume != NULL || data->is_conflicted)) {
+    if (data->task != NULL && (data->task->resume != NULL || data_is_dropping(data))) {
         return EAGAIN;
     }
-    int error = size > data_size(data) && !data->is_local ? room_check(data, size) : 0;
+    int error = size > data_size(data) && !data_is_local(data) ? room_check(data, size) : 0;
     error = error != 0 ? error : choose_form(data, kind, size);
     if (error != 0) {
         return error;
@@ -913,7 +920,7 @@ int data_write(struct data *data, struct data_write *write)
 /* A closed replacement is finished, whatever becomes of a later writer. */
 void data_note_failed_write(struct data *data, uint64_t offset, size_t size, int error)
 {
-    if (data->changes.kind == DATA_REPLACED && !data->is_local && data->closes == 0) {
+    if (data->changes.kind == DATA_REPLACED && !data_is_local(data) && data->closes == 0) {
         data->torn_error = error;
         data->torn_offset = offset;
         data->torn_end = offset < UINT64_MAX - size ? offset + size : UINT64_MAX;
@@ -970,8 +977,8 @@ void data_replace(struct data *data)
     }
     buffer_clear(&data->buffer);
     op_queue_wake(&data->progress);
-    data->is_loaded = true;
-    data->is_outdated = data->is_conflicted = data->is_in_doubt = data->inode->is_edited = false;
+    data_handle(data, ON_TRUNCATED);
+    data->inode->is_edited = false;
     data->torn_error = 0;
     data->overdue_us = data->draft.truncated.version = 0;
     background_note_result(data, 0);
@@ -1006,7 +1013,8 @@ void data_note_attributes(struct data *data, const struct cairn_attributes *set,
     if (version != 0 && version == data->seen_version) {
         data->seen_version = record->version;
     }
-    if (version != 0 && version == data->base_version && data->task == NULL && !data->is_local) {
+    if (version != 0 && version == data->base_version && data->task == NULL &&
+        !data_is_local(data)) {
         data->meta = *record;
         data->base_version = record->version;
     }
@@ -1032,10 +1040,9 @@ void data_discard(struct data *data)
     changes_clear(&data->changes);
     openers_clear_absent(data);
     data->base = (struct buffer_digest){ .size = data_size(data) };
-    data->base_version = data->changed_us = data->overdue_us = 0;
+    data->base_version = data->overdue_us = 0;
     data->torn_error = 0;
-    data->is_in_doubt = false;
-    data->is_outdated = true;
+    data_handle(data, ON_DISCARDED);
     background_note_result(data, 0);
     backlog_note_superseded(data);
 }
@@ -1052,7 +1059,7 @@ void data_outlive_lock(struct data *data)
 
 void data_save(struct data *data, const char *reason)
 {
-    bool has_bytes = data_size(data) > 0 && (data_has_bytes_to_store(data) || data->is_new);
+    bool has_bytes = data_size(data) > 0 && (data_has_bytes_to_store(data) || data_is_new(data));
     if (has_bytes) {
         rescue_data(data, reason);
     } else {
@@ -1069,21 +1076,21 @@ void data_save(struct data *data, const char *reason)
 
 static void drop(struct data *data, const char *reason)
 {
-    data->is_conflicted = data->task != NULL && data_is_dirty(data);
     data->drop_reason = reason;
+    data_handle(data, ON_DROPPED);
     if (data->task != NULL || !data_is_dirty(data)) {
         return;
     }
     if (reason != NULL) {
         data_save(data, reason); /* I5 */
-        data->is_overwritten = true;
+        data_handle(data, ON_OVERWRITTEN);
         backlog_note_dropped(data, data->store_error != 0 ? data->store_error : ESTALE);
     }
     description_note_dropped(data, true);
-    if (data->is_created && (reason != NULL || data->role != DATA_DRAFT)) {
+    if (data_is_unstored(data) && (reason != NULL || data->role != DATA_DRAFT)) {
         data_refuse_creator(data, 0);
     } else {
-        data->is_created = false; /* of a draft; the working copy stands for the new file */
+        data_handle(data, ON_RECORD_EXISTS); /* the working copy stands for the new file */
         data_discard(data);
     }
 }
@@ -1096,5 +1103,5 @@ void data_abandon(struct data *data, const char *reason)
 
 void data_cancel(struct data *data)
 {
-    drop(data, data->is_conflicted ? data->drop_reason : NULL);
+    drop(data, data->disposal == DISPOSAL_SAVE ? data->drop_reason : NULL);
 }

@@ -4,12 +4,13 @@
 #define FUSE_DATA_H
 
 #include "base/list.h"
-#include "fuse/bytes/buffer.h"
-#include "fuse/op/creator.h"
 #include "draft.h"
-#include "fuse/inode/inode.h"
-#include "fuse/op/op.h"
+#include "file_state.h"
+#include "fuse/bytes/buffer.h"
 #include "fuse/bytes/ranges.h"
+#include "fuse/inode/inode.h"
+#include "fuse/op/creator.h"
+#include "fuse/op/op.h"
 
 enum data_role {
     DATA_WORKING_COPY, /* inode->data: follows the stored file */
@@ -51,11 +52,24 @@ struct data {
     uint8_t key[CAIRN_KEY_BYTES_MAX];
     struct cairn_meta meta; /* the record read or written last; of a new file, the one to write */
 
+    /* file_state.c */
+    enum data_naming naming;
+    enum data_creation creation;
+    enum data_provenance provenance;
+    enum data_freshness freshness;
+    enum data_mtime_source mtime_source;
+    enum data_disposal disposal;
+    enum data_store_health store_health;
+    bool is_in_doubt;      /* the nodes have forgotten the outcome of a put of the changes */
+    bool is_in_background; /* a commit that no program waits for is queued or running */
+    bool is_covered;       /* by -o writeback: the close of the new file need not wait */
+    bool is_overwritten;   /* by another client, since the last ownership began */
+    bool owns_xattrs;      /* it has no record, so its extended attributes go at the last close */
+
     /* description.c */
     struct list descriptions;
     uint32_t readers, writers; /* a reader that has taken a lock counts as a writer */
     uint64_t shown_number;     /* the st_ino of an old version */
-    bool is_removed;           /* an old version whose inode has passed to another file */
 
     struct draft draft;
     uint32_t carries; /* changes of a working copy that have not reached all drafts yet (carry.c) */
@@ -68,8 +82,6 @@ struct data {
 
     struct buffer_owner owner;
     struct buffer buffer;
-    bool is_loaded;
-    bool is_outdated;          /* another version is known to exist */
     uint64_t base_version;     /* 0: unknown, as after a rename */
     struct buffer_digest base; /* its size always; its hash from the first edit on */
     uint64_t patched_version;  /* made by the last commit that sent only the changed ranges */
@@ -77,8 +89,7 @@ struct data {
     struct changes changes; /* since the base */
     /* A replacement sets `withheld_mode` if the stored file still has `interim_mode` (ops/attr.c). */
     uint32_t withheld_mode, interim_mode;
-    uint64_t changed_us;   /* wall clock of the last unstored write; else 0 */
-    bool is_time_shown;    /* a program has seen changed_us */
+    uint64_t changed_us;   /* wall clock of the last unstored write; see mtime_source */
     uid_t writer;          /* the user who changed it last, for the claim of its puts */
     struct label label;    /* that user's, for writes that store no changes of their own */
     uint32_t append_holds; /* reads during which appends get EAGAIN (ops/io.c) */
@@ -86,16 +97,13 @@ struct data {
     /* Changes are *overdue* once their close has failed or returned long ago, or their lock has
      * ended. They must not overwrite what other hosts have written since (merge_changes.c). */
     uint64_t overdue_us;   /* monotonic: from when on; 0: never */
-    bool is_in_doubt;      /* the nodes have forgotten the outcome of a put of the changes */
-    uint64_t seen_version; /* the only one that such changes may replace; 0: none */
+    uint64_t seen_version; /* the only one that they, or those in doubt, may replace; 0: none */
 
     /* background.c; times are monotonic, and 0 is never */
     uint64_t due_us;   /* when a log, a new file or a pid file is stored */
     uint64_t must_us;  /* when any other change is, or a failed commit is repeated */
     int store_error;   /* of the last commit */
     unsigned failures; /* of commits, in a row */
-    bool is_in_background;
-    bool has_background_failed; /* the last commit has failed, or is taking too long */
 
     /* backlog.c; serials are the pool's */
     unsigned closes;          /* those whose changes are not stored; if any, it is *closed* */
@@ -106,16 +114,7 @@ struct data {
     uint64_t backlog_bytes;
 
     struct creator creator;  /* of a new file or a replacement */
-    bool is_created;         /* not in the cluster yet */
-    bool is_exclusive;       /* with is_created: the name must be free */
-    bool is_new;             /* created here, and no other client's version was loaded since */
-    bool is_late;            /* created here, but another client was first */
-    bool is_local;           /* has no name any more: nothing is read or stored */
-    bool is_kept;            /* local only while its removal is in flight; commits wait for that */
-    bool is_tmpfile;         /* local until it is linked */
-    bool is_conflicted;      /* the changes are dropped when the task ends... */
-    const char *drop_reason; /* ...and saved for this reason; NULL if they were superseded */
-    bool owns_xattrs; /* its record is deleted, and its extended attributes go at the last close */
+    const char *drop_reason; /* with DISPOSAL_SAVE: one word for the log */
     int lost_error;   /* why a new file has become local; close returns it */
     int torn_error;   /* a write to a replacement failed, so it must not be stored... */
     uint64_t torn_offset, torn_end; /* ...until all these bytes are written again; none: a resize */
@@ -123,11 +122,6 @@ struct data {
     /* shm/ownership.c */
     uint32_t ownerships; /* that keep other mounts from owning it */
     uint32_t databases;  /* those of SQLite, and of data files (shm/region.c, R7) */
-    bool is_overwritten; /* since the last began, its bytes have given way to another client's */
-
-    /* writeback.c */
-    bool is_covered;    /* with is_created: its close need not wait */
-    bool must_be_first; /* with is_created: it is lost if another client has taken the name */
 
     /* Private: task.h. */
     struct waiter *waiters;
@@ -155,23 +149,69 @@ static inline uint64_t data_size(const struct data *data)
     return data->buffer.size;
 }
 
+static inline bool data_is_local(const struct data *data)
+{
+    return data->naming != NAMING_LINKED;
+}
+
+/* Whether the cluster does not have the file at all yet. */
+static inline bool data_is_unstored(const struct data *data)
+{
+    return data->creation != CREATION_DONE;
+}
+
+static inline bool data_is_exclusive(const struct data *data)
+{
+    return data->creation == CREATION_EXCLUSIVE || data->creation == CREATION_TMPFILE;
+}
+
+static inline bool data_is_promised(const struct data *data)
+{
+    return data->creation == CREATION_PROMISED;
+}
+
+static inline bool data_is_new(const struct data *data)
+{
+    return data->provenance == PROVENANCE_CREATED;
+}
+
+static inline bool data_has_joined(const struct data *data)
+{
+    return data->provenance == PROVENANCE_JOINED;
+}
+
+static inline bool data_is_loaded(const struct data *data)
+{
+    return data->freshness != FRESHNESS_UNLOADED;
+}
+
+static inline bool data_has_write_time(const struct data *data)
+{
+    return data->mtime_source != MTIME_FROM_RECORD;
+}
+
+static inline bool data_is_dropping(const struct data *data)
+{
+    return data->disposal != DISPOSAL_KEEP;
+}
+
 /* Whether there is anything to store, at least if a removal in flight fails. */
 static inline bool data_needs_commit(const struct data *data)
 {
-    return (!data->is_local || data->is_kept) &&
+    return (!data_is_local(data) || data->naming == NAMING_UNLINKING) &&
            (data->changes.kind != DATA_CLEAN || data->changes.attributes.mask != 0 ||
-            data->is_created);
+            data_is_unstored(data));
 }
 
 /* Whether there is anything to store now. */
 static inline bool data_is_dirty(const struct data *data)
 {
-    return !data->is_local && data_needs_commit(data);
+    return !data_is_local(data) && data_needs_commit(data);
 }
 
 static inline bool data_can_be_stored(const struct data *data)
 {
-    return data_is_dirty(data) && !data->is_conflicted && data->torn_error == 0;
+    return data_is_dirty(data) && !data_is_dropping(data) && data->torn_error == 0;
 }
 
 static inline bool data_is_overdue(const struct data *data)
@@ -182,36 +222,38 @@ static inline bool data_is_overdue(const struct data *data)
 /* Whether this mount knows the file better than the cluster does. Accepts NULL. */
 static inline bool data_is_changed(const struct data *data)
 {
-    return data != NULL && (data->is_local || data_is_dirty(data));
+    return data != NULL && (data_is_local(data) || data_is_dirty(data));
 }
 
 /* Whether there are changes that a newer version would be merged with, or would refuse. */
 static inline bool data_rests_on_base(const struct data *data)
 {
-    return data_is_dirty(data) && !data->is_conflicted && data->changes.kind != DATA_CLEAN &&
+    return data_is_dirty(data) && !data_is_dropping(data) && data->changes.kind != DATA_CLEAN &&
            data->changes.kind != DATA_REPLACED;
 }
 
 /* Whether the bytes can be used without DATA_LOAD. */
 static inline bool data_is_ready(const struct data *data)
 {
-    return data->is_loaded &&
-           (!data->is_outdated || data->is_local || data->changes.kind != DATA_CLEAN);
+    return data_is_loaded(data) && (data->freshness != FRESHNESS_OUTDATED || data_is_local(data) ||
+                                    data->changes.kind != DATA_CLEAN);
 }
 
 /* Whether readers may have seen these bytes. They must not be shown a newer record until a refresh
  * has decided whether they follow it. Accepts NULL. */
 static inline bool data_is_held(const struct data *data)
 {
-    return data != NULL && data->readers > 0 && data->is_loaded && !data_is_changed(data);
+    return data != NULL && data->readers > 0 && data_is_loaded(data) && !data_is_changed(data);
 }
 
 /* Whether the bytes are older than a record that the mount has seen. This stays true after the file
  * is gone, when they can no longer be refreshed. Accepts NULL. */
 static inline bool data_is_behind(const struct data *data)
 {
-    return data != NULL && data->is_loaded && !data->is_local && data->changes.kind == DATA_CLEAN &&
-           (data->is_outdated || data->base_version < data->inode->meta.version);
+    return data != NULL && data_is_loaded(data) && !data_is_local(data) &&
+           data->changes.kind == DATA_CLEAN &&
+           (data->freshness == FRESHNESS_OUTDATED ||
+            data->base_version < data->inode->meta.version);
 }
 
 /* The size without the unstored appends that another host's appends could still move. */

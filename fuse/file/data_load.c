@@ -39,13 +39,14 @@ static bool read_cache(struct data *data)
         return false;
     }
     struct cairn_result result = { .meta = *record };
-    if (!data->is_loaded || (record->version != data->base_version && !data_rests_on_base(data))) {
+    if (!data_is_loaded(data) ||
+        (record->version != data->base_version && !data_rests_on_base(data))) {
         const void *bytes = result.meta.size == 0 ? ""
                                                   : cache_value(cache, data->key, data->key_size,
                                                                 result.meta.version);
         void *copy = bytes != NULL ? malloc(result.meta.size + 1) : NULL;
         if (copy == NULL) {
-            data->is_outdated = true;
+            data_handle(data, ON_OUTDATED);
             return false;
         }
         result.value = memcpy(copy, bytes, result.meta.size);
@@ -83,7 +84,7 @@ static void located(struct data *data)
 /* Writes and unlink do not wait for the task. */
 static bool is_overtaken(const struct data *data)
 {
-    return data->is_local || (data->changes.kind != DATA_CLEAN && !data_is_blank(data));
+    return data_is_local(data) || (data->changes.kind != DATA_CLEAN && !data_is_blank(data));
 }
 
 static void adopt(struct data *data)
@@ -111,7 +112,7 @@ static void check_blank(struct data *data, struct cairn_result *result)
 /* The first open of a name may get the file that has taken it since the lookup. */
 static bool may_rebind(const struct data *data, const struct cairn_meta *meta)
 {
-    return !data->task->has_moved && !data->is_loaded && list_is_empty(&data->descriptions) &&
+    return !data->task->has_moved && !data_is_loaded(data) && list_is_empty(&data->descriptions) &&
            data->inode->copies == NULL && !inode_has_locks(data->inode) && !key_is_marker(meta) &&
            inode_may_rebind(data->inode, meta);
 }
@@ -155,7 +156,7 @@ static void value_read(void *arg, struct cairn_result *result)
         data->task->has_moved = true;
         load_start(data);
     } else if (data_rests_on_base(data)) {
-        bool is_base = data->is_created
+        bool is_base = data_is_unstored(data)
                            ? result->status == CAIRN_NOT_FOUND
                            : result->status == 0 && result->meta.version == data->base_version;
         if (is_base || data->mount->outage.began_us != 0) {
@@ -164,7 +165,7 @@ static void value_read(void *arg, struct cairn_result *result)
             data->task->is_refresh = true;
             commit_start(data);
         }
-    } else if (data->is_created) {
+    } else if (data_is_unstored(data)) {
         check_blank(data, result);
     } else if (!data_is_found(data, result)) {
         if (result->status == 0 && result->value != NULL && may_rebind(data, &result->meta)) {
@@ -172,9 +173,9 @@ static void value_read(void *arg, struct cairn_result *result)
         } else {
             task_locate(data, data->inode, located);
         }
-    } else if (data->is_loaded && result->meta.version == data->base_version) {
+    } else if (data_is_loaded(data) && result->meta.version == data->base_version) {
         data->meta = result->meta;
-        data->is_outdated = false;
+        data_handle(data, ON_CONFIRMED);
         task_end(data, 0);
     } else if (result->value == NULL) {
         load_start(data); /* the data was abandoned meanwhile */

@@ -76,7 +76,7 @@ struct description *description_open(struct knode *knode, struct data *data,
     file->fh = (uintptr_t)description;
     file->keep_cache = description->has_pages;
     file->direct_io = description->is_direct;
-    bool is_creator = data->is_created && data->readers + data->writers == 1;
+    bool is_creator = data_is_unstored(data) && data->readers + data->writers == 1;
     file->noflush = !description->can_write && !is_creator;
     return description;
 }
@@ -125,13 +125,14 @@ void description_truncate(struct description *description, bool is_opening)
     /* A description that can read may be mapped, and cannot leave the pages of its knode. */
     struct data *data = description->data;
     if (!is_opening && !description->can_read && !description->is_append &&
-        data->role == DATA_WORKING_COPY && !data->is_local && !data->is_new &&
+        data->role == DATA_WORKING_COPY && !data_is_local(data) && !data_is_new(data) &&
         description_needs_draft(data, O_WRONLY | O_TRUNC, opener)) {
         data = data_open_copy(data, DATA_DRAFT);
         description_move(description, data);
         data_close(data);
     }
-    if (is_opening && description->is_append && data->role == DATA_DRAFT && data->is_created) {
+    if (is_opening && description->is_append && data->role == DATA_DRAFT &&
+        data_is_unstored(data)) {
         draft_keep_origin(data); /* nothing is stored yet; otherwise ops/open.c has loaded it */
     }
     mode_t mode = data->creator.mode;
@@ -140,7 +141,7 @@ void description_truncate(struct description *description, bool is_opening)
     description->has_edits = true;
     data->draft.has_own_bytes = false;
     data_replace(data);
-    if (is_opening && !data->is_created) {
+    if (is_opening && !data_is_unstored(data)) {
         data->draft.truncated = data->inode->meta;
         data->draft.opened_us = description->opened_us;
         data->draft.had_lease = cache_record(data->mount->cache, data->key, data->key_size) != NULL;
@@ -164,7 +165,7 @@ void description_begin_change(struct description *description)
      * and what is in the working copy stays, as on a disk. */
     if (description->has_truncated && !description->is_used &&
         (!description->is_append || data->role == DATA_DRAFT)) {
-        if (!data->is_new && !data->mount->is_inplace) {
+        if (!data_is_new(data) && !data->mount->is_inplace) {
             description_truncate(description, false);
         } else if (data_size(data) == 0) {
             data_replace(data);
@@ -206,7 +207,7 @@ bool description_may_store(const struct description *description)
     if (data->role == DATA_DRAFT) {
         return description->has_truncated || (description->can_write && data->writers == 1);
     }
-    return description->can_write || data->is_new || data->changes.kind != DATA_REPLACED;
+    return description->can_write || data_is_new(data) || data->changes.kind != DATA_REPLACED;
 }
 
 int description_store_error(const struct description *description, int error)
@@ -222,7 +223,9 @@ void description_note_succession(struct data *data)
         at->is_superseded |= data->role != DATA_DRAFT && !at->is_append && !at->has_truncated;
         at->is_stale |= at->is_superseded && at->has_edits && data->changes.kind != DATA_REPLACED;
     }
-    data->is_removed = data->role == DATA_OLD_VERSION;
+    if (data->role == DATA_OLD_VERSION) {
+        data_handle(data, ON_NAME_TAKEN);
+    }
 }
 
 void description_note_stored(struct data *data, enum data_change rest)
@@ -367,7 +370,7 @@ bool description_may_have_copies(const struct description *description, pid_t cl
         return false;
     }
     struct held_file file = as_held_file(description);
-    file.is_rewritten = is_replacement && !data->is_new;
+    file.is_rewritten = is_replacement && !data_is_new(data);
     file.is_openers_only = is_replacement && !file.is_only_writer &&
                            !may_have_rival(description, description->holders.process);
     return holders_remain(&description->holders, closing, &file);

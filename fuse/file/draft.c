@@ -82,7 +82,7 @@ static bool has_same_bytes(const struct cairn_meta *a, const struct cairn_meta *
 
 bool draft_is_overtaken(const struct data *data, const struct cairn_meta *record)
 {
-    return draft_is_empty(data) && data->draft.truncated.version != 0 && !data->is_created &&
+    return draft_is_empty(data) && data->draft.truncated.version != 0 && !data_is_unstored(data) &&
            !data->draft.has_origin && !has_same_bytes(&data->draft.truncated, record);
 }
 
@@ -145,7 +145,7 @@ void draft_forget_origin(struct data *data)
 void drafts_note_put(const struct data *data, uint64_t size)
 {
     bool keeps_positions = data->role == DATA_WORKING_COPY &&
-                           (data->changes.kind != DATA_REPLACED || data->is_created) &&
+                           (data->changes.kind != DATA_REPLACED || data_is_unstored(data)) &&
                            size >= data->base.size;
     for (struct data *draft = data->inode->copies; draft != NULL; draft = draft->next_copy) {
         if (!keeps_positions) {

@@ -231,7 +231,8 @@ static void tmpfile_numbered(struct op *op, struct cairn_result *result)
         meta.attributes =
             (struct cairn_attributes){ .mask = CAIRN_ATTR_FLAGS, .flags = self->number };
         data_set_attributes(data, &meta.attributes);
-        data->owns_xattrs = data->is_tmpfile;
+        data_handle(data,
+                    data->creation == CREATION_TMPFILE ? ON_XATTRS_ORPHANED : ON_XATTRS_LINKED);
     }
     place_by_number(self, xattr_id(&meta));
 }
@@ -410,7 +411,7 @@ static void read_record(struct op *op, int error)
 static void committed(struct op *op, int error)
 {
     struct placing *self = OP_STATE(struct placing, op);
-    if (error != 0 && self->data->is_created && data_needs_commit(self->data)) {
+    if (error != 0 && data_is_unstored(self->data) && data_needs_commit(self->data)) {
         self->placed(op, error);
     } else {
         read_record(op, 0);
@@ -435,7 +436,7 @@ void op_find_lock_place(struct placing *self, bool may_give_number, op_step plac
         snprintf(self->place.table, sizeof self->place.table, "local-%llx",
                  (unsigned long long)self->inode->number);
         placed(&self->op, 0);
-    } else if (has_data && data->is_tmpfile) {
+    } else if (has_data && data->creation == CREATION_TMPFILE) {
         struct cairn_meta meta = data_show(data);
         if (xattr_id(&meta) != 0 || !may_give_number) {
             place_by_number(self, xattr_id(&meta));
@@ -445,7 +446,7 @@ void op_find_lock_place(struct placing *self, bool may_give_number, op_step plac
     } else if (number != 0 && !needs_mark(self, number)) {
         place_by_number(self, number);
     } else if (has_data &&
-               (data->is_created || (data->changes.attributes.mask & CAIRN_ATTR_FLAGS))) {
+               (data_is_unstored(data) || (data->changes.attributes.mask & CAIRN_ATTR_FLAGS))) {
         op_data(&self->op, data, DATA_COMMIT, committed); /* only this host knows the record */
     } else {
         read_record(&self->op, 0);

@@ -38,7 +38,7 @@ static bool is_local_memory(const struct description *description)
 
 bool data_is_local_memory(const struct data *data)
 {
-    return data->is_local && any_description(data, is_local_memory);
+    return data_is_local(data) && any_description(data, is_local_memory);
 }
 
 static bool holds_lock(const struct description *description)

@@ -24,7 +24,7 @@ struct loose_list {
 
 static bool lacks_record(const struct data *data)
 {
-    return data != NULL && (data->is_created || data->is_local);
+    return data != NULL && (data_is_unstored(data) || data_is_local(data));
 }
 
 /* Returns the number of the file's list if that is loose, and otherwise 0. */

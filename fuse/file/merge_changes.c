@@ -138,7 +138,7 @@ static void rebase(struct data *data)
 void merge_upload_again(struct data *data)
 {
     bool lacks_version = data_needs_base(data) && data->base_version == 0;
-    if ((data->changes.kind == DATA_APPENDED || lacks_version) && !data->is_created) {
+    if ((data->changes.kind == DATA_APPENDED || lacks_version) && !data_is_unstored(data)) {
         merge_start(data);
     } else {
         data->task->other_meta.version = 0;
@@ -206,13 +206,13 @@ static void compare_with_base(struct data *data)
     op_queue_wake(&data->progress);
     if (error != 0 || task->was_replaced) {
         task_end(data, error);
-    } else if (!data->is_conflicted &&
+    } else if (!data_is_dropping(data) &&
                fingerprint_matches(&data->base, other->bytes, other->size)) {
         buffer_clear(other);
         data->meta = task->other_meta;
         data->base_version = data->meta.version;
         commit_send(data);
-    } else if (data->is_conflicted || data->changes.appends.count == 0) {
+    } else if (data_is_dropping(data) || data->changes.appends.count == 0) {
         refuse(data);
     } else {
         rebase(data);
@@ -229,8 +229,8 @@ static bool may_meet(const struct data *data, const struct cairn_meta *meta)
  * name. So do the appends to a new file, which has no predecessor. */
 static bool may_change_file(const struct data *data)
 {
-    bool is_log =
-        data->changes.kind == DATA_APPENDED && (data->is_created || description_has_appender(data));
+    bool is_log = data->changes.kind == DATA_APPENDED &&
+                  (data_is_unstored(data) || description_has_appender(data));
     return !data->is_in_doubt && (is_log || !data_is_overdue(data));
 }
 
@@ -247,7 +247,8 @@ static void meet_version(struct data *data, struct cairn_result *result)
     inode_rebind(&data->mount->inodes, data->inode, &result->meta);
     data_end_creation(data, &result->meta);
     bool is_unsure = !is_same && may_be_base_in_chunks(data, &result->meta);
-    if (data->is_conflicted || description_has_lost_lock(data) || !may_meet(data, &result->meta) ||
+    if (data_is_dropping(data) || description_has_lost_lock(data) ||
+        !may_meet(data, &result->meta) ||
         (kind == DATA_EDITED && !is_same && !is_unsure && data->changes.appends.count == 0)) {
         refuse(data);
     } else if (is_unsure) {
@@ -271,14 +272,14 @@ static void meet_successor(struct data *data, struct cairn_result *result)
     if ((data->changes.appends.count == 0 && kind != DATA_REPLACED) || !may_change_file(data) ||
         meta_type(&result->meta) != 0 || key_is_marker(&result->meta)) {
         refuse_bytes(data);
-    } else if ((data->is_created || data->is_late) && !data_may_join(data, &result->meta)) {
+    } else if ((data_is_unstored(data) || data_has_joined(data)) &&
+               !data_may_join(data, &result->meta)) {
         data_refuse_creator(data, EACCES);
         task_end(data, EACCES);
     } else if (!openers_may_follow(data, &result->meta)) {
         refuse_bytes(data);
     } else {
-        data->is_late |= data->is_created;
-        data->is_new = false;
+        data_handle(data, data_is_unstored(data) ? ON_FILE_JOINED : ON_VERSION_REPLACED);
         data->base.is_known = false; /* equal bytes do not let edits into another file */
         data->base.record_hash = 0;
         data_succeed(data, &result->meta);
@@ -292,9 +293,9 @@ static void meet_first_creator(struct data *data, struct cairn_result *result)
         /* The file "%E" takes the place of its directory's marker. */
         data->meta.version = result->status == 0 ? result->meta.version : 0;
         commit_send(data);
-    } else if (data->is_exclusive) {
+    } else if (data_is_exclusive(data)) {
         task_end(data, EEXIST);
-    } else if (data->must_be_first && result->meta.id != data->inode->id) {
+    } else if (data_is_promised(data) && result->meta.id != data->inode->id) {
         data_refuse_creator(data, EEXIST);
         task_end(data, EEXIST);
     } else if (data_is_blank(data) && meta_type(&result->meta) == 0) {
@@ -333,8 +334,7 @@ static void create_again(struct data *data)
         };
     }
     data_succeed(data, &meta);
-    data->is_created = true;
-    data->is_covered = data->must_be_first = false;
+    data_handle(data, ON_RECORD_MISSING);
     commit_send(data);
 }
 
@@ -345,7 +345,7 @@ static void meet_nothing(struct data *data)
     if (data->changes.kind != DATA_REPLACED || !may_change_file(data)) {
         refuse_bytes(data);
     } else if (is_linked || data->task->has_moved) {
-        data->is_local = true; /* as if it had been deleted just after this commit */
+        data_handle(data, ON_MADE_LOCAL); /* as if it had been deleted just after this commit */
         task_end(data, 0);
     } else {
         create_again(data);
@@ -428,18 +428,18 @@ static void rival_read(void *arg, struct cairn_result *result)
     struct data *data = arg;
     struct task *task = data->task;
     bool is_error = result->status != 0 && result->status != CAIRN_NOT_FOUND;
-    if (is_error || data->is_local) {
-        task_end(data, data->is_local ? 0 : data_errno(result->status));
+    if (is_error || data_is_local(data)) {
+        task_end(data, data_is_local(data) ? 0 : data_errno(result->status));
     } else if (data_follow_inode(data) ||
                (result->status == 0 && result->value == NULL && needs_value(data))) {
         merge_start(data); /* moved, or written to, since the request */
-    } else if (data->is_created) {
+    } else if (data_is_unstored(data)) {
         meet_first_creator(data, result);
     } else if (data_is_found(data, result)) {
         arbitrate(data, result);
     } else if (!task->is_gone) {
         task_locate(data, data->inode, file_located);
-    } else if (draft_is_empty(data) && !data->is_conflicted) {
+    } else if (draft_is_empty(data) && !data_is_dropping(data)) {
         draft_drop(data);
         task_end(data, 0);
     } else if (result->status == 0 && !task->has_moved) {

@@ -126,7 +126,7 @@ void pages_note_padding(struct knode *knode, uint64_t size)
 /* The byte that raises the size could replace one that was just written through a mapping. */
 static bool is_followed(const struct knode *knode, const struct data *data)
 {
-    return pages_have_reader(knode) && pages_owner(knode)->data == data && data->is_loaded &&
+    return pages_have_reader(knode) && pages_owner(knode)->data == data && data_is_loaded(data) &&
            !pages_may_be_written(knode, data);
 }
 
@@ -289,7 +289,7 @@ bool pages_await_commit(const struct data *data)
     LIST_FOR(link, &data->descriptions)
     {
         if (lacks_appends(DESCRIPTION(link))) {
-            return !data->has_background_failed;
+            return data->store_health == STORE_HEALTHY;
         }
     }
     return false;
@@ -342,7 +342,7 @@ void pages_note_open(const struct description *description)
 {
     struct knode *knode = description->knode;
     struct data *data = description->data;
-    if (!data->is_loaded || pages_owner(knode)->data != data) {
+    if (!data_is_loaded(data) || pages_owner(knode)->data != data) {
         return;
     }
     bool has_other_pages = knode->pages_version != 0 && knode->pages_version != version_of(data);
@@ -400,7 +400,7 @@ void pages_note_lock(const struct description *description)
         (description->can_read || description->is_append) && take_readers_along(knode, data);
     bool has_other_pages = knode->pages_version == PAGES_MIXED ||
                            (knode->pages_version != 0 && knode->pages_version != version_of(data));
-    if (data->is_loaded && pages_owner(knode)->data == data &&
+    if (data_is_loaded(data) && pages_owner(knode)->data == data &&
         (has_moved || has_other_pages || knode->has_other_size || knode->size != data_size(data))) {
         reload(knode, data);
     }

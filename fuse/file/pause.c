@@ -73,7 +73,7 @@ static void open_file_stored(struct op *op, int error)
     /* The writers of dropped changes hear of that themselves. Appends that find no room follow the
      * open file, so that a log can be rotated. */
     const struct data *data = pause_of(op)->data;
-    bool is_log = data->changes.kind == DATA_APPENDED && !data->is_created;
+    bool is_log = data->changes.kind == DATA_APPENDED && !data_is_unstored(data);
     drain(op, error == ESTALE || (is_log && error_lacks_room(error)) ? 0 : error);
 }
 

@@ -19,7 +19,7 @@ static void add_part(void *rescue, const struct content_part *part)
 void rescue_data(struct data *data, const char *reason)
 {
     const struct buffer *buffer = &data->buffer;
-    if (!data->is_loaded) {
+    if (!data_is_loaded(data)) {
         return;
     }
     char *path = knode_find_path(data->mount, data->inode);

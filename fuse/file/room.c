@@ -91,7 +91,7 @@ static int check_quotas(const struct data *data, uint64_t size)
 int room_check(struct data *data, uint64_t size)
 {
     const struct inode *inode = data->inode;
-    bool adds_bytes = data->is_created || (inode->has_meta && size > inode->meta.size);
+    bool adds_bytes = data_is_unstored(data) || (inode->has_meta && size > inode->meta.size);
     if (rescue_is_congested()) {
         return ENOSPC;
     }

@@ -50,7 +50,7 @@ static void leave_locks(struct data *data, uint64_t id)
 void data_succeed(struct data *data, const struct cairn_meta *meta)
 {
     struct inode_table *table = &data->mount->inodes;
-    if (!data->is_created && inode_has_locks(data->inode)) {
+    if (!data_is_unstored(data) && inode_has_locks(data->inode)) {
         leave_locks(data, cairn_file_id(data->key, data->key_size, meta));
     }
     struct inode *inode = data->inode;
@@ -61,7 +61,7 @@ void data_succeed(struct data *data, const struct cairn_meta *meta)
     data->meta = *meta;
     for (struct data *at = NULL; (at = data_next(inode, at)) != NULL;) {
         draft_forget_origin(at);
-        if (!data->is_created) {
+        if (!data_is_unstored(data)) {
             description_note_succession(at);
             data_forbid_merge(at);
         }

@@ -55,7 +55,7 @@ static inline bool data_needs_base(const struct data *data)
 
 static inline bool data_has_bytes_to_store(const struct data *data)
 {
-    return data->changes.kind != DATA_CLEAN || data->is_created;
+    return data->changes.kind != DATA_CLEAN || data_is_unstored(data);
 }
 
 /* Whether the changes may be stored only over seen_version. */

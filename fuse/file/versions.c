@@ -20,7 +20,7 @@ static struct data *split_old_version(struct data *data)
 {
     struct data *old = data_open_copy(data, DATA_OLD_VERSION);
     old->meta = data->meta;
-    old->is_loaded = true;
+    data_handle(old, ON_LOADED);
     old->shown_number = data->inode->shown_number;
     if (seen_size(data) < data_size(data)) {
         buffer_resize(&data->buffer, seen_size(data));
@@ -39,7 +39,9 @@ static void leave_readers(struct data *data, bool is_extension)
         if (description->is_superseded ||
             (!is_extension && description_keeps_version(description))) {
             old = old != NULL ? old : split_old_version(data);
-            old->is_removed |= description->is_superseded;
+            if (description->is_superseded) {
+                data_handle(old, ON_NAME_TAKEN);
+            }
             description_move(description, old);
         } else {
             has_locker |= description->has_locked;
@@ -47,8 +49,9 @@ static void leave_readers(struct data *data, bool is_extension)
     }
     /* tail -F notices a new version by its st_ino. Programs that lock a file compare st_ino to find
  * out whether it still has its name, so it stays the same for them. */
-    if (old != NULL && (old->is_removed || !has_locker)) {
-        data->inode->shown_number = old->is_removed ? data->inode->id : old->shown_number + 1;
+    if (old != NULL && (old->naming == NAMING_TAKEN || !has_locker)) {
+        data->inode->shown_number =
+            old->naming == NAMING_TAKEN ? data->inode->id : old->shown_number + 1;
     }
     data_close(old);
 }
@@ -56,7 +59,7 @@ static void leave_readers(struct data *data, bool is_extension)
 static void move_on(struct data *data, struct buffer *next, const struct cairn_meta *meta,
                     bool is_extension)
 {
-    bool had_bytes = data->is_loaded;
+    bool had_bytes = data_is_loaded(data);
     bool has_grown = is_extension && next->size > data_size(data);
     bool is_same = is_extension && next->size == data_size(data) && !data_is_dirty(data);
     if (had_bytes) {
@@ -66,8 +69,8 @@ static void move_on(struct data *data, struct buffer *next, const struct cairn_m
     data->meta = *meta;
     data->base_version = meta->version;
     data->base = (struct buffer_digest){ .size = meta->size };
-    data->is_loaded = true;
-    data->is_outdated = data->is_created = data->is_new = false;
+    data_handle(data, ON_VERSION_REPLACED);
+    data_handle(data, ON_LOADED);
     op_queue_wake(&data->progress);
     if (had_bytes) {
         pages_note_version(data, (has_grown || is_same) && data->mount->outage.began_us == 0);
@@ -112,7 +115,7 @@ void task_take_version(struct data *data, struct cairn_result *result, task_step
     int error = buffer_take(&task->other, result);
     if (error != 0) {
         task_end(data, error);
-    } else if (data->is_loaded && !task->is_extension && is_worth_comparing(data)) {
+    } else if (data_is_loaded(data) && !task->is_extension && is_worth_comparing(data)) {
         compare(data);
     } else {
         taken(data);
@@ -122,8 +125,8 @@ void task_take_version(struct data *data, struct cairn_result *result, task_step
 void data_adopt(struct data *data)
 {
     struct task *task = data->task;
-    if (data->is_loaded && (!task->is_extension || task->other.size != data_size(data))) {
-        data->is_overwritten = true;
+    if (data_is_loaded(data) && (!task->is_extension || task->other.size != data_size(data))) {
+        data_handle(data, ON_OVERWRITTEN);
         pages_note_foreign_version(data, task->is_extension ? seen_size(data) : 0);
     }
     move_on(data, &task->other, &task->other_meta, task->is_extension);
@@ -148,7 +151,7 @@ void data_finish_draft(struct data *draft)
     pending.mask &= META_KEPT_BY_PUT;
     data_merge_attributes(&wanted.attributes, &pending);
     data_discard(working);
-    working->is_created = working->is_exclusive = working->is_new = false;
+    data_handle(working, ON_VERSION_REPLACED);
     /* It stays a draft if it was written to meanwhile. So it does if its last close may be yet to
  * come, and another draft could get in between. */
     bool has_others = drafts_end_empty(draft);
@@ -159,9 +162,9 @@ void data_finish_draft(struct data *draft)
         move_on(working, &draft->buffer, &draft->meta,
                 is_followed || is_small_extension(draft, working));
         working->base = draft->base;
-        working->is_outdated = draft->is_outdated;
+        data_handle(working, draft->freshness == FRESHNESS_OUTDATED ? ON_OUTDATED : ON_CONFIRMED);
         working->creator = draft->creator;
-        draft->is_loaded = false;
+        data_handle(draft, ON_UNLOADED);
         LIST_FOR_SAFE(link, &draft->descriptions)
         {
             description_move(DESCRIPTION(link), working);

@@ -109,7 +109,8 @@ static struct loss *add_loss(struct data *data)
 
 void writeback_note_gap(struct data *data)
 {
-    if (data_has_bytes_to_store(data) && (data->is_new || data->changes.kind == DATA_REPLACED)) {
+    if (data_has_bytes_to_store(data) &&
+        (data_is_new(data) || data->changes.kind == DATA_REPLACED)) {
         struct loss *loss = add_loss(data);
         loss->is_gap = loss->is_reported = true;
     }
@@ -261,9 +262,9 @@ void writeback_note_put(const struct data *data, uint64_t size)
     {
         LOSS(link)->is_reported |= LOSS(link)->data_serial == data->serial;
     }
-    if (data->is_created || data->is_new || data->changes.kind == DATA_REPLACED) {
+    if (data_is_unstored(data) || data_is_new(data) || data->changes.kind == DATA_REPLACED) {
         end_losses(data->mount, data->inode->parent, data->inode->name,
-                   data->is_exclusive && size == 0);
+                   data_is_exclusive(data) && size == 0);
     }
 }
 
@@ -299,19 +300,14 @@ bool writeback_covers(const struct mount *mount, const struct inode *directory,
            !(creator->flags & O_APPEND) && writeback_may_risk(mount, creator->uid);
 }
 
-void writeback_cover(struct data *data)
-{
-    data->is_covered = true;
-    data->must_be_first = data->is_exclusive; /* W2 */
-    data->is_exclusive = false;
-}
-
 /* --- Stores */
 
 static void begin_store(struct data *data)
 {
-    data->must_be_first |= data->is_created && !data_is_blank(data); /* W2; a blank one gives way */
-    data->is_time_shown = true; /* a stat may come before the put's reply */
+    if (data_is_unstored(data) && !data_is_blank(data)) {
+        data_handle(data, ON_CREATION_PROMISED); /* W2; a blank one gives way */
+    }
+    data_handle(data, ON_TIME_SHOWN); /* a stat may come before the put's reply */
     backlog_add(data, BACKLOG_DEFERRED);
 }
 
@@ -319,7 +315,7 @@ bool writeback_start(struct data *data)
 {
     const struct backlog *backlog = &data->mount->pool.backlog;
     /* The failure of an earlier commit could drop the changes, and this one would then succeed. */
-    bool is_first_commit = data->is_created && data->waiters == NULL && data->failures == 0;
+    bool is_first_commit = data_is_unstored(data) && data->waiters == NULL && data->failures == 0;
     if (!data->is_covered || !is_first_commit || !data_can_be_stored(data) ||
         data->changes.appends.count > 0 || !writeback_may_risk(data->mount, data->creator.uid) ||
         backlog->deferred_count >= STORES_MAX ||

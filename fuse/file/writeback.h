@@ -11,8 +11,6 @@ void writeback_note_mkdir(struct mount *mount, struct inode *directory);
 /* Whether the option applies to a file that the creator opens in this directory now (W1). */
 bool writeback_covers(const struct mount *mount, const struct inode *directory,
                       const struct creator *creator);
-/* The option applies to this new file, which is therefore not stored at its open. */
-void writeback_cover(struct data *data);
 /* At the last close: starts the store, and returns true if the close need not wait for it. */
 bool writeback_start(struct data *data);
 /* After a last close that has neither stored the file nor begun to: starts the store, if the option

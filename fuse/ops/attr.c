@@ -323,7 +323,7 @@ void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
     bool needs_count =
         self->description == NULL && knode->inode->parent == self->op.mount->inodes.linked;
     /* A request with a description is for the size alone. */
-    bool is_known = data_is_changed(data) ? data->is_created || self->description != NULL
+    bool is_known = data_is_changed(data) ? data_is_unstored(data) || self->description != NULL
                                           : data != NULL && !needs_count && data_is_current(data);
     if (file_may_hide_other(data, self->op.thread)) {
         op_data(&self->op, data, DATA_REFRESH, new_file_refreshed);
@@ -341,7 +341,7 @@ void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
 static bool is_replacement(const struct data *data)
 {
     return data != NULL && data_is_dirty(data) && data->changes.kind == DATA_REPLACED &&
-           !data->is_new;
+           !data_is_new(data);
 }
 
 /* The writer of a replacement means the new contents. The old ones must not become readable or
@@ -427,10 +427,10 @@ static void setattr_send(struct op *op, int error)
  * fchown and futimens cost no request. */
 static bool goes_with_commit(const struct attr *self, const struct data *data)
 {
-    if (data == NULL || data->is_created || data->is_removed) {
+    if (data == NULL || data_is_unstored(data) || data->naming == NAMING_TAKEN) {
         return data != NULL;
     }
-    bool is_being_made = data->is_new && data->base.size == 0 && data->writers > 0 &&
+    bool is_being_made = data_is_new(data) && data->base.size == 0 && data->writers > 0 &&
                          (data->creator.flags & O_EXCL) && data->creator.thread == self->op.thread;
     return is_being_made || (data_is_dirty(data) && !(self->set.mask & META_RIGHTS));
 }

@@ -115,7 +115,7 @@ static void commit(fuse_req_t request, struct description *description, bool is_
     struct sync *self = OP_START(struct sync, request, NULL);
     self->op.is_close = is_close;
     self->description = description;
-    if (is_close && data->is_created && data->is_covered) {
+    if (is_close && data_is_unstored(data) && data->is_covered) {
         commit_in_order(&self->op, 0);
     } else if (!is_close && !description->can_write) {
         op_check_writeback(&self->op, store_closed);

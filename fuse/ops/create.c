@@ -77,7 +77,7 @@ static void create_stored(struct op *op, int error)
         op_fail(op, error == ESTALE ? ENOENT : error);
         return;
     }
-    data->is_tmpfile = data->owns_xattrs = false;
+    data_handle(data, ON_XATTRS_LINKED);
     dir_time_touch(op->mount, self->name.directory, op->uid, op_label(op));
     create_reply(self, false);
 }
@@ -143,9 +143,9 @@ static void create_name(struct op *op, int error)
     inode_move(table, data->inode, name->directory, name->text);
     data_take_name(data);
     if (self->is_covered) {
-        writeback_cover(data);
+        data_handle(data, ON_COVERED);
     }
-    if (data->is_exclusive) {
+    if (data_is_exclusive(data)) {
         op_data(op, data, DATA_COMMIT, create_stored);
     } else {
         create_stored(op, 0);
@@ -190,7 +190,7 @@ void ops_create(fuse_req_t request, fuse_ino_t parent, const char *name, mode_t 
     }
     self->creator.flags |= O_EXCL;
     make_file(self, directory->inode);
-    self->data->is_local = self->data->is_tmpfile = true;
+    data_handle(self->data, ON_CREATED_NAMELESS);
     create_reply(self, false);
 }
 
@@ -206,7 +206,7 @@ void ops_mknod(fuse_req_t request, fuse_ino_t parent, const char *name, mode_t m
 bool tmpfile_link(fuse_req_t request, struct knode *knode, fuse_ino_t parent, const char *name)
 {
     const struct inode *inode = knode->inode;
-    if (inode->data == NULL || !inode->data->is_tmpfile) {
+    if (inode->data == NULL || inode->data->creation != CREATION_TMPFILE) {
         return false;
     }
     struct create *self = create_start(request, O_EXCL, 0);

@@ -163,11 +163,11 @@ static void refreshed(struct op *op, int error)
         prepared(op, error);
         return;
     }
-    if (working->is_kept) {
+    if (working->naming == NAMING_UNLINKING) {
         op_data_progress(op, working, refresh); /* nothing was read, and the removal may fail */
         return;
     }
-    if (error == ESTALE && !working->inode->is_detached && !working->is_local) {
+    if (error == ESTALE && !working->inode->is_detached && !data_is_local(working)) {
         op_data(op, working, DATA_REFRESH, refreshed); /* changes were dropped */
         return;
     }
@@ -176,7 +176,7 @@ static void refreshed(struct op *op, int error)
         return;
     }
     if (description->data->role == DATA_OLD_VERSION && !description->is_superseded &&
-        working->is_loaded && working->inode == description->data->inode) {
+        data_is_loaded(working) && working->inode == description->data->inode) {
         description_move(description, working);
     }
     if (description->data == working && pages_await_chunk(description->knode, working)) {
@@ -218,7 +218,7 @@ static void rewrite_checked(struct op *op, struct cairn_result *result)
         prepared(op, data_errno(result->status));
         return;
     }
-    if (is_late_rewrite(data) && !data->is_created &&
+    if (is_late_rewrite(data) && !data_is_unstored(data) &&
         (result->status != 0 || result->meta.version != data->seen_version)) {
         data_abandon(data, "conflict");
     }

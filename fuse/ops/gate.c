@@ -193,8 +193,8 @@ static void admit_unowned(fuse_req_t request, const struct change *change, enum 
     const struct knode *knode = knode_find(mount, change->number);
     const struct data *data = knode != NULL ? knode->inode->data : NULL;
     struct owner_check owners = { 0 };
-    bool is_known =
-        data != NULL && (data->is_created || (data->ownerships > 0 && scope == OWNER_FOR_O_RDWR));
+    bool is_known = data != NULL &&
+                    (data_is_unstored(data) || (data->ownerships > 0 && scope == OWNER_FOR_O_RDWR));
     if (knode != NULL && !is_known) {
         owner_check_add_inode(&owners, mount, knode->inode, scope);
     }

@@ -129,10 +129,10 @@ static void read_loaded(struct op *op, int error)
     struct io *self = OP_STATE(struct io, op);
     use_data(self, self->description->data);
     struct data *data = self->data;
-    if (error == ESTALE && data->is_loaded) {
+    if (error == ESTALE && data_is_loaded(data)) {
         error = 0; /* the file is gone, and its readers go on with what they have */
     }
-    if (error == 0 && !data->is_loaded) {
+    if (error == 0 && !data_is_loaded(data)) {
         op_data(op, data, DATA_LOAD, read_loaded);
         return;
     }
@@ -344,7 +344,7 @@ static bool is_ready_for(const struct data *data, const struct data_write *write
 {
     const struct inode *inode = data->inode;
     if (write->kind == DATA_REPLACED || (write->kind == DATA_APPENDED && inode->is_detached)) {
-        return data->is_loaded;
+        return data_is_loaded(data);
     }
     return data_is_ready(data) &&
            (write->kind == DATA_APPENDED || !inode->is_displaced || data_is_changed(data));

@@ -118,7 +118,7 @@ static void locked_refreshed(struct op *op, int error)
 {
     struct data *working = OP_STATE(struct make, op)->locked;
     if (error == ESTALE || !op_failed(op, error)) {
-        if (working->is_loaded) {
+        if (data_is_loaded(working)) {
             take_readers(working, op->thread);
         }
         op_await_pages(op, working->inode, pages_reloaded);

@@ -63,7 +63,7 @@ static bool needs_bytes(const struct open *self)
 static bool needs_draft(const struct open *self)
 {
     bool is_deleted =
-        self->data->is_local && self->knode->protection == NULL && self->op.thread > 0;
+        data_is_local(self->data) && self->knode->protection == NULL && self->op.thread > 0;
     return !is_deleted && description_needs_draft(self->data, self->file.flags, self->op.thread);
 }
 
@@ -166,9 +166,9 @@ static void open_checked(struct op *op, int error)
     struct open *self = OP_STATE(struct open, op);
     struct data *data = self->data;
     struct knode *knode = self->knode;
-    bool is_missing = (data->is_local && !data_is_local_memory(data)) || data->inode->is_detached ||
-                      data->inode->is_displaced;
-    bool lacks_bytes = needs_bytes(self) && !data->is_loaded;
+    bool is_missing = (data_is_local(data) && !data_is_local_memory(data)) ||
+                      data->inode->is_detached || data->inode->is_displaced;
+    bool lacks_bytes = needs_bytes(self) && !data_is_loaded(data);
     /* A reader may get a file that has gone during its call, but only in the version that it found. */
     bool prefers_successor = is_missing && (is_change(self) || data_is_behind(data));
     if (error != 0 && error != ESTALE) {
@@ -179,7 +179,7 @@ static void open_checked(struct op *op, int error)
         op_fail(op, ENOENT);
     } else if (lacks_bytes || refusal_is_due_for_change(op->mount, knode, is_missing)) {
         op_refuse(op, knode);
-    } else if (data->is_late && !opener_may_open(&self->opener, data)) {
+    } else if (data_has_joined(data) && !opener_may_open(&self->opener, data)) {
         op_fail(op, EACCES); /* the kernel has checked a new file, but another host's came first */
     } else if (is_forbidden(self)) {
         op_fail(op, EACCES);
@@ -200,7 +200,7 @@ static void origin_loaded(struct op *op, int error)
 static bool needs_origin(const struct open *self)
 {
     return (self->file.flags & O_APPEND) && access_of(self) != O_RDONLY && self->draft == NULL &&
-           needs_draft(self) && !self->data->is_created && !self->data->is_local;
+           needs_draft(self) && !data_is_unstored(self->data) && !data_is_local(self->data);
 }
 
 static void open_begin(struct op *op, int error)
@@ -209,7 +209,7 @@ static void open_begin(struct op *op, int error)
     struct inode *inode = self->knode->inode;
     const struct description *owner = pages_owner(self->knode);
     struct data *draft = self->file.flags & O_TRUNC ? NULL : drafts_find(inode, op->thread);
-    if (owner != NULL && owner->data->role == DATA_DRAFT && owner->data->is_local &&
+    if (owner != NULL && owner->data->role == DATA_DRAFT && data_is_local(owner->data) &&
         !(self->file.flags & O_TRUNC) && holders_are_family(owner->holders.process, op->thread)) {
         draft = owner->data; /* it was unlinked, and is opened again through /proc */
     }

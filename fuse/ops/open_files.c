@@ -17,7 +17,8 @@
 
 bool file_is_unstored(const struct inode *inode)
 {
-    return inode != NULL && inode->data != NULL && inode->data->is_created && !inode->is_detached;
+    return inode != NULL && inode->data != NULL && data_is_unstored(inode->data) &&
+           !inode->is_detached;
 }
 
 /* Its first write replaces the other host's bytes, so it must not build on them. */
@@ -37,8 +38,9 @@ bool file_may_hide_other(const struct data *data, pid_t caller)
 {
     struct mapping_target target;
     if (data == NULL || data->role != DATA_WORKING_COPY || !file_is_unstored(data->inode) ||
-        data->is_local || data_size(data) > 0 || data->is_exclusive || data->must_be_first ||
-        data->has_background_failed || inode_key(&data->mount->inodes, data->inode, &target) != 0) {
+        data_is_local(data) || data_size(data) > 0 || data_is_exclusive(data) ||
+        data_is_promised(data) || data->store_health != STORE_HEALTHY ||
+        inode_key(&data->mount->inodes, data->inode, &target) != 0) {
         return false;
     }
     const struct cache_name *name = cache_find(data->mount->cache, &target);
@@ -95,7 +97,8 @@ void file_note_attributes(const struct refresh *change, const struct cairn_attri
 void file_drop_privileges(fuse_req_t request, struct data *data)
 {
     const struct fuse_ctx *caller = fuse_req_ctx(request);
-    struct cairn_attributes now = (data->is_created ? &data->meta : &data->inode->meta)->attributes;
+    struct cairn_attributes now =
+        (data_is_unstored(data) ? &data->meta : &data->inode->meta)->attributes;
     struct cairn_attributes pending = data_pending_attributes(data);
     data_merge_attributes(&now, &pending);
     if (caller->uid == 0 || !(now.mask & CAIRN_ATTR_MODE) || !(now.mode & (S_ISUID | S_ISGID))) {
@@ -139,9 +142,8 @@ static void kept(void *arg, int error)
     struct file_keep *keep = arg;
     struct data *data = keep->data;
     if (error == 0 || error == ESTALE) {
-        keep->made_local = !data->is_local;
-        data->is_kept |= keep->made_local;
-        data->is_local = true;
+        keep->made_local = !data_is_local(data);
+        data_handle(data, keep->made_local ? ON_UNLINK_SENT : ON_MADE_LOCAL);
     }
     op_wake(keep->op, error == ESTALE ? 0 : error);
 }
@@ -164,14 +166,15 @@ void file_keep(struct op *op, struct file_keep *keep, struct inode *inode, op_st
 bool file_is_kept_behind(const struct inode *inode)
 {
     const struct data *data = inode->data;
-    return data != NULL && data->is_kept && data->base_version < inode->meta.version;
+    return data != NULL && data->naming == NAMING_UNLINKING &&
+           data->base_version < inode->meta.version;
 }
 
 void file_keep_end(struct file_keep *keep)
 {
     struct data *data = keep->data;
-    if (data != NULL && keep->made_local && data->is_kept) {
-        data->is_local = data->is_kept = false;
+    if (data != NULL && keep->made_local && data->naming == NAMING_UNLINKING) {
+        data_handle(data, ON_UNLINK_FAILED);
         if (data_is_dirty(data)) {
             background_note_change(data); /* its time may have come meanwhile */
         }
@@ -193,15 +196,14 @@ void file_removed(struct op *op, struct file_keep *keep, struct inode *inode,
         damage_forget(mount, inode);
         inode_detach(&mount->inodes, inode);
         for (struct data *data = NULL; (data = data_next(inode, data)) != NULL;) {
-            data->is_local = true;
-            data->is_kept = false;
+            data_handle(data, ON_UNLINKED);
             background_review(data);
         }
     }
     struct data *open = inode != NULL ? data_next(inode, NULL) : NULL;
     if (number.flags != 0 && open != NULL) {
         data_merge_attributes(&open->meta.attributes, &number);
-        open->owns_xattrs = true;
+        data_handle(open, ON_XATTRS_ORPHANED);
         open->writer = op->uid;
         open->label = *op_label(op);
     } else {

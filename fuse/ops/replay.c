@@ -45,7 +45,7 @@ void replay_end_setattr(struct knode *knode)
 static bool can_raise(const struct knode *knode, const struct data *data)
 {
     const struct description *owner = pages_owner(knode);
-    return owner->data == data && (owner->can_read || owner->is_append) && data->is_loaded &&
+    return owner->data == data && (owner->can_read || owner->is_append) && data_is_loaded(data) &&
            reply_shows_data(data) && !pages_may_be_written(knode, data) &&
            data_settled_size(data) == data_size(data);
 }

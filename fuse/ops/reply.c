@@ -29,7 +29,7 @@ static void describe(struct mount *mount, const struct inode *inode, struct data
     struct cairn_meta meta = data_show(data);
     mount_stat(mount, inode, &meta, out);
     out->st_ino = data->role == DATA_OLD_VERSION ? data->shown_number : out->st_ino;
-    out->st_nlink = data->is_removed ? 0 : out->st_nlink;
+    out->st_nlink = data->naming == NAMING_TAKEN ? 0 : out->st_nlink;
 }
 
 static bool has_same_rights(const struct knode *knode, const struct stat *attributes)

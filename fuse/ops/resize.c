@@ -85,7 +85,7 @@ static void truncation_stored(struct op *op, int error)
 {
     struct truncation *self = OP_STATE(struct truncation, op);
     struct data *data = self->data;
-    if (error != 0 && data->writers == 0 && !data->is_created && data->closes == 0) {
+    if (error != 0 && data->writers == 0 && !data_is_unstored(data) && data->closes == 0) {
         data_cancel(data);
     }
     if (error == ESTALE) {
@@ -110,7 +110,7 @@ static bool needs_draft(const struct truncation *self)
 {
     const struct data *data = self->data;
     return self->description == NULL && self->size == 0 && data->role == DATA_WORKING_COPY &&
-           !data->is_local && !data->is_new &&
+           !data_is_local(data) && !data_is_new(data) &&
            description_needs_draft(data, O_WRONLY | O_TRUNC, self->op.thread);
 }
 

@@ -160,7 +160,7 @@ static bool are_paired(const struct inode *database, const struct inode *log,
 static void judge_files(struct ownership *self)
 {
     const struct data *database = self->database, *log = self->log;
-    if (database->is_local || log->is_local) {
+    if (data_is_local(database) || data_is_local(log)) {
         return;
     }
     if (ownership_has_lost_file(database)) {
@@ -229,7 +229,7 @@ static void verify(struct op *op, int error)
     struct data *log = self->ownership->log;
     if (error != 0) {
         verified(op, error);
-    } else if (self->ownership->has_locked_log || log->is_local) {
+    } else if (self->ownership->has_locked_log || data_is_local(log)) {
         op_data(op, self->ownership->database, DATA_REFRESH, verify_log);
     } else {
         self->placing.data = log;

@@ -44,7 +44,9 @@ static void count_in_files(struct ownership *self, bool is_counted)
         if (files[i] != NULL && is_counted != self->is_counted) {
             files[i]->ownerships += is_counted ? 1 : -1;
             files[i]->databases += !self->is_counted_as_database ? 0 : is_counted ? 1 : -1;
-            files[i]->is_overwritten &= !is_counted;
+            if (is_counted) {
+                data_handle(files[i], ON_OWNED);
+            }
         }
     }
     self->is_counted = is_counted;
@@ -201,7 +203,9 @@ void ownership_enter(struct ownership *self, enum ownership_stage stage)
     self->stage = stage;
     count_in_files(self, !self->is_lost);
     self->has_page_writes = false;
-    self->memory->is_local |= has_index(self); /* M4 */
+    if (has_index(self)) {
+        data_handle(self->memory, ON_MADE_LOCAL); /* M4 */
+    }
     LIST_FOR(link, &self->members)
     {
         update_member(MEMBER(link));
@@ -220,7 +224,7 @@ static void member_stored(void *arg, int error)
 static void discard_index(struct data *memory)
 {
     if (!memory->inode->is_detached) {
-        memory->is_local = false;
+        data_handle(memory, ON_LINKED);
         data_cancel(memory);
     }
 }

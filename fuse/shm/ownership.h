@@ -67,7 +67,7 @@ void ownership_leave(struct description *description, bool is_closing);
 void ownership_enter(struct ownership *self, enum ownership_stage stage);
 static inline bool ownership_has_lost_file(const struct data *file)
 {
-    return !file->is_local &&
+    return !data_is_local(file) &&
            (file->is_overwritten || file->inode->is_detached || file->inode->is_displaced);
 }
 

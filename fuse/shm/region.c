@@ -61,7 +61,7 @@ static bool may_be_region(const struct description *description)
 {
     const struct data *data = description->data;
     return description->can_read && description->can_write && !description->is_no_region &&
-           !description->seems_unchanged && data->role == DATA_WORKING_COPY && !data->is_local;
+           !description->seems_unchanged && data->role == DATA_WORKING_COPY && !data_is_local(data);
 }
 
 /* R6 */
@@ -125,7 +125,7 @@ static bool is_data_file(const struct description *description)
 static bool is_protected(const struct data *data)
 {
     const struct ownership *self = ownership_find(data);
-    return data->is_local ||
+    return data_is_local(data) ||
            (self != NULL && (self->database != NULL || self->stage == STAGE_OWNING));
 }
 
@@ -213,7 +213,7 @@ static void probe(struct ownership *self)
 
 static void refreshed(struct op *op, int error)
 {
-    HELD(op)->ownership->memory->is_overwritten = false;
+    data_handle(HELD(op)->ownership->memory, ON_OWNED);
     if (!op_failed(op, error == ESTALE ? 0 : error)) {
         held_call_resume(op);
     }
@@ -298,7 +298,7 @@ static void admit_use(fuse_req_t request, struct shm_call *call)
     CHECK(description->member != NULL);
     struct ownership *self = description->member->ownership;
     self->is_data_file |= is_data_file(description);
-    if (data->is_created && (data->creator.flags & O_TRUNC) && !self->is_data_file) {
+    if (data_is_unstored(data) && (data->creator.flags & O_TRUNC) && !self->is_data_file) {
         /* Its creator shares it with nobody, and a lock would store it half-written. Its pages are
          * dropped once it is stored anyway, so that there is another fault. */
         ownership_wake_at(self, self->due_us != 0 ? self->due_us : clock_now_us() + NEW_FILE_US,

@@ -162,7 +162,7 @@ static void assert_stored(struct world *world, const char *key, const char *valu
 
 static void assert_bytes(const struct data *data, const char *text)
 {
-    assert_true(data->is_loaded);
+    assert_true(data_is_loaded(data));
     assert_int_equal(data->buffer.size, strlen(text));
     assert_memory_equal(data->buffer.bytes, text, strlen(text));
 }
@@ -400,7 +400,7 @@ static void test_an_untouched_created_file_erases_nothing(void **state)
         assert_stored(world, key, "theirs");
         assert_int_equal(refresh(world), 0);
         assert_bytes(world->data, "theirs");
-        assert_false(world->data->is_created);
+        assert_false(data_is_unstored(world->data));
         data_close(world->data);
         world->data = NULL;
     }
@@ -935,7 +935,7 @@ static void test_attributes_go_with_the_bytes(void **state)
     assert_int_equal(counts.puts + counts.setattrs, 1);
     assert_int_equal(world->data->meta.attributes.mode, 0600);
     assert_int_equal(world->data->meta.attributes.mtime_us, 7);
-    assert_false(world->data->is_created);
+    assert_false(data_is_unstored(world->data));
 }
 
 static void test_attributes_alone_keep_the_version_known(void **state)
@@ -991,7 +991,7 @@ static void test_a_local_file_is_never_stored(void **state)
     put(world->other, "k", "abc");
     open_key(world, "k");
     assert_int_equal(refresh(world), 0);
-    world->data->is_local = true;
+    data_handle(world->data, ON_MADE_LOCAL);
     delete (world->other, "k");
     assert_int_equal(write_text(world, 0, "X"), 0);
     assert_int_equal(commit(world), 0);

@@ -1134,7 +1134,7 @@ static void lock_during_unlink(bool unlink_fails)
     mount_operations.unlink(&removal, INODE_ROOT, "a");
     time_ns += STEP_NS;
     cairn_step(host->mount.cairn);
-    assert_true(description_of(&file)->data->is_kept);
+    assert_true(description_of(&file)->data->naming == NAMING_UNLINKING);
     lock_range(host, &file); /* needs no request, so the unlink is still in flight */
     assert_int_equal(await_result(&removal), unlink_fails ? EIO : 0);
     if (unlink_fails) {

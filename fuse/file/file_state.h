@@ -1,0 +1,102 @@
+/* The states of an open file (struct data) and of its descriptions. Anybody may read them, but they
+ * change only through the events below. file_state.c has the legal combinations. */
+#ifndef FUSE_FILE_STATE_H
+#define FUSE_FILE_STATE_H
+
+struct data;
+
+/* Whether the bytes belong to a name. All but the first are *local*: nothing is read or stored. */
+enum data_naming {
+    NAMING_LINKED,
+    NAMING_UNLINKING, /* its removal is in flight, and may fail; commits wait for that */
+    NAMING_NONE,      /* removed, not linked yet, an old version, or this host's shared memory */
+    NAMING_TAKEN,     /* an old version whose inode has passed to the file that took the name */
+};
+
+/* Whether the cluster has the file yet. If not: what happens if another client takes the name. */
+enum data_creation {
+    CREATION_DONE,
+    CREATION_SHARED,    /* it continues in the other client's file */
+    CREATION_EXCLUSIVE, /* its open fails (O_EXCL) */
+    CREATION_TMPFILE,   /* its link fails (O_TMPFILE) */
+    CREATION_PROMISED,  /* it is lost, because the call has returned already (writeback.c, W2) */
+};
+
+enum data_provenance {
+    PROVENANCE_FOUND,
+    PROVENANCE_CREATED, /* here, and no other client's version was loaded since */
+    PROVENANCE_JOINED,  /* created here, but another client was first; lasts until a commit */
+};
+
+enum data_freshness {
+    FRESHNESS_UNLOADED,
+    FRESHNESS_LOADED,
+    FRESHNESS_OUTDATED, /* loaded, but another version is known to exist */
+};
+
+/* Where the modification time comes from. */
+enum data_mtime_source {
+    MTIME_FROM_RECORD,
+    MTIME_FROM_WRITE, /* changed_us, for which a prompt commit may take the nodes' time */
+    MTIME_SHOWN,      /* changed_us, which a program has seen */
+};
+
+/* What becomes of the changes when the task ends. */
+enum data_disposal {
+    DISPOSAL_KEEP,
+    DISPOSAL_DISCARD, /* they are superseded */
+    DISPOSAL_SAVE,    /* they can never be stored, for drop_reason */
+};
+
+enum data_store_health {
+    STORE_HEALTHY,
+    STORE_STALLED, /* a put is taking longer than the mount's timeout */
+    STORE_FAILING, /* the last commit has failed with store_error */
+};
+
+enum data_event {
+    /* The name */
+    ON_LINKED,
+    ON_UNLINK_SENT,
+    ON_UNLINK_FAILED,
+    ON_UNLINKED,
+    ON_MADE_LOCAL,
+    ON_NAME_TAKEN,
+    ON_XATTRS_ORPHANED, /* no record refers to its extended attributes */
+    ON_XATTRS_LINKED,
+    /* A new file */
+    ON_CREATED,
+    ON_CREATED_EXCLUSIVE,
+    ON_CREATED_NAMELESS,
+    ON_RECORD_MISSING, /* a replacement has no stored file to replace */
+    ON_RECORD_EXISTS,
+    ON_COVERED, /* by -o writeback */
+    ON_CREATION_PROMISED,
+    ON_FILE_JOINED, /* it continues in another client's file */
+    /* Versions */
+    ON_UNLOADED,
+    ON_LOADED,
+    ON_CONFIRMED, /* no newer version can be had */
+    ON_OUTDATED,
+    ON_VERSION_REPLACED, /* by a newer one, a draft or another file */
+    ON_OVERWRITTEN,      /* by another client */
+    ON_OWNED,
+    /* Changes */
+    ON_CHANGED,
+    ON_TIME_SHOWN,
+    ON_TRUNCATED,
+    ON_STORED, /* data->changes has those that came after the put */
+    ON_DISCARDED,
+    ON_DROPPED, /* for drop_reason; a task delays that until its end */
+    /* Commits */
+    ON_BACKGROUND_STARTED,
+    ON_BACKGROUND_ENDED,
+    ON_COMMIT_STALLED,
+    ON_COMMIT_ENDED, /* with store_error */
+    ON_OUTCOME_FORGOTTEN,
+};
+
+/* Moves to the next state, and asserts that it is legal. It has no other effect. */
+void data_handle(struct data *data, enum data_event event);
+
+#endif
