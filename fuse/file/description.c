@@ -30,7 +30,7 @@
 
 static void join_data(struct description *description, struct data *data)
 {
-    bool is_writer = description->can_write || description->has_locked;
+    bool is_writer = description_can_write(description) || description->has_locked;
     description->data = data;
     list_append(&data->descriptions, &description->link);
     data->readers += !is_writer;
@@ -40,10 +40,10 @@ static void join_data(struct description *description, struct data *data)
 static void leave_data(struct description *description)
 {
     struct data *data = description->data;
-    bool is_writer = description->can_write || description->has_locked;
+    bool is_writer = description_can_write(description) || description->has_locked;
     CHECK(is_writer ? data->writers > 0 : data->readers > 0);
     list_remove(&description->link);
-    if (description->is_used && data_is_dirty(data)) {
+    if (description_has_written(description) && data_is_dirty(data)) {
         openers_note_absent(data, &description->opener);
     }
     data->readers -= !is_writer;
@@ -55,29 +55,31 @@ struct description *description_open(struct knode *knode, struct data *data,
                                      struct fuse_file_info *file, const struct opener *opener)
 {
     CHECK(knode->inode == data->inode);
+    int access = file->flags & O_ACCMODE;
     struct description *description = mem_alloc(sizeof *description);
     *description = (struct description){
         .is_append = (file->flags & O_APPEND) != 0,
-        .can_read = (file->flags & O_ACCMODE) != O_WRONLY,
-        .can_write = (file->flags & O_ACCMODE) != O_RDONLY,
+        .access = access == O_RDONLY   ? OPEN_READ_ONLY
+                  : access == O_WRONLY ? OPEN_WRITE_ONLY
+                                       : OPEN_READ_WRITE,
         .knode = knode,
         .opened_us = clock_now_us(),
         .opener = *opener,
         .holders = { .opener = opener->process.thread, .process = opener->process.thread },
     };
-    if (description->can_write) {
+    if (description_can_write(description)) {
         holders_note(&description->holders, opener->process.thread);
         description->opener.process.thread = description->holders.process; /* it lives longer */
     }
     join_data(description, data_ref(data));
-    pages_choose_mode(description);
+    description->caching = pages_choose_caching(description);
     list_append(&knode->descriptions, &description->in_knode);
     knode->lookups++;
     file->fh = (uintptr_t)description;
-    file->keep_cache = description->has_pages;
-    file->direct_io = description->is_direct;
+    file->keep_cache = description->caching == CACHING_KEPT;
+    file->direct_io = description->caching == CACHING_DIRECT;
     bool is_creator = data_is_unstored(data) && data->readers + data->writers == 1;
-    file->noflush = !description->can_write && !is_creator;
+    file->noflush = !description_can_write(description) && !is_creator;
     return description;
 }
 
@@ -87,7 +89,10 @@ void description_close(struct description *description)
     list_remove(&description->in_knode);
     leave_data(description);
     knode_forget(mount, description->knode, 1);
-    ranges_clear(&description->new_pages);
+    if (description->new_pages != NULL) {
+        ranges_clear(description->new_pages);
+        free(description->new_pages);
+    }
     free(description);
 }
 
@@ -112,9 +117,8 @@ bool description_needs_draft(const struct data *working, int flags, pid_t opener
 void description_truncate(struct description *description, bool is_opening)
 {
     pid_t opener = is_opening ? description->holders.opener : description->holders.process;
-    description->has_truncated = description->is_used = true;
-    description->is_stale = false;
-    description->is_hidden = !holders_are_visible(opener);
+    description_handle(description,
+                       holders_are_visible(opener) ? FD_TRUNCATED : FD_TRUNCATED_HIDDEN);
     if (description->is_hidden && is_opening) {
         host_log_once(
             LOG_WARNING,
@@ -124,7 +128,7 @@ void description_truncate(struct description *description, bool is_opening)
     }
     /* A description that can read may be mapped, and cannot leave the pages of its knode. */
     struct data *data = description->data;
-    if (!is_opening && !description->can_read && !description->is_append &&
+    if (!is_opening && !description_can_read(description) && !description->is_append &&
         data->role == DATA_WORKING_COPY && !data_is_local(data) && !data_is_new(data) &&
         description_needs_draft(data, O_WRONLY | O_TRUNC, opener)) {
         data = data_open_copy(data, DATA_DRAFT);
@@ -138,7 +142,7 @@ void description_truncate(struct description *description, bool is_opening)
     mode_t mode = data->creator.mode;
     data->creator = description->opener.process;
     data->creator.mode = mode;
-    description->has_edits = true;
+    description_handle(description, FD_EDITED);
     data->draft.has_own_bytes = false;
     data_replace(data);
     if (is_opening && !data_is_unstored(data)) {
@@ -153,7 +157,7 @@ void description_defer_truncation(struct data *data)
 {
     LIST_FOR(link, &data->descriptions)
     {
-        DESCRIPTION(link)->is_used &= !DESCRIPTION(link)->has_truncated;
+        description_handle(DESCRIPTION(link), FD_TRUNCATION_POSTPONED);
     }
 }
 
@@ -163,7 +167,7 @@ void description_begin_change(struct description *description)
     /* A file that was created with O_TRUNC may have been stored while it was blank. Its first write
      * still replaces what other hosts have stored since. With -o inplace there is no draft for that,
      * and what is in the working copy stays, as on a disk. */
-    if (description->has_truncated && !description->is_used &&
+    if (description->writing == WRITING_POSTPONED &&
         (!description->is_append || data->role == DATA_DRAFT)) {
         if (!data_is_new(data) && !data->mount->is_inplace) {
             description_truncate(description, false);
@@ -171,12 +175,12 @@ void description_begin_change(struct description *description)
             data_replace(data);
         }
     }
-    description->is_used = true;
+    description_handle(description, FD_CHANGE_BEGUN);
 }
 
 void description_note_change(struct description *description, enum data_change kind)
 {
-    *(kind == DATA_APPENDED ? &description->has_appends : &description->has_edits) = true;
+    description_handle(description, kind == DATA_APPENDED ? FD_APPENDED : FD_EDITED);
     description->data->draft.has_own_bytes = data_size(description->data) > 0;
     data_note_label(description->data, &description->opener.label);
 }
@@ -185,7 +189,8 @@ enum data_change description_change_kind(const struct description *description)
 {
     const struct data *data = description->data;
     /* Any close of a copied descriptor may have stored the replacement too early. */
-    if (description->is_hidden && !description->can_read && data->buffer.content == NULL) {
+    if (description->is_hidden && !description_can_read(description) &&
+        data->buffer.content == NULL) {
         return DATA_REPLACED;
     }
     /* A client that overwrites an owned file takes no lock, so its version must not be patched. */
@@ -205,9 +210,11 @@ bool description_may_store(const struct description *description)
 {
     const struct data *data = description->data;
     if (data->role == DATA_DRAFT) {
-        return description->has_truncated || (description->can_write && data->writers == 1);
+        return description_has_truncated(description) ||
+               (description_can_write(description) && data->writers == 1);
     }
-    return description->can_write || data_is_new(data) || data->changes.kind != DATA_REPLACED;
+    return description_can_write(description) || data_is_new(data) ||
+           data->changes.kind != DATA_REPLACED;
 }
 
 int description_store_error(const struct description *description, int error)
@@ -220,8 +227,12 @@ void description_note_succession(struct data *data)
     LIST_FOR(link, &data->descriptions)
     {
         struct description *at = DESCRIPTION(link);
-        at->is_superseded |= data->role != DATA_DRAFT && !at->is_append && !at->has_truncated;
-        at->is_stale |= at->is_superseded && at->has_edits && data->changes.kind != DATA_REPLACED;
+        if (data->role != DATA_DRAFT && !at->is_append && !description_has_truncated(at)) {
+            description_handle(at, FD_SUPERSEDED);
+        }
+        if (at->is_superseded && description_has_edits(at) && data->changes.kind != DATA_REPLACED) {
+            description_handle(at, FD_CHANGES_DROPPED);
+        }
     }
     if (data->role == DATA_OLD_VERSION) {
         data_handle(data, ON_NAME_TAKEN);
@@ -232,8 +243,10 @@ void description_note_stored(struct data *data, enum data_change rest)
 {
     LIST_FOR(link, &data->descriptions)
     {
-        DESCRIPTION(link)->has_appends &= rest != DATA_CLEAN;
-        DESCRIPTION(link)->has_edits &= rest != DATA_CLEAN && rest != DATA_APPENDED;
+        if (rest == DATA_CLEAN || rest == DATA_APPENDED) {
+            description_handle(DESCRIPTION(link),
+                               rest == DATA_CLEAN ? FD_ALL_STORED : FD_EDITS_STORED);
+        }
     }
 }
 
@@ -242,7 +255,9 @@ void description_note_dropped(struct data *data, bool with_appends)
     LIST_FOR(link, &data->descriptions)
     {
         struct description *at = DESCRIPTION(link);
-        at->is_stale |= at->has_edits || (with_appends && at->has_appends);
+        if (description_has_edits(at) || (with_appends && description_has_appends(at))) {
+            description_handle(at, FD_CHANGES_DROPPED);
+        }
     }
 }
 
@@ -259,12 +274,12 @@ static bool any_description(const struct data *data, bool (*test)(const struct d
 
 static bool is_hidden(const struct description *description)
 {
-    return description->is_hidden && !description->can_read;
+    return description->is_hidden && !description_can_read(description);
 }
 
 static bool appends(const struct description *description)
 {
-    return description->can_write && description->is_append;
+    return description_can_write(description) && description->is_append;
 }
 
 bool description_has_appender(const struct data *data)
@@ -281,13 +296,13 @@ bool description_has_hidden(const struct data *data)
 
 static bool is_reader(const struct description *description)
 {
-    return !description->can_write && !description->has_locked;
+    return !description_can_write(description) && !description->has_locked;
 }
 
 bool description_keeps_version(const struct description *description)
 {
     return is_reader(description) &&
-           (description->is_direct ||
+           (description->caching == CACHING_DIRECT ||
             (is_reader(pages_owner(description->knode)) &&
              !pages_may_be_written(description->knode, description->data)));
 }
@@ -296,7 +311,7 @@ void description_note_lock(struct description *description)
 {
     description->data->readers -= is_reader(description);
     description->data->writers += is_reader(description);
-    description->has_locked = true;
+    description_handle(description, FD_LOCKED);
 }
 
 /* --- Copies of the descriptor */
@@ -317,8 +332,9 @@ static struct rivals count_rivals(const struct description *description)
         {
             const struct description *at = DESCRIPTION(link);
             rivals.lookalikes +=
-                at != description && !at->was_flushed && at->can_write &&
-                at->can_read == description->can_read && at->is_append == description->is_append &&
+                at != description && at->closing == CLOSING_NONE && description_can_write(at) &&
+                description_can_read(at) == description_can_read(description) &&
+                at->is_append == description->is_append &&
                 at->holders.process == description->holders.process &&
                 shown_numbers_have(&description->knode->shown, at->knode->shown.last[0]);
         }
@@ -334,7 +350,8 @@ static bool may_have_rival(const struct description *description, pid_t thread)
         LIST_FOR(link, &data->descriptions)
         {
             const struct description *at = DESCRIPTION(link);
-            if (at != description && at->can_write && at->can_read == description->can_read &&
+            if (at != description && description_can_write(at) &&
+                description_can_read(at) == description_can_read(description) &&
                 holders_are_family(at->holders.process, thread)) {
                 return true;
             }
@@ -351,7 +368,7 @@ static struct held_file as_held_file(const struct description *description)
         .device = data->mount->device,
         .shown = description->knode->shown,
         .is_append = description->is_append,
-        .can_read = description->can_read,
+        .can_read = description_can_read(description),
         .position = description->position,
         .is_only_writer = data->changes.kind == DATA_REPLACED && rivals.writers == 1,
         .lookalikes = rivals.lookalikes,
@@ -379,6 +396,6 @@ bool description_may_have_copies(const struct description *description, pid_t cl
 bool description_is_inherited(const struct description *description, pid_t thread)
 {
     struct held_file file = as_held_file(description);
-    return description->can_write && !may_have_rival(description, thread) &&
+    return description_can_write(description) && !may_have_rival(description, thread) &&
            holders_have_heir(&description->holders, thread, &file);
 }

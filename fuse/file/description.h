@@ -13,34 +13,30 @@ struct description {
     struct data *data; /* a reference; it can be another one after any wait */
     struct list in_knode;
     struct knode *knode;
-    bool is_append, can_read, can_write;
-    bool is_direct;              /* reads and writes bypass the kernel's pages */
-    bool has_pages;              /* reads use pages that earlier opens may have left */
-    bool is_used;                /* truncated or written to */
-    bool has_truncated;          /* by O_TRUNC or later */
-    bool has_edits, has_appends; /* that are not stored yet */
-    bool is_hidden;              /* has truncated, and /proc does not show its descriptors */
-    bool is_closed;              /* no descriptor is left, but a mapping may be */
-    bool was_flushed;            /* some descriptor of it was closed after its last write */
-    bool is_stale;               /* its changes were dropped */
-    bool is_superseded;          /* its inode has passed to the file that took the name */
+    enum description_access access;
+    enum description_caching caching;
+    bool is_append;
+
+    /* file_state.c */
+    enum description_writing writing;
+    enum description_pending pending;
+    enum description_closing closing;
+    enum description_memory_use memory_use;
+    bool is_hidden;     /* it has truncated, and /proc does not show its descriptors */
+    bool is_stale;      /* its changes were dropped */
+    bool is_superseded; /* its inode has passed to the file that took the name */
+    bool has_locked;    /* ever; it then counts as a writer, even if it cannot write */
+    bool is_expelled;   /* it counts as having lost a lock (shm/) */
+
     struct opener opener;
     uint64_t opened_us; /* monotonic */
     uint64_t position;  /* after the last write */
     struct holders holders;
-    bool has_locked;       /* ever; it then counts as a writer, even if it cannot write */
     struct locker *locker; /* belongs to ops/file_lock.c; NULL until its first lock request */
-    /* pages.c, P7: whether its knode may have pages of a former version, and which are not. */
-    bool has_old_pages;
-    struct ranges new_pages;
+    /* pages.c, P7: the pages of its knode that are not of a former version; NULL: all. */
+    struct ranges *new_pages;
     /* For shm/. */
     struct member *member; /* or NULL */
-    bool is_local_memory;  /* its file's bytes and locks stay on this host */
-    bool is_expelled;      /* it counts as having lost a lock */
-    bool has_faulted;      /* a page fault has come through it */
-    bool is_no_region;     /* its mappings are known not to be shared memory */
-    bool seems_unchanged;  /* they had no changes when the mount looked */
-    bool has_late_changes; /* they have had some since */
     uint8_t unsure_reads;  /* page reads that have waited for /proc */
 };
 
@@ -50,6 +46,36 @@ struct description {
 static inline struct description *description_of(const struct fuse_file_info *file)
 {
     return (struct description *)(uintptr_t)file->fh;
+}
+
+static inline bool description_can_read(const struct description *description)
+{
+    return description->access != OPEN_WRITE_ONLY;
+}
+
+static inline bool description_can_write(const struct description *description)
+{
+    return description->access != OPEN_READ_ONLY;
+}
+
+static inline bool description_has_written(const struct description *description)
+{
+    return description->writing == WRITING_IN_PLACE || description->writing == WRITING_REPLACEMENT;
+}
+
+static inline bool description_has_truncated(const struct description *description)
+{
+    return description->writing == WRITING_REPLACEMENT || description->writing == WRITING_POSTPONED;
+}
+
+static inline bool description_has_edits(const struct description *description)
+{
+    return description->pending == PENDING_EDITS || description->pending == PENDING_MIXED;
+}
+
+static inline bool description_has_appends(const struct description *description)
+{
+    return description->pending == PENDING_APPENDS || description->pending == PENDING_MIXED;
 }
 
 /* Fills in `file` for the reply to OPEN or CREATE. */

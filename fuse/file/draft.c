@@ -34,7 +34,8 @@ static struct data *find_by(const struct inode *inode, pid_t caller,
         LIST_FOR(link, &draft->descriptions)
         {
             const struct description *at = DESCRIPTION(link);
-            if (caller > 0 && (at->can_write || at->has_truncated) && belongs(at, caller)) {
+            if (caller > 0 && (description_can_write(at) || description_has_truncated(at)) &&
+                belongs(at, caller)) {
                 return draft;
             }
         }

@@ -11,6 +11,9 @@
  * S4. Changes wait to be dropped only while a task uses them.
  * S5. A commit has failed exactly if there is an error to report and a count for the next pause.
  * S6. A file that -o writeback covers is not stored at its open. No other has a promised name.
+ * S7. A description that appends or cannot read bypasses the pages.
+ * S8. Only a truncating writer is hidden. An appender follows the name, and is never superseded.
+ * S9. A writer stays with an old version only if it is superseded, and so cannot change it.
  */
 #include "file_state.h"
 
@@ -164,4 +167,75 @@ void data_handle(struct data *data, enum data_event event)
     data->mtime_source = NEXT(mtime_moves, event, data->mtime_source);
     move_data(data, event);
     check_data(data);
+}
+
+/* --- Descriptions */
+
+static const struct move writing_moves[] = {
+    { FD_CREATED_TRUNCATING, WRITING_NOTHING, WRITING_POSTPONED },
+    { FD_TRUNCATED, ANY, WRITING_REPLACEMENT },
+    { FD_TRUNCATED_HIDDEN, ANY, WRITING_REPLACEMENT },
+    { FD_TRUNCATION_POSTPONED, WRITING_REPLACEMENT, WRITING_POSTPONED },
+    { FD_CHANGE_BEGUN, WRITING_POSTPONED, WRITING_REPLACEMENT },
+    { FD_CHANGE_BEGUN, WRITING_NOTHING, WRITING_IN_PLACE },
+};
+
+static const struct move pending_moves[] = {
+    { FD_APPENDED, PENDING_NOTHING, PENDING_APPENDS },
+    { FD_APPENDED, PENDING_EDITS, PENDING_MIXED },
+    { FD_EDITED, PENDING_NOTHING, PENDING_EDITS },
+    { FD_EDITED, PENDING_APPENDS, PENDING_MIXED },
+    { FD_EDITS_STORED, PENDING_EDITS, PENDING_NOTHING },
+    { FD_EDITS_STORED, PENDING_MIXED, PENDING_APPENDS },
+    { FD_ALL_STORED, ANY, PENDING_NOTHING },
+};
+
+static const struct move closing_moves[] = {
+    { FD_WRITTEN, ANY, CLOSING_NONE },
+    { FD_COPY_CLOSED, ANY, CLOSING_SOME },
+    { FD_LAST_CLOSED, ANY, CLOSING_ALL },
+};
+
+static const struct move memory_moves[] = {
+    { FD_FAULTED, MEMORY_UNTOUCHED, MEMORY_FAULTED },
+    { FD_FOUND_UNCHANGED, MEMORY_FAULTED, MEMORY_UNCHANGED },
+    { FD_PAGE_WRITTEN, MEMORY_UNCHANGED, MEMORY_CHANGED_LATE },
+    { FD_EXEMPTED, MEMORY_FAULTED, MEMORY_EXEMPT },
+    { FD_EXEMPTED, MEMORY_UNCHANGED, MEMORY_EXEMPT },
+    { FD_EXEMPTED, MEMORY_CHANGED_LATE, MEMORY_EXEMPT },
+    { FD_MADE_LOCAL, ANY, MEMORY_LOCAL },
+};
+
+static void move_description(struct description *self, enum description_event event)
+{
+    if (event == FD_TRUNCATED || event == FD_TRUNCATED_HIDDEN) {
+        self->is_hidden = event == FD_TRUNCATED_HIDDEN;
+        self->is_stale = false;
+    } else if (event == FD_CHANGES_DROPPED || event == FD_RESTARTED) {
+        self->is_stale = event == FD_CHANGES_DROPPED;
+    }
+    /* These last until the description is closed. */
+    self->is_superseded |= event == FD_SUPERSEDED;
+    self->has_locked |= event == FD_LOCKED;
+    self->is_expelled |= event == FD_EXPELLED;
+}
+
+static void check_description(const struct description *self)
+{
+    bool may_write = description_can_write(self) && !self->is_superseded;
+    bool may_use_pages = description_can_read(self) && !self->is_append;
+    CHECK(may_use_pages || self->caching == CACHING_DIRECT);    /* S7 */
+    CHECK(!self->is_hidden || description_has_truncated(self)); /* S8 */
+    CHECK(!self->is_superseded || !self->is_append);
+    CHECK(!may_write || self->data->role != DATA_OLD_VERSION); /* S9 */
+}
+
+void description_handle(struct description *self, enum description_event event)
+{
+    self->writing = NEXT(writing_moves, event, self->writing);
+    self->pending = NEXT(pending_moves, event, self->pending);
+    self->closing = NEXT(closing_moves, event, self->closing);
+    self->memory_use = NEXT(memory_moves, event, self->memory_use);
+    move_description(self, event);
+    check_description(self);
 }

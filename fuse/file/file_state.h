@@ -4,6 +4,9 @@
 #define FUSE_FILE_STATE_H
 
 struct data;
+struct description;
+
+/* --- Open files */
 
 /* Whether the bytes belong to a name. All but the first are *local*: nothing is read or stored. */
 enum data_naming {
@@ -98,5 +101,74 @@ enum data_event {
 
 /* Moves to the next state, and asserts that it is legal. It has no other effect. */
 void data_handle(struct data *data, enum data_event event);
+
+/* --- Descriptions */
+
+enum description_access { OPEN_READ_ONLY, OPEN_WRITE_ONLY, OPEN_READ_WRITE };
+
+/* How read and write use the kernel's pages. Like the access, it is fixed at the open. */
+enum description_caching {
+    CACHING_DIRECT, /* they bypass them */
+    CACHING_FRESH,  /* the open drops them first */
+    CACHING_KEPT,   /* they also use those that earlier opens have left */
+};
+
+enum description_writing {
+    WRITING_NOTHING,
+    WRITING_IN_PLACE,
+    WRITING_REPLACEMENT, /* it has truncated the file, by O_TRUNC or later */
+    WRITING_POSTPONED,   /* its truncation is not in effect; its first write repeats that */
+};
+
+/* Its changes that are not stored. A conflict drops the edits, but seldom the appends. */
+enum description_pending { PENDING_NOTHING, PENDING_APPENDS, PENDING_EDITS, PENDING_MIXED };
+
+/* Which of its descriptors were closed since its last write. */
+enum description_closing {
+    CLOSING_NONE,
+    CLOSING_SOME,
+    CLOSING_ALL, /* but a mapping may be left */
+};
+
+/* What the mount has learned of its mappings (shm/region.c). */
+enum description_memory_use {
+    MEMORY_UNTOUCHED,
+    MEMORY_FAULTED,
+    MEMORY_UNCHANGED,    /* they had no changes when the mount looked */
+    MEMORY_CHANGED_LATE, /* they have had some since */
+    MEMORY_EXEMPT,       /* they are known not to be shared memory */
+    MEMORY_LOCAL,        /* the file's bytes and locks stay on this host */
+};
+
+enum description_event {
+    /* Changes */
+    FD_CREATED_TRUNCATING, /* its open has made the file, with O_TRUNC */
+    FD_TRUNCATED,
+    FD_TRUNCATED_HIDDEN, /* by a process whose descriptors /proc does not show */
+    FD_TRUNCATION_POSTPONED,
+    FD_CHANGE_BEGUN,
+    FD_APPENDED,
+    FD_EDITED,
+    FD_EDITS_STORED,
+    FD_ALL_STORED,
+    /* Its descriptors, and its right to write */
+    FD_WRITTEN, /* through a descriptor, so one is still open */
+    FD_COPY_CLOSED,
+    FD_LAST_CLOSED,
+    FD_CHANGES_DROPPED,
+    FD_RESTARTED, /* it is about to truncate, so the dropped changes no longer matter */
+    FD_SUPERSEDED,
+    FD_LOCKED,
+    FD_EXPELLED,
+    /* Mappings */
+    FD_FAULTED,
+    FD_FOUND_UNCHANGED,
+    FD_PAGE_WRITTEN,
+    FD_EXEMPTED,
+    FD_MADE_LOCAL,
+};
+
+/* Moves to the next state, and asserts that it is legal. It has no other effect. */
+void description_handle(struct description *self, enum description_event event);
 
 #endif

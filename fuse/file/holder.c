@@ -270,7 +270,7 @@ static void prepare_release(struct lock_request *request)
     const struct holder *holder = HOLDER(request->locker);
     const struct description *description = holder->description;
     bool may_store = description != NULL ? description_may_store(description) : holder->may_store;
-    bool can_write = description != NULL ? description->can_write : holder->can_write;
+    bool can_write = description != NULL ? description_can_write(description) : holder->can_write;
     bool was_refused =
         self->store_error != 0 && self->store_error != EIO && self->store_error != EINTR;
     if (lock_object_place(request->object)->is_local) {
@@ -332,7 +332,7 @@ void holder_close(struct description *description)
     tenure_note_close(holder->tenure);
     holder->last_data = data_ref(description->data);
     holder->may_store = description_may_store(description);
-    holder->can_write = description->can_write;
+    holder->can_write = description_can_write(description);
     holder->description = NULL;
     description->locker = NULL;
     holder_close_locker(locker);

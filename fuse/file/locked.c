@@ -33,7 +33,7 @@ bool description_lock_is_lost(const struct description *description)
 
 static bool is_local_memory(const struct description *description)
 {
-    return description->is_local_memory;
+    return description->memory_use == MEMORY_LOCAL;
 }
 
 bool data_is_local_memory(const struct data *data)
@@ -48,7 +48,8 @@ static bool holds_lock(const struct description *description)
 
 static bool writes_under_lock(const struct description *description)
 {
-    return description->can_write && holds_lock(description) && description_may_store(description);
+    return description_can_write(description) && holds_lock(description) &&
+           description_may_store(description);
 }
 
 bool description_has_locking_writer(const struct data *data)
@@ -58,8 +59,7 @@ bool description_has_locking_writer(const struct data *data)
 
 static bool wrote_under_lost_lock(const struct description *description)
 {
-    return description_lock_is_lost(description) &&
-           (description->has_edits || description->has_appends);
+    return description_lock_is_lost(description) && description->pending != PENDING_NOTHING;
 }
 
 bool description_has_lost_lock(const struct data *data)

@@ -53,10 +53,11 @@ enum {
 
 static int claim_to_pages(const struct description *description)
 {
-    if (!description->can_read) {
+    if (!description_can_read(description)) {
         return description->data->role == DATA_DRAFT;
     }
-    return 2 + (description->can_write || description->has_locked) + 2 * !description->is_direct;
+    return 2 + (description_can_write(description) || description->has_locked) +
+           2 * (description->caching != CACHING_DIRECT);
 }
 
 const struct description *pages_owner(const struct knode *knode)
@@ -75,7 +76,8 @@ const struct description *pages_rival(const struct knode *knode, const struct da
                                       bool can_read)
 {
     const struct description *owner = pages_owner(knode);
-    return owner != NULL && owner->data != data && (can_read || owner->can_read) ? owner : NULL;
+    return owner != NULL && owner->data != data && (can_read || description_can_read(owner)) ? owner
+                                                                                             : NULL;
 }
 
 bool pages_may_be_written(const struct knode *knode, const struct data *data)
@@ -83,7 +85,7 @@ bool pages_may_be_written(const struct knode *knode, const struct data *data)
     LIST_FOR(link, &knode->descriptions)
     {
         const struct description *at = KNODE_DESCRIPTION(link);
-        if (at->data == data && at->can_read && at->can_write && !at->is_append) {
+        if (at->data == data && at->access == OPEN_READ_WRITE && !at->is_append) {
             return true;
         }
     }
@@ -94,7 +96,7 @@ bool pages_have_reader(const struct knode *knode)
 {
     LIST_FOR(link, &knode->descriptions)
     {
-        if (!KNODE_DESCRIPTION(link)->can_write) {
+        if (!description_can_write(KNODE_DESCRIPTION(link))) {
             return true;
         }
     }
@@ -143,11 +145,13 @@ void pages_note_foreign_version(struct data *data, uint64_t same_size)
     LIST_FOR(link, &data->descriptions)
     {
         struct description *at = DESCRIPTION(link);
-        if (!at->has_old_pages && at->can_read && at->can_write) {
-            at->has_old_pages = true;
-            ranges_add(&at->new_pages, 0, UINT64_MAX);
+        if (at->new_pages == NULL && at->access == OPEN_READ_WRITE) {
+            at->new_pages = mem_zalloc(sizeof *at->new_pages);
+            ranges_add(at->new_pages, 0, UINT64_MAX);
         }
-        ranges_limit(&at->new_pages, 0, same_size);
+        if (at->new_pages != NULL) {
+            ranges_limit(at->new_pages, 0, same_size);
+        }
     }
 }
 
@@ -155,8 +159,8 @@ void pages_note_filled(const struct knode *knode, uint64_t start, uint64_t end)
 {
     LIST_FOR(link, &knode->descriptions)
     {
-        if (KNODE_DESCRIPTION(link)->has_old_pages) {
-            ranges_add(&KNODE_DESCRIPTION(link)->new_pages, start, end);
+        if (KNODE_DESCRIPTION(link)->new_pages != NULL) {
+            ranges_add(KNODE_DESCRIPTION(link)->new_pages, start, end);
         }
     }
 }
@@ -166,7 +170,7 @@ bool pages_are_old(const struct knode *knode, uint64_t start, uint64_t end)
     LIST_FOR(link, &knode->descriptions)
     {
         const struct description *at = KNODE_DESCRIPTION(link);
-        if (at->has_old_pages && !ranges_cover(&at->new_pages, start, end)) {
+        if (at->new_pages != NULL && !ranges_cover(at->new_pages, start, end)) {
             return true;
         }
     }
@@ -322,18 +326,19 @@ void op_await_pages(struct op *op, const struct inode *inode, op_step step)
 /* Reads use the pages of earlier opens if nobody here writes the file and a cache lease covers it.
  * Other descriptions bypass the pages. Before Linux 6.6 that prevents shared mappings, so there they
  * bypass them only if they cannot be mapped, if they append, or for P1. */
-void pages_choose_mode(struct description *description)
+enum description_caching pages_choose_caching(const struct description *description)
 {
     struct data *data = description->data;
     const struct inode *inode = data->inode;
-    bool may_use = description->can_read && !description->is_append &&
+    bool may_use = description_can_read(description) && !description->is_append &&
                    pages_rival(description->knode, data, true) == NULL;
     bool is_resized = inode->resizes > 0 || (inode->resized_us != 0 &&
                                              clock_now_us() < inode->resized_us + SIZE_UNSTABLE_US);
-    description->has_pages = may_use && data->writers == 0 && !data_is_changed(data) &&
-                             !is_resized && !inode->is_detached && data->buffer.content == NULL &&
-                             data_is_current(data);
-    description->is_direct = !description->has_pages && (data->mount->maps_direct || !may_use);
+    if (may_use && data->writers == 0 && !data_is_changed(data) && !is_resized &&
+        !inode->is_detached && data->buffer.content == NULL && data_is_current(data)) {
+        return CACHING_KEPT;
+    }
+    return data->mount->maps_direct || !may_use ? CACHING_DIRECT : CACHING_FRESH;
 }
 
 /* The kernel drops the pages itself if an open does not keep them, but perhaps only after the next
@@ -349,10 +354,10 @@ void pages_note_open(const struct description *description)
     bool is_reloaded = knode->pages_version == version_of(data) && !data_is_changed(data);
     bool is_too_large = knode->size > data_size(data) && !is_reloaded; /* P3 */
     if (knode->size < data_size(data) ||
-        (description->can_read && (knode->has_other_size || is_too_large)) ||
-        (has_other_pages && description->has_pages)) {
+        (description_can_read(description) && (knode->has_other_size || is_too_large)) ||
+        (has_other_pages && description->caching == CACHING_KEPT)) {
         reload(knode, data);
-    } else if (description->can_read) {
+    } else if (description_can_read(description)) {
         knode->pages_version = has_other_pages ? PAGES_MIXED : version_of(data);
     }
 }
@@ -380,7 +385,7 @@ static bool take_readers_along(struct knode *knode, struct data *data)
     LIST_FOR(link, &knode->descriptions)
     {
         struct description *at = KNODE_DESCRIPTION(link);
-        if (!at->is_direct && at->data->role == DATA_OLD_VERSION &&
+        if (at->caching != CACHING_DIRECT && at->data->role == DATA_OLD_VERSION &&
             data->role == DATA_WORKING_COPY) {
             if (data->readers == 0 && !at->is_superseded) {
                 data->inode->shown_number = at->data->shown_number;
@@ -396,8 +401,8 @@ void pages_note_lock(const struct description *description)
 {
     struct knode *knode = description->knode;
     struct data *data = description->data;
-    bool has_moved =
-        (description->can_read || description->is_append) && take_readers_along(knode, data);
+    bool has_moved = (description_can_read(description) || description->is_append) &&
+                     take_readers_along(knode, data);
     bool has_other_pages = knode->pages_version == PAGES_MIXED ||
                            (knode->pages_version != 0 && knode->pages_version != version_of(data));
     if (data_is_loaded(data) && pages_owner(knode)->data == data &&
@@ -415,7 +420,7 @@ static void reload_readers(struct data *data, const struct knode *except, bool o
         if (at->knode->pages_version != 0) {
             at->knode->pages_version = PAGES_MIXED;
         }
-        if (!only_marks && (at->can_read || at->is_append) && at->knode != except &&
+        if (!only_marks && (description_can_read(at) || at->is_append) && at->knode != except &&
             pages_owner(at->knode) == at) {
             reload(at->knode, data);
         }
@@ -427,14 +432,15 @@ void pages_note_change(struct data *data, struct knode *knode, bool is_applied)
     bool has_moved = knode != NULL && take_readers_along(knode, data);
     reload_readers(data, knode, false);
     const struct description *owner = knode != NULL ? pages_owner(knode) : NULL;
-    if (owner == NULL || !owner->can_read) {
+    if (owner == NULL || !description_can_read(owner)) {
         return;
     }
     /* Readers may have read the old bytes again while a write that bypasses them was on its way. */
     if (owner->data != data) {
         pages_drop(data->mount, knode);
-    } else if (has_moved || (!is_applied && (!owner->is_direct || knode->size < data_size(data) ||
-                                             pages_would_show_padding(knode, data)))) {
+    } else if (has_moved ||
+               (!is_applied && (owner->caching != CACHING_DIRECT || knode->size < data_size(data) ||
+                                pages_would_show_padding(knode, data)))) {
         reload(knode, data);
     }
 }

@@ -18,8 +18,8 @@ bool pages_may_be_written(const struct knode *knode, const struct data *data);
 /* Whether a read-only description can see the knode's pages. */
 bool pages_have_reader(const struct knode *knode);
 
-/* Sets is_direct and has_pages of a description that has not joined its knode yet. */
-void pages_choose_mode(struct description *description);
+/* For a description that has not joined its knode yet. */
+enum description_caching pages_choose_caching(const struct description *description);
 /* The kernel is about to take these attributes for the knode. */
 void pages_note_attributes(struct knode *knode, const struct stat *attributes);
 

@@ -274,7 +274,8 @@ static void directory_found(struct attr *self)
 static bool has_readers(const struct attr *self, const struct data *data)
 {
     const struct description *owner = pages_owner(self->knode);
-    return data_is_held(data) || (owner != NULL && owner->data == data && !owner->is_direct);
+    return data_is_held(data) ||
+           (owner != NULL && owner->data == data && owner->caching != CACHING_DIRECT);
 }
 
 static void getattr_refreshed(struct op *op, int error)

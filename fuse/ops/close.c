@@ -117,7 +117,7 @@ static void commit(fuse_req_t request, struct description *description, bool is_
     self->description = description;
     if (is_close && data_is_unstored(data) && data->is_covered) {
         commit_in_order(&self->op, 0);
-    } else if (!is_close && !description->can_write) {
+    } else if (!is_close && !description_can_write(description)) {
         op_check_writeback(&self->op, store_closed);
     } else {
         (is_close ? op_await_writeback : op_check_writeback)(&self->op, commit_in_order);
@@ -151,7 +151,7 @@ static bool may_be_spawning(const struct description *description, pid_t closing
     struct held_file file = { .device = description->data->mount->device,
                               .shown = description->knode->shown,
                               .is_append = description->is_append,
-                              .can_read = description->can_read,
+                              .can_read = description_can_read(description),
                               .is_only_writer = true };
     return !description->is_hidden &&
            holders_may_be_spawning(&description->holders, closing, &file);
@@ -165,7 +165,7 @@ static void await_spawn(struct op *op, int error)
     if (op_failed(op, error)) {
         return;
     }
-    if (description->is_closed || !data_needs_commit(description->data)) {
+    if (description->closing == CLOSING_ALL || !data_needs_commit(description->data)) {
         op->is_close = true;
         op_await_writeback(op, commit_in_order);
     } else if (waited_us < SPAWN_US && may_be_spawning(description, op->thread)) {
@@ -178,14 +178,16 @@ static void await_spawn(struct op *op, int error)
 void ops_flush(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file)
 {
     struct description *description = description_of(file);
-    description->is_closed = description->was_flushed = true;
+    description_handle(description, FD_LAST_CLOSED); /* unless /proc shows a copy */
     if (lock_flush(request, file)) {
         return;
     }
-    description->is_closed = !data_needs_commit(description->data) || description->is_stale ||
-                             !description_may_have_copies(description, fuse_req_ctx(request)->pid);
+    if (data_needs_commit(description->data) && !description->is_stale &&
+        description_may_have_copies(description, fuse_req_ctx(request)->pid)) {
+        description_handle(description, FD_COPY_CLOSED);
+    }
     description->holders.descriptors = 0; /* a second FLUSH proves that there were copies */
-    if (description->is_closed) {
+    if (description->closing == CLOSING_ALL) {
         commit(request, description, true);
     } else if (may_be_spawning(description, fuse_req_ctx(request)->pid)) {
         struct sync *self = OP_START(struct sync, request, NULL);
@@ -213,11 +215,11 @@ void ops_release(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
 {
     struct description *description = description_of(file);
     struct data *data = data_ref(description->data);
-    bool has_written = description->is_used && description_may_store(description);
+    bool has_written = description_has_written(description) && description_may_store(description);
     if (has_written) {
         description->knode->untimed_until_us = clock_now_us() + UNTIMED_US;
     }
-    bool is_late = has_written && !description->is_closed;
+    bool is_late = has_written && description->closing != CLOSING_ALL;
     lock_release(file);
     description_close(description);
     if (!is_late || !writeback_start_late(data)) {

@@ -60,7 +60,9 @@ static void create_reply(struct create *self, bool truncates)
     struct fuse_entry_param entry;
     reply_fill_entry(op->mount, knode, NULL, data, &entry);
     pages_note_open(description);
-    description->has_truncated = (self->file.flags & (O_TRUNC | O_EXCL)) == O_TRUNC;
+    if (!truncates && (self->file.flags & (O_TRUNC | O_EXCL)) == O_TRUNC) {
+        description_handle(description, FD_CREATED_TRUNCATING);
+    }
     if (fuse_reply_create(op->request, &entry, &self->file) != 0) {
         knode_forget(op->mount, knode, 1);
         description_close(description);

@@ -398,7 +398,7 @@ static void unlock(struct op *op)
 {
     struct description *description = LOCKING(op)->description;
     region_note_sync(description);
-    if (description->can_read && description->can_write && !description->is_local_memory) {
+    if (description->access == OPEN_READ_WRITE && description->memory_use != MEMORY_LOCAL) {
         pages_drop(op->mount, description->knode);
         op_await_pages(op, description->data->inode, release);
     } else {

@@ -98,7 +98,7 @@ static void note_read(const struct description *description, uint64_t start, siz
 static bool meets_resize(const struct description *description, uint64_t end)
 {
     const struct inode *inode = description->data->inode;
-    return !description->is_direct && !description->can_write &&
+    return description->caching != CACHING_DIRECT && !description_can_write(description) &&
            end > data_size(description->data) &&
            (inode->resizes > 0 ||
             (inode->resized_us != 0 && clock_now_us() < inode->resized_us + RESIZE_SETTLES_US));
@@ -172,8 +172,8 @@ static void read_loaded(struct op *op, int error)
 static bool may_have_grown(const struct description *description, uint64_t offset, uint64_t end)
 {
     struct data *data = description->data;
-    return end > data_size(data) && !description->has_pages && !data_is_changed(data) &&
-           !data_is_current(data) &&
+    return end > data_size(data) && description->caching != CACHING_KEPT &&
+           !data_is_changed(data) && !data_is_current(data) &&
            (offset >= data_size(data) || clock_now_us() >= description->opened_us + OPEN_COVERS_US);
 }
 
@@ -184,7 +184,7 @@ static void read_admitted(fuse_req_t request, struct shm_call *call)
     size_t size = call->size;
     off_t offset = call->offset;
     /* Local memory has nothing of other hosts', and an error would raise SIGBUS. */
-    if (description_lock_is_lost(description) && !description->is_local_memory) {
+    if (description_lock_is_lost(description) && description->memory_use != MEMORY_LOCAL) {
         fuse_reply_err(request, EIO);
         return;
     }
@@ -233,7 +233,7 @@ static int write_bytes(fuse_req_t request, struct description *description, stru
     }
     if (error == 0) {
         struct knode *knode = description->knode;
-        bool is_applied = is_page || !description->is_direct;
+        bool is_applied = is_page || description->caching != CACHING_DIRECT;
         if (is_applied && !is_page) {
             pages_note_filled(knode, write->offset, end);
         }
@@ -245,7 +245,7 @@ static int write_bytes(fuse_req_t request, struct description *description, stru
     }
     if (error == 0 && !is_page) {
         description->position = write->offset + write->size;
-        description->is_closed = description->was_flushed = false;
+        description_handle(description, FD_WRITTEN);
         file_drop_privileges(request, data);
     }
     return error;
@@ -261,7 +261,8 @@ static void write_reply(struct op *op, int error)
  * page locked until the write has its reply, and the invalidation waits for that lock. */
 static bool awaits_pages(const struct description *description, bool is_page)
 {
-    return description->is_direct && !is_page && description->data->inode->page_drops > 0;
+    return description->caching == CACHING_DIRECT && !is_page &&
+           description->data->inode->page_drops > 0;
 }
 
 static void write_stored(struct op *op, int error)
@@ -305,7 +306,7 @@ static bool reaches_drafts(const struct description *description, enum data_chan
                            bool is_page)
 {
     return carry_has_drafts(description->data) && !is_page &&
-           (kind == DATA_APPENDED || !description->has_truncated);
+           (kind == DATA_APPENDED || !description_has_truncated(description));
 }
 
 static void note_carried(struct op *op, struct data *draft)
@@ -375,9 +376,10 @@ static void write_loaded(struct op *op, int error)
  * already. A replacement in the working copy must not become a log, which is stored unfinished. */
 static bool write_appends(const struct description *description, int flags)
 {
-    bool is_in_place = description->has_truncated && description->data->role != DATA_DRAFT;
+    bool is_in_place =
+        description_has_truncated(description) && description->data->role != DATA_DRAFT;
     return (flags & O_APPEND) &&
-           (description->is_append || (description->is_direct && !is_in_place));
+           (description->is_append || (description->caching == CACHING_DIRECT && !is_in_place));
 }
 
 void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t size, off_t offset,
@@ -402,9 +404,9 @@ void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t 
     };
     /* The kernel sends no FSYNC for O_SYNC if its pages are bypassed. After the last close, nothing
      * but this reply delays the exit of a process that has a mapping. */
-    bool must_store = file->writepage
-                          ? description->is_closed
-                          : description->is_direct && (file->flags & (O_SYNC | O_DSYNC));
+    bool must_store = file->writepage ? description->closing == CLOSING_ALL
+                                      : description->caching == CACHING_DIRECT &&
+                                            (file->flags & (O_SYNC | O_DSYNC));
     bool is_ready = is_ready_for(data, &write);
     int error = is_ready && !reaches_drafts(description, write.kind, file->writepage)
                     ? write_bytes(request, description, data, &write, file->writepage)

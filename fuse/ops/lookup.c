@@ -110,7 +110,10 @@ static int suitability(const struct lookup *self, const struct knode *knode,
     bool avoids_readers =
         has_other_draft(knode, data) ||
         (self->is_protected && refusal_was_in(mount, self->name.parent, self->name.text));
-    return pages_may_be_written(knode, data) ? 4 : !owner->can_read ? 2 : avoids_readers ? 0 : 3;
+    return pages_may_be_written(knode, data) ? 4
+           : !description_can_read(owner)    ? 2
+           : avoids_readers                  ? 0
+                                             : 3;
 }
 
 static struct knode *find_best(const struct lookup *self, const struct inode *inode,

@@ -101,7 +101,7 @@ static void take_readers(struct data *working, pid_t thread)
         LIST_FOR(link, &KNODE(knode)->descriptions)
         {
             struct description *at = KNODE_DESCRIPTION(link);
-            if (at->can_write || at->is_superseded || at->data->role == DATA_DRAFT ||
+            if (description_can_write(at) || at->is_superseded || at->data->role == DATA_DRAFT ||
                 at->data->inode != working->inode || !may_be_callers(at, thread)) {
                 continue;
             }

@@ -105,7 +105,7 @@ static void open_described(struct open *self)
     region_note_open(self->description);
     if (!(self->file.flags & O_TRUNC)) {
         pages_note_open(self->description);
-        if (self->description->can_read && pages_await_commit(self->data)) {
+        if (description_can_read(self->description) && pages_await_commit(self->data)) {
             op_data(op, self->data, DATA_COMMIT, open_committed);
         } else {
             op_await_pages(op, knode->inode, open_reply);

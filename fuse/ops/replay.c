@@ -45,8 +45,8 @@ void replay_end_setattr(struct knode *knode)
 static bool can_raise(const struct knode *knode, const struct data *data)
 {
     const struct description *owner = pages_owner(knode);
-    return owner->data == data && (owner->can_read || owner->is_append) && data_is_loaded(data) &&
-           reply_shows_data(data) && !pages_may_be_written(knode, data) &&
+    return owner->data == data && (description_can_read(owner) || owner->is_append) &&
+           data_is_loaded(data) && reply_shows_data(data) && !pages_may_be_written(knode, data) &&
            data_settled_size(data) == data_size(data);
 }
 

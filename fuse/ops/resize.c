@@ -144,7 +144,8 @@ static int change_size(struct truncation *self)
  * later changes through its description. */
 static bool reaches_drafts(const struct truncation *self)
 {
-    return self->size > 0 && (self->description == NULL || !self->description->has_truncated);
+    return self->size > 0 &&
+           (self->description == NULL || !description_has_truncated(self->description));
 }
 
 static int resize_draft(struct op *op, struct data *draft, bool is_again)
@@ -244,7 +245,7 @@ void truncate_file(fuse_req_t request, struct knode *knode, uint64_t size,
     if (self->description != NULL && size > 0) {
         description_begin_change(self->description);
     } else if (self->description != NULL) {
-        self->description->is_stale = false; /* nothing of the dropped changes is left */
+        description_handle(self->description, FD_RESTARTED);
     }
     resize(&self->op, size > data_bytes_max(self->op.mount) ? EFBIG : 0);
 }

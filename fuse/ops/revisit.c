@@ -87,7 +87,7 @@ void revisit_description(struct mount *mount, const struct description *descript
     struct held_file file = { .device = mount->device,
                               .shown = knode->shown,
                               .is_append = description->is_append,
-                              .can_read = description->can_read };
+                              .can_read = description_can_read(description) };
     struct visit *visit = visit_new(mount, knode, thread);
     holders_list(thread, &file, visit_descriptor, visit);
     visited(visit, 0);

@@ -107,7 +107,7 @@ void database_store_log(const struct description *description)
 {
     bool is_writer = description->locker != NULL &&
                      (description->locker->holds & HOLDS_WRITE_RANGE) &&
-                     !description->is_local_memory;
+                     description->memory_use != MEMORY_LOCAL;
     struct data *log = is_writer ? find_sibling(description, SQLITE_DATABASE, SQLITE_WAL) : NULL;
     if (log != NULL) {
         backlog_add(log, BACKLOG_UNATTENDED); /* releases wait for closed files */

@@ -58,7 +58,7 @@ static void expel_descriptions(struct data *data)
 {
     LIST_FOR(link, &data->descriptions)
     {
-        DESCRIPTION(link)->is_expelled = true;
+        description_handle(DESCRIPTION(link), FD_EXPELLED);
     }
     if (data_is_dirty(data)) {
         data_abandon(data, "lock-lost");
@@ -89,7 +89,7 @@ static void lose(void *arg)
     count_in_files(self, false);
     LIST_FOR(link, &self->members)
     {
-        MEMBER(link)->description->is_expelled = true;
+        description_handle(MEMBER(link)->description, FD_EXPELLED);
     }
     if (self->database != NULL && !list_is_empty(&self->members)) {
         expel_descriptions(self->log);
@@ -181,8 +181,12 @@ static void update_member(struct member *member)
 {
     const struct ownership *self = member->ownership;
     struct description *description = member->description;
-    description->is_expelled |= self->is_lost;
-    description->is_local_memory = has_index(self);
+    if (self->is_lost) {
+        description_handle(description, FD_EXPELLED);
+    }
+    if (has_index(self)) {
+        description_handle(description, FD_MADE_LOCAL);
+    }
     if (self->stage == STAGE_OWNING && member->tenure == NULL && !self->is_lost) { /* M2 */
         member->tenure = tenure_begin(self->mount, description->opener.process.thread,
                                       &description->knode->shown);
@@ -239,7 +243,7 @@ void ownership_leave(struct description *description, bool is_closing)
     list_remove(&member->link);
     if (list_is_empty(&self->members)) {
         list_remove(&self->link);
-        if (description->is_local_memory) {
+        if (description->memory_use == MEMORY_LOCAL) {
             discard_index(self->memory);
         }
     }

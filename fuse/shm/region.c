@@ -60,8 +60,9 @@ static const struct lock whole = { .last = UINT64_MAX, .is_write = true, .is_flo
 static bool may_be_region(const struct description *description)
 {
     const struct data *data = description->data;
-    return description->can_read && description->can_write && !description->is_no_region &&
-           !description->seems_unchanged && data->role == DATA_WORKING_COPY && !data_is_local(data);
+    return description->access == OPEN_READ_WRITE && description->memory_use != MEMORY_EXEMPT &&
+           description->memory_use != MEMORY_UNCHANGED && data->role == DATA_WORKING_COPY &&
+           !data_is_local(data);
 }
 
 /* R6 */
@@ -149,9 +150,8 @@ void region_note_page_write(const struct description *description)
     LIST_FOR(link, &description->knode->descriptions)
     {
         struct description *at = KNODE_DESCRIPTION(link);
-        is_late |= at->seems_unchanged && !at->is_no_region;
-        at->has_late_changes |= at->seems_unchanged;
-        at->seems_unchanged = false;
+        is_late |= at->memory_use == MEMORY_UNCHANGED;
+        description_handle(at, FD_PAGE_WRITTEN);
     }
     if (is_late) {
         pages_drop(description->data->mount, description->knode);
@@ -160,7 +160,7 @@ void region_note_page_write(const struct description *description)
 
 static void exempt(struct description *description)
 {
-    description->is_no_region = description->has_faulted;
+    description_handle(description, FD_EXEMPTED);
     if (description->member != NULL && description->member->ownership->database == NULL) {
         /* Any other member that still changes its mapping shows that at R2. */
         description->member->ownership->has_page_writes = false;
@@ -183,13 +183,13 @@ static void probed(void *arg, int error)
     bool is_region = self->has_page_writes || locks != NULL || is_berkeley_file(self->memory);
     LIST_FOR(link, &self->members)
     {
-        is_region |= MEMBER(link)->description->has_late_changes;
+        is_region |= MEMBER(link)->description->memory_use == MEMORY_CHANGED_LATE;
     }
     while (!list_is_empty(&self->members) && !self->is_data_file &&
            (!is_region || lock_object_has_wide(locks))) {
         struct description *description = MEMBER(self->members.next)->description;
-        description->seems_unchanged = description->has_faulted;
-        description->is_no_region = description->has_faulted && lock_object_has_wide(locks);
+        description_handle(description,
+                           lock_object_has_wide(locks) ? FD_EXEMPTED : FD_FOUND_UNCHANGED);
         ownership_leave(description, false);
     }
     ownership_unref(self);
@@ -234,7 +234,8 @@ static void wait_or_refuse(struct op *op)
     locks_log_holder(op->mount->locks, &self->request.obstacle,
                      "file is shared memory on another host", path);
     mem_free(path);
-    description_of(&self->call.file)->is_expelled = true; /* the kernel repeats a failed read */
+    /* The kernel repeats a failed read. */
+    description_handle(description_of(&self->call.file), FD_EXPELLED);
     op_fail(op, EIO);
 }
 
@@ -261,7 +262,7 @@ static void take(struct op *op, int error)
     struct held_call *self = HELD(op);
     struct description *description = description_of(&self->call.file);
     if (description->is_stale) {
-        description->is_expelled = true; /* another host has created the file first */
+        description_handle(description, FD_EXPELLED); /* another host has created the file first */
         op_fail(op, EIO);
     } else if (error != 0) {
         taken(op, error);
@@ -305,7 +306,7 @@ static void admit_use(fuse_req_t request, struct shm_call *call)
                           drop_pages);
         call->handle(request, call);
     } else {
-        description->has_faulted = true;
+        description_handle(description, FD_FAULTED);
         held_call_await_turn(&held_call_start(request, call, self)->placing.op, begin);
     }
 }
@@ -346,7 +347,8 @@ void region_admit_page(fuse_req_t request, struct shm_call *call)
                       lock_object_has_wide(lockers_object(data->inode)) || is_protected(data);
     enum caller_reads reads =
         is_settled ? CALLER_READS_IN_CALL : caller_reads(fuse_req_ctx(request)->pid);
-    if (reads == CALLER_READS_MAPPING || (reads == CALLER_READS_UNSEEN && description->is_direct)) {
+    if (reads == CALLER_READS_MAPPING ||
+        (reads == CALLER_READS_UNSEEN && description->caching == CACHING_DIRECT)) {
         admit_use(request, call);
     } else if (reads == CALLER_READS_UNSEEN && description->unsure_reads < UNSURE_READS_MAX) {
         description->unsure_reads++;

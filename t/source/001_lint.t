@@ -78,6 +78,9 @@ my %SAMPLES = (
         { 'src/raft/a.h' => qq{/* repair/scrub.h, raft_*.c,\n * node/scrub.h and gone.c. */ f("/* text.c */", point.c);\n},
           'src/README.md' => "`scrub.h` is tested by `t/001_gone.t`.\n" },
         'src/README.md cites t/001_gone.t', 'src/raft/a.h cites node/scrub.h', 'src/raft/a.h cites gone.c' ],
+    'only fuse/file/file_state.c changes the state of an open file' => [
+        { 'fuse/ops/a.h' => "data->naming = NAMING_NONE;\n", 'fuse/ops/b.h' => "data->naming == NAMING_NONE;\n" },
+        'fuse/ops/a.h changes a state' ],
     'only pgext/hooks.c installs hooks in PostgreSQL' => [
         { 'pgext/a.h' => "planner_hook = plan;\n", 'pgext/txn/b.h' => "RegisterXactCallback(end, NULL);\n" },
         'pgext/a.h installs a hook', 'pgext/txn/b.h installs a hook' ],

@@ -298,6 +298,16 @@ our %RULES = (
         } $tree->files(qr{^(?!t/released/).*(?:\.(?:[ch]|def|proto)|README\.md)$});
     },
 
+    'only fuse/file/file_state.c changes the state of an open file' => sub {
+        my ($tree) = @_;
+        my $states = join '|', qw(naming creation provenance freshness mtime_source disposal store_health
+            is_in_doubt is_in_background is_overwritten owns_xattrs writing closing memory_use is_hidden
+            is_stale is_superseded has_locked is_expelled);
+        my $changes = qr/(?:->(?:$states)|data->is_covered)\s*[|&]?=(?!=)|->pending = PENDING_/;
+        return map {"$_ changes a state"} grep { grep {/$changes/} $tree->lines($_) }
+            $tree->sources(qr{^fuse/(?:file|ops|shm)/(?!file_state\.c$)});
+    },
+
     'only pgext/hooks.c installs hooks in PostgreSQL' => sub {
         my ($tree) = @_;
         my $installs = qr/\w_hook\s*=[^=]|Register(?:Xact|SubXact|ResourceRelease|Syscache|Relcache)Callback\(/;
