@@ -1,7 +1,7 @@
 /* Stores the changes of an open file.
  *
  * A commit is one put or one SETATTR. It is conditional on a version of the file, so it cannot
- * touch a file that has taken the name. If the condition fails, merge_changes.c decides.
+ * touch a file that has taken the name. If the condition fails, merge_step.c decides.
  *
  * A put over the base is a *patch*: it has only the changed ranges (base/patch.h). The nodes refuse
  * that if the base is stored in chunks, and the whole value is sent then. A large file sends the

@@ -19,7 +19,7 @@ enum data_role {
 };
 
 /* How the bytes differ from the base, the version that was read or stored last. This decides what
- * happens if another client has changed the file meanwhile (merge_changes.c). */
+ * happens if another client has changed the file meanwhile (merge_step.c). */
 enum data_change {
     DATA_CLEAN,
     DATA_APPENDED, /* only by O_APPEND */
@@ -95,7 +95,7 @@ struct data {
     uint32_t append_holds; /* reads during which appends get EAGAIN (ops/io.c) */
 
     /* Changes are *overdue* once their close has failed or returned long ago, or their lock has
-     * ended. They must not overwrite what other hosts have written since (merge_changes.c). */
+     * ended. They must not overwrite what other hosts have written since (merge_step.c). */
     uint64_t overdue_us;   /* monotonic: from when on; 0: never */
     uint64_t seen_version; /* the only one that they, or those in doubt, may replace; 0: none */
 

@@ -1,7 +1,7 @@
 /* The rules for open files.
  *
  * O1  Writers that do not truncate share one *working copy*, and readers see their edits. A conflict
- *     with another host refuses the edits, never the appends (merge_changes.c).
+ *     with another host refuses the edits, never the appends (merge_step.c).
  * O2  Each truncating open has its own *draft*, which only its opener's process, that one's
  *     descendants and the heirs of its descriptor see (draft.c). The last draft to be finished wins,
  *     and discards the changes in the working copy (versions.c). So each later change of the working

@@ -1,30 +1,7 @@
-/* Decides what becomes of a commit (commit.c) whose condition has failed.
+/* Continues a commit (commit.c) whose condition has failed.
  *
- * The mount reads the record, follows a forwarding note if the file is not there, and then decides
- * by the kind of the changes:
- *
- *   changes     same file, other version     another file has the name   no file has it
- *   attributes  set them                     set them in memory          set them in memory
- *   appended    append to that version       append to that file         ESTALE
- *   patched     copy the written ranges      ESTALE                      ESTALE
- *   edited      ESTALE if the bytes differ   ESTALE                      ESTALE
- *   replaced    replace it                   replace that file           create it
- *
- * An empty replacement is dropped in the last two columns: its truncation came first, and has left
- * nothing to keep. So it is in the first column if the file was written since its open (commit.c).
- * An appender's draft first takes the appends in another version (draft.c).
- *
- * Changes that get ESTALE are saved (data_abandon). The appends among such edits go on alone.
- *
- * *Overdue* changes (data.h) get ESTALE in the last two columns, and in the first if they are a
- * replacement: whatever is there may have been written after their close. Changes *in doubt* get
- * ESTALE everywhere, because any other version may or may not contain them.
- *
- * Changes go to another file only if all processes that have this one open may open it (opener.c).
- * Creating a removed file again needs the right to write to its directory.
- *
- * If another client was first to store a new file, a blank file gives way, and otherwise the middle
- * column applies. Both need permission to open the other client's file (creator.c).
+ * The mount reads the record, follows a forwarding note if the file is not there, and then takes
+ * the step that merge_step.c chooses.
  *
  * After a conflict, an attempt takes a read and perhaps an upload before its put. The host that won
  * needs only the put, and could win every time. So an appender that keeps losing marks the record,
@@ -41,6 +18,7 @@
 #include "fuse/inode/meta.h"
 #include "fuse/op/clock.h"
 #include "fuse/op/errors.h"
+#include "merge_step.h"
 
 enum {
     YIELDS_MAX = 300,
@@ -157,13 +135,9 @@ static void refuse(struct data *data)
     task_end(data, ESTALE);
 }
 
-/* The file is gone. Its attributes can still be set, as those of an unlinked file on a disk. */
-static void refuse_bytes(struct data *data)
+static void set_in_memory(struct data *data)
 {
-    if (data_has_bytes_to_store(data)) {
-        refuse(data);
-        return;
-    }
+    CHECK(!data_has_bytes_to_store(data));
     data_merge_attributes(&data->meta.attributes, &data->changes.attributes);
     data->inode->meta.attributes = data->meta.attributes;
     changes_clear(&data->changes);
@@ -219,20 +193,8 @@ static void compare_with_base(struct data *data)
     }
 }
 
-/* Whether the changes may be stored over this version of their file, or be merged into it. */
-static bool may_meet(const struct data *data, const struct cairn_meta *meta)
-{
-    return !data_is_pinned(data) || meta->version == data->seen_version;
-}
-
-/* Whether the changes may go to another file than their own. A log that is still open follows its
- * name. So do the appends to a new file, which has no predecessor. */
-static bool may_change_file(const struct data *data)
-{
-    bool is_log = data->changes.kind == DATA_APPENDED &&
-                  (data_is_unstored(data) || description_has_appender(data));
-    return !data->is_in_doubt && (is_log || !data_is_overdue(data));
-}
+static void decide(struct data *data, struct cairn_result *result, enum merge_found found,
+                   enum merge_bytes bytes);
 
 static void meet_version(struct data *data, struct cairn_result *result)
 {
@@ -246,69 +208,25 @@ static void meet_version(struct data *data, struct cairn_result *result)
     }
     inode_rebind(&data->mount->inodes, data->inode, &result->meta);
     data_end_creation(data, &result->meta);
-    bool is_unsure = !is_same && may_be_base_in_chunks(data, &result->meta);
-    if (data_is_dropping(data) || description_has_lost_lock(data) ||
-        !may_meet(data, &result->meta) ||
-        (kind == DATA_EDITED && !is_same && !is_unsure && data->changes.appends.count == 0)) {
-        refuse(data);
-    } else if (is_unsure) {
-        task_take_version(data, result, compare_with_base);
-    } else if (data->draft.has_origin) {
-        changes_cover_all(&data->changes);
-        draft_take_appends(data, result, commit_send);
-    } else if ((data_needs_base(data) && !is_same) ||
-               (kind == DATA_APPENDED && data->buffer.content != NULL)) {
-        task_take_version(data, result, rebase);
-    } else {
-        data->meta = result->meta;
-        data->base_version = is_same ? result->meta.version : data->base_version;
-        commit_send(data);
-    }
+    enum merge_bytes otherwise =
+        may_be_base_in_chunks(data, &result->meta) ? BYTES_UNKNOWN : BYTES_DIFFER;
+    decide(data, result, FOUND_SAME_FILE, is_same ? BYTES_EQUAL : otherwise);
 }
 
-static void meet_successor(struct data *data, struct cairn_result *result)
+static void follow(struct data *data, struct cairn_result *result)
 {
-    enum data_change kind = data->changes.kind;
-    if ((data->changes.appends.count == 0 && kind != DATA_REPLACED) || !may_change_file(data) ||
-        meta_type(&result->meta) != 0 || key_is_marker(&result->meta)) {
-        refuse_bytes(data);
-    } else if ((data_is_unstored(data) || data_has_joined(data)) &&
-               !data_may_join(data, &result->meta)) {
-        data_refuse_creator(data, EACCES);
-        task_end(data, EACCES);
-    } else if (!openers_may_follow(data, &result->meta)) {
-        refuse_bytes(data);
-    } else {
-        data_handle(data, data_is_unstored(data) ? ON_FILE_JOINED : ON_VERSION_REPLACED);
-        data->base.is_known = false; /* equal bytes do not let edits into another file */
-        data->base.record_hash = 0;
-        data_succeed(data, &result->meta);
-        meet_version(data, result);
-    }
+    CHECK(!data->is_in_doubt && !data_is_exclusive(data) && !data_is_promised(data));
+    data_handle(data, data_is_unstored(data) ? ON_FILE_JOINED : ON_VERSION_REPLACED);
+    data->base.is_known = false; /* equal bytes do not let edits into another file */
+    data->base.record_hash = 0;
+    data_succeed(data, &result->meta);
+    meet_version(data, result);
 }
 
-static void meet_first_creator(struct data *data, struct cairn_result *result)
+static void refuse_creator(struct data *data, int error)
 {
-    if (result->status == CAIRN_NOT_FOUND || key_is_marker(&result->meta)) {
-        /* The file "%E" takes the place of its directory's marker. */
-        data->meta.version = result->status == 0 ? result->meta.version : 0;
-        commit_send(data);
-    } else if (data_is_exclusive(data)) {
-        task_end(data, EEXIST);
-    } else if (data_is_promised(data) && result->meta.id != data->inode->id) {
-        data_refuse_creator(data, EEXIST);
-        task_end(data, EEXIST);
-    } else if (data_is_blank(data) && meta_type(&result->meta) == 0) {
-        if (data_may_join(data, &result->meta)) {
-            data_yield(data, result);
-            commit_send(data);
-        } else {
-            data_refuse_creator(data, EACCES);
-            task_end(data, EACCES);
-        }
-    } else {
-        (result->meta.id == data->inode->id ? meet_version : meet_successor)(data, result);
-    }
+    data_refuse_creator(data, error);
+    task_end(data, error);
 }
 
 /* Only root can create a file in another user's name. */
@@ -338,17 +256,103 @@ static void create_again(struct data *data)
     commit_send(data);
 }
 
-/* The file was deleted, or renamed without a note. */
-static void meet_nothing(struct data *data)
+static struct merge_facts gather_facts(const struct data *data, const struct cairn_meta *record,
+                                       enum merge_found found, enum merge_bytes bytes)
 {
-    bool is_linked = data->inode->parent == data->mount->inodes.linked;
-    if (data->changes.kind != DATA_REPLACED || !may_change_file(data)) {
-        refuse_bytes(data);
-    } else if (is_linked || data->task->has_moved) {
-        data_handle(data, ON_MADE_LOCAL); /* as if it had been deleted just after this commit */
-        task_end(data, 0);
-    } else {
+    return (struct merge_facts){
+        .kind = data->changes.kind,
+        .creation = data->creation,
+        .has_appends = data->changes.appends.count > 0,
+        .has_appender = description_has_appender(data),
+        .has_origin = data->draft.has_origin,
+        .has_chunks = data->buffer.content != NULL,
+        .is_blank = data_is_blank(data),
+        .is_empty_replacement = draft_is_empty(data),
+        .has_joined = data_has_joined(data),
+        .is_dropping = data_is_dropping(data),
+        .is_overdue = data_is_overdue(data),
+        .is_in_doubt = data->is_in_doubt,
+        .has_lost_lock = description_has_lost_lock(data),
+        .has_left_name = data->inode->parent == data->mount->inodes.linked || data->task->has_moved,
+        .found = found,
+        .bytes = bytes,
+        .is_seen_version = record->version == data->seen_version,
+        .is_special = meta_type(record) != 0 || key_is_marker(record),
+        .denies_creator = found == FOUND_OTHER_FILE && !data_may_join(data, record),
+        .denies_opener = found == FOUND_OTHER_FILE && !openers_may_follow(data, record),
+    };
+}
+
+static void decide(struct data *data, struct cairn_result *result, enum merge_found found,
+                   enum merge_bytes bytes)
+{
+    struct merge_facts facts = gather_facts(data, &result->meta, found, bytes);
+    switch (merge_next_step(&facts)) {
+    case MERGE_SEND:
+        data->meta = result->meta;
+        data->base_version = bytes == BYTES_EQUAL ? result->meta.version : data->base_version;
+        commit_send(data);
+        break;
+    case MERGE_REBASE:
+        task_take_version(data, result, rebase);
+        break;
+    case MERGE_COMPARE:
+        task_take_version(data, result, compare_with_base);
+        break;
+    case MERGE_TAKE_APPENDS:
+        changes_cover_all(&data->changes);
+        draft_take_appends(data, result, commit_send);
+        break;
+    case MERGE_RECOGNIZE:
+        meet_version(data, result);
+        break;
+    case MERGE_FOLLOW:
+        follow(data, result);
+        break;
+    case MERGE_YIELD:
+        data_yield(data, result);
+        commit_send(data);
+        break;
+    case MERGE_CREATE:
         create_again(data);
+        break;
+    case MERGE_DROP_EMPTY:
+        draft_drop(data);
+        task_end(data, 0);
+        break;
+    case MERGE_KEEP_LOCAL:
+        data_handle(data, ON_MADE_LOCAL);
+        task_end(data, 0);
+        break;
+    case MERGE_SET_IN_MEMORY:
+        set_in_memory(data);
+        break;
+    case MERGE_FAIL_EXISTS:
+        task_end(data, EEXIST);
+        break;
+    case MERGE_LOSE_NAME:
+        refuse_creator(data, EEXIST);
+        break;
+    case MERGE_DENY:
+        refuse_creator(data, EACCES);
+        break;
+    case MERGE_REFUSE:
+        refuse(data);
+        break;
+    }
+}
+
+/* --- Finding the record */
+
+static void meet_first_creator(struct data *data, struct cairn_result *result)
+{
+    if (result->status == CAIRN_NOT_FOUND || key_is_marker(&result->meta)) {
+        /* The file "%E" takes the place of its directory's marker. */
+        data->meta.version = result->status == 0 ? result->meta.version : 0;
+        commit_send(data);
+    } else {
+        bool is_own = result->meta.id == data->inode->id;
+        decide(data, result, is_own ? FOUND_SAME_FILE : FOUND_OTHER_FILE, BYTES_DIFFER);
     }
 }
 
@@ -439,15 +443,10 @@ static void rival_read(void *arg, struct cairn_result *result)
         arbitrate(data, result);
     } else if (!task->is_gone) {
         task_locate(data, data->inode, file_located);
-    } else if (draft_is_empty(data) && !data_is_dropping(data)) {
-        draft_drop(data);
-        task_end(data, 0);
-    } else if (result->status == 0 && !task->has_moved) {
-        task->is_gone = false;
-        meet_successor(data, result);
     } else {
+        bool has_successor = result->status == 0 && !task->has_moved;
         task->is_gone = false;
-        meet_nothing(data);
+        decide(data, result, has_successor ? FOUND_OTHER_FILE : FOUND_NOTHING, BYTES_DIFFER);
     }
 }
 
