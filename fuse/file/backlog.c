@@ -117,6 +117,7 @@ static void end_entry(struct backlog *self, struct entry *entry)
 {
     struct data *data = entry->data;
     CHECK(data->closes > 0 && self->entry_count > 0);
+    CHECK(entry->serial < data->stored_serial || !data_needs_commit(data)); /* B1 */
     end_deferred(entry);
     list_remove(&entry->link);
     CHECK(self->entries.next != &entry->link); /* for the static analyzer */

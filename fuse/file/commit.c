@@ -223,6 +223,7 @@ static void sent(void *arg, struct cairn_result *result)
     struct data *data = arg;
     struct task *task = data->task;
     int status = result->status;
+    CHECK(task->is_sending);
     task->is_sending = task->is_unowned = false;
     task->endless_us = 0;
     if (status == 0) {
@@ -390,6 +391,20 @@ static void give_way(struct data *data)
     task_end(data, 0);
 }
 
+/* The rules at the head of this file. */
+static void check_request(const struct data *data, const struct cairn_request *request)
+{
+    bool names_version = request->condition == CAIRN_IF_VERSION && request->version != 0;
+    CHECK(!data->task->is_sending && data->task->recent.kind == DATA_CLEAN); /* data.c, I2 */
+    CHECK(!data_is_local(data) && data->torn_error == 0 && !data->changes.has_old_pages);
+    if (data_is_unstored(data)) {
+        CHECK(request->verb == CAIRN_PUT);
+        CHECK(names_version || request->condition == CAIRN_IF_ABSENT);
+    } else if (data_needs_base(data) || data->is_in_doubt || request->timeout_ms == TIMEOUT_NEVER) {
+        CHECK(names_version);
+    }
+}
+
 void commit_send(struct data *data)
 {
     struct task *task = data->task;
@@ -468,6 +483,7 @@ void commit_send(struct data *data)
         data->seen_version = request.version;
     }
     request.timeout_ms = must_learn_outcome(data, &request) ? TIMEOUT_NEVER : 0;
+    check_request(data, &request);
     task->is_sending = true;
     data->sent_serial = ++data->mount->pool.last_serial;
     data->must_us = 0;

@@ -496,6 +496,7 @@ void data_dispatch(struct data *data)
             break;
         }
         data_follow_inode(data);
+        CHECK(data->role != DATA_OLD_VERSION && find_busy(data->inode) == NULL); /* I1 */
         data_ref(data)->task = mem_zalloc(sizeof *data->task);
         data->task->other.owner = data->task->retired.owner = &data->owner;
         (goal == DATA_COMMIT ? commit_start : load_start)(data);

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/check.h"
 #include "description.h"
 #include "fuse/inode/meta.h"
 #include "fuse/names/name_cache.h"
@@ -90,6 +91,7 @@ static bool is_overtaken(const struct data *data)
 static void adopt(struct data *data)
 {
     if (!is_overtaken(data)) {
+        CHECK(!data_needs_base(data) || data_is_blank(data)); /* data.c, I3 */
         data_adopt(data);
     }
     task_end(data, 0);

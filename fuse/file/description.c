@@ -98,6 +98,9 @@ void description_close(struct description *description)
 
 void description_move(struct description *description, struct data *data)
 {
+    CHECK(data->role != DATA_DRAFT || description_has_truncated(description)); /* O2 */
+    CHECK(data->role != DATA_OLD_VERSION || !description->has_locked ||
+          description->is_superseded); /* O4 */
     op_queue_wake(&description->data->progress);
     data_ref(data);
     leave_data(description);

@@ -40,6 +40,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/check.h"
 #include "base/mem.h"
 #include "fuse/sys/host.h"
 #include "fuse/sys/notifier.h"
@@ -196,6 +197,7 @@ static void dropped(void *arg, int error)
     if (knode->is_revisiting) { /* the kernel may ignore the visitor's size (ops/replay.c) */
         knode->replayed.most = UINT64_MAX;
     }
+    CHECK(knode->drops > 0);
     if (--knode->drops == 0) {
         knode->padding_size = knode->new_padding_size;
     }
@@ -255,6 +257,7 @@ static void reload(struct knode *knode, struct data *data)
 {
     uint64_t size = size_to_raise(knode, data);
     uint8_t last;
+    CHECK(!pages_have_reader(knode) || size <= data_settled_size(data)); /* P5 */
     knode->pages_version = version_of(data);
     knode->lacks_appends = size < data_size(data) && may_be_below(knode, data_size(data));
     pages_drop(data->mount, knode);
@@ -347,6 +350,7 @@ void pages_note_open(const struct description *description)
 {
     struct knode *knode = description->knode;
     struct data *data = description->data;
+    CHECK(pages_owner(knode) != NULL); /* P1 */
     if (!data_is_loaded(data) || pages_owner(knode)->data != data) {
         return;
     }

@@ -57,6 +57,7 @@ void data_succeed(struct data *data, const struct cairn_meta *meta)
     if (inode_child(table, inode->parent, inode->name) == NULL) {
         inode_move(table, inode, inode->parent, inode->name);
     }
+    CHECK(data_is_unstored(data) || !inode_has_locks(inode)); /* description.c, O6 */
     inode_rebind(table, inode, meta);
     data->meta = *meta;
     for (struct data *at = NULL; (at = data_next(inode, at)) != NULL;) {

@@ -33,6 +33,7 @@
 #include <string.h>
 
 #include "backlog.h"
+#include "base/check.h"
 #include "base/mem.h"
 #include "task.h"
 
@@ -304,6 +305,7 @@ bool writeback_covers(const struct mount *mount, const struct inode *directory,
 
 static void begin_store(struct data *data)
 {
+    CHECK(data->is_covered && data->mount->pool.writeback.is_on); /* W1 */
     if (data_is_unstored(data) && !data_is_blank(data)) {
         data_handle(data, ON_CREATION_PROMISED); /* W2; a blank one gives way */
     }
