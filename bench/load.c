@@ -1,7 +1,7 @@
 /* load: puts or gets against Redis or etcd; prints one line of JSON, named as `cairn bench` names its figures.
  *
  *   load --driver redis|etcd --endpoints H:P[,H:P…] [--clients N] [--connections N] [--pipeline N] [--read-share 0|1] [--keys N]
- *        [--value-size N] [--duration S] [--warmup S] [--rate N] [--preload | --transfers]
+ *        [--value-size N] [--duration S] [--warmup S] [--rate N] [--prefix TEXT] [--preload | --transfers]
  *
  * --preload stores every key once and ends. --transfers runs the transactions of accounts.h instead of puts and gets. See load.h. */
 #include "load.h"
@@ -11,6 +11,7 @@
 #include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -26,7 +27,7 @@ enum { EVENTS = 256, IN_BYTES = 1 << 16, PRELOAD_CLIENTS = 64, PRELOAD_PIPELINE 
 
 struct load {
     const struct driver *driver;
-    const char *endpoints;
+    const char *endpoints, *prefix;
     size_t clients, connections, pipeline, value_size;
     uint64_t keys, rate;
     double read_share, duration_s, warmup_s;
@@ -76,7 +77,7 @@ void bytes_consume(struct bytes *bytes, size_t size)
 static void submit(struct slot *slot, uint64_t start_ns)
 {
     struct load *load = slot->load;
-    char key[32];
+    char key[128];
     slot->start_ns = start_ns;
     load->in_flight++;
     slot->connection->is_dirty = true;
@@ -88,7 +89,7 @@ static void submit(struct slot *slot, uint64_t start_ns)
     }
     slot->is_read = !load->is_preload && (double)(next_random(&load->random) >> 11) / (double)(1ull << 53) < load->read_share;
     slot->key = load->is_preload ? load->next_key++ : next_random(&load->random) % load->keys;
-    snprintf(key, sizeof key, "bench/%012llu", (unsigned long long)slot->key);
+    snprintf(key, sizeof key, "%.100s%012llu", load->prefix, (unsigned long long)slot->key);
     if (!slot->is_read) { /* no two writes are alike */
         uint64_t mark = next_random(&load->random);
         memcpy(load->value, &mark, load->value_size < 8 ? load->value_size : 8);
@@ -271,14 +272,26 @@ static void begin(struct load *load)
     }
 }
 
+/* Open loop: waits for an answer or the next start. epoll_wait counts only whole milliseconds, and
+ * spinning would take a core from the servers. */
+static void wait_until_due(const struct load *load)
+{
+    int64_t left_ns = (int64_t)(load->next_ns - (double)now_ns());
+    if (left_ns > 0) {
+        struct pollfd ready = { .fd = load->epoll_fd, .events = POLLIN };
+        ppoll(&ready, 1, &(struct timespec){ left_ns / 1000000000, left_ns % 1000000000 }, NULL);
+    }
+}
+
 static void run(struct load *load)
 {
     begin(load);
     flush_all(load);
     while (load->in_flight > 0 || has_more(load)) {
         struct epoll_event events[EVENTS];
-        int wait_ms = load->rate != 0 ? (load->free ? 1 : 100) : 1000;
-        if (load->rate != 0 && load->free && load->next_ns - (double)now_ns() < 1e6) {
+        int wait_ms = load->rate != 0 ? 100 : 1000;
+        if (load->rate != 0 && load->free && !load->is_over) {
+            wait_until_due(load);
             wait_ms = 0;
         }
         int count = epoll_wait(load->epoll_fd, events, EVENTS, wait_ms);
@@ -324,14 +337,15 @@ static void report(const struct load *load)
 
 static void parse(struct load *load, int argc, char **argv)
 {
-    enum { DRIVER = 1, ENDPOINTS, CLIENTS, CONNECTIONS, PIPELINE, SHARE, KEYS, SIZE, DURATION, WARMUP, RATE, PRELOAD, TRANSFERS };
+    enum { DRIVER = 1, ENDPOINTS, CLIENTS, CONNECTIONS, PIPELINE, SHARE, KEYS, SIZE, DURATION, WARMUP, RATE, PRELOAD, TRANSFERS, PREFIX };
     static const struct option options[] = { { "driver", 1, NULL, DRIVER },       { "endpoints", 1, NULL, ENDPOINTS },
                                              { "clients", 1, NULL, CLIENTS },     { "connections", 1, NULL, CONNECTIONS },
                                              { "pipeline", 1, NULL, PIPELINE },   { "read-share", 1, NULL, SHARE },
                                              { "keys", 1, NULL, KEYS },           { "value-size", 1, NULL, SIZE },
                                              { "duration", 1, NULL, DURATION },   { "warmup", 1, NULL, WARMUP },
                                              { "rate", 1, NULL, RATE },           { "preload", 0, NULL, PRELOAD },
-                                             { "transfers", 0, NULL, TRANSFERS }, { NULL, 0, NULL, 0 } };
+                                             { "transfers", 0, NULL, TRANSFERS }, { "prefix", 1, NULL, PREFIX },
+                                             { NULL, 0, NULL, 0 } };
     for (int option; (option = getopt_long(argc, argv, "", options, NULL)) != -1;) {
         switch (option) {
         case DRIVER: load->driver = strcmp(optarg, "etcd") == 0 ? &driver_etcd : &driver_redis; break;
@@ -347,6 +361,7 @@ static void parse(struct load *load, int argc, char **argv)
         case RATE: load->rate = strtoull(optarg, NULL, 10); break;
         case PRELOAD: load->is_preload = true; break;
         case TRANSFERS: load->is_transfers = true; break;
+        case PREFIX: load->prefix = optarg; break;
         default: exit(2);
         }
     }
@@ -370,7 +385,7 @@ static void parse(struct load *load, int argc, char **argv)
 int main(int argc, char **argv)
 {
     struct load load = { .clients = 50, .connections = 16, .pipeline = 1, .keys = 1000000, .value_size = 256, .duration_s = 10,
-                         .warmup_s = 1, .random = 1 };
+                         .warmup_s = 1, .random = 1, .prefix = "bench/" };
     parse(&load, argc, argv);
     load.value = malloc(load.value_size + 8);
     for (size_t i = 0; i < load.value_size; i++) {

@@ -55,7 +55,7 @@ $(FIGURES_PREVIOUS):
 figures-programs: $(FIGURES_PREVIOUS)
 
 .PHONY: figures
-figures: figures-programs ## bench: measure on an idle machine and write bench/RESULTS.md and its chart: 30 minutes (FIGURES_FLAGS="sql mount")
+figures: figures-programs ## bench: measure on an idle machine and write bench/RESULTS.md and its chart: 40 minutes (FIGURES_FLAGS="sql mount")
 	@BUILD=$(BUILD) bench/figures $(FIGURES_FLAGS)
 
 .PHONY: figures-smoke

@@ -9,7 +9,7 @@ use JSON::PP;
 use POSIX qw(:sys_wait_h);
 use Time::HiRes qw(sleep time);
 
-our @EXPORT_OK = qw(spawn end_children stop_children free_port run_text run_json at_end cpu_of anonymous_of bytes_written host_took settle);
+our @EXPORT_OK = qw(spawn reap end_children stop_children free_port run_text run_json at_end cpu_of anonymous_of bytes_written host_took settle);
 
 my %children;    # pid => 1
 my @last_wishes;

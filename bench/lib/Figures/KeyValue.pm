@@ -123,11 +123,23 @@ sub lease_reads {
         . comparison_table($results, \@workloads, \@systems, 'Requests/s', 1);
 }
 
+# Scans all keys again and again, and returns figures like a load generator's. A key is a request.
+sub scan_load {
+    my ($run, $system, $keys, $seconds) = @_;
+    my ($began, $count) = (time, 0);
+    while (time - $began < $seconds) {
+        output_of($run, 'sh', '-c', 'exec "$@" >/dev/null', 'sh', @{ $system->{cairn} }, qw(-o raw scan bench/));
+        $count += $keys;
+    }
+    return { ops => $count, answered => $count, ops_per_s => $count / (time - $began) };
+}
+
 # Returns the requests per second, and the nodes' CPU time for each.
 sub rate_and_cost {
-    my ($system, $workload) = @_;
+    my ($run, $system, $workload) = @_;
     my $before = cpu_of(@{ $system->{pids} });
-    my $found  = $system->{load}->($workload, 0.6, 0, 0.1);
+    my $found  = $workload->{scanned} ? scan_load($run, $system, $workload->{scanned}, 0.6)
+        : $system->{load}->($workload, 0.6, 0, 0.1);
     die "$system->{name}, $workload->{name}: requests failed, or none was answered\n"
         if $found->{errors} || $found->{not_found} || !$found->{ops};
     my $cost = (cpu_of(@{ $system->{pids} }) - $before) / $found->{answered};
@@ -138,19 +150,21 @@ sub rate_and_cost {
 sub beside_previous {
     my ($run) = @_;
     my ($keys, $size, $pairs) = (10_000, 256, $run->{smoke} ? 1 : 8);
+    my $scanned = $run->{smoke} ? $keys : 100_000;
     my @workloads = map { +{ %$_, keys => $keys, size => $size, pipeline => 1 } } (
         { name => 'get, 1 client',   clients => 1,  reads => 1 },
         { name => 'get, 50 clients', clients => 50, reads => 1 },
+        { name => 'keys of a scan',  scanned => $scanned },
         { name => 'put, 1 client',   clients => 1 },
         { name => 'put, 50 clients', clients => 50 },
     );
     my @systems = (balanced_cairn($run), previous_cairn($run));
-    preload($run, \@systems, $keys, $size);
+    preload($run, \@systems, $scanned, $size);
     my @rows;
     for my $workload (@workloads) {
         my @pairs = map { [] } 1 .. $pairs;
         for my $i (keys @pairs) {
-            $pairs[$i][$_] = rate_and_cost($systems[$_], $workload) for $i % 2 ? (1, 0) : (0, 1);
+            $pairs[$i][$_] = rate_and_cost($run, $systems[$_], $workload) for $i % 2 ? (1, 0) : (0, 1);
         }
         my @speeds = map { $_->[0]{rate} / $_->[1]{rate} } @pairs;
         my @rates  = map { my $which = $_; median(map { $_->[$which]{rate} } @pairs) } 0, 1;
@@ -160,7 +174,7 @@ sub beside_previous {
     }
     stop(@systems);
     return paragraph('Three nodes per release,', number($keys), "keys, values of $size bytes.",
-        "Medians of $pairs pairs, in alternating order.")
+        'A scan reads', number($scanned), "keys. Medians of $pairs pairs, in alternating order.")
         . table(1, ['Requests/s', 'This release', 'Previous', 'Rate ÷ previous', 'Range of pairs',
             "Nodes' CPU per request ÷ previous"], @rows);
 }

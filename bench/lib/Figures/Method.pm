@@ -24,8 +24,8 @@ of each. [Benchmark programs](README.md#running-the-measurement) says how to mea
   follower.
 - **The disk may sync unusually fast.** Virtual disks often do. Compare the fsync time of the runs
   with that of your disk. Slower syncs narrow the differences in write latency.
-- **The runs are short and the data fits in memory.** They show little of the cost of compaction,
-  and nothing about data that is larger than memory.
+- **The runs are short.** They show little of the cost of compaction. The data fits in memory,
+  except in "Data beyond memory".
 - **The peers are the versions in Debian 12.** Its etcd 3.4 is not the latest release series, and
   newer ones may be faster.
 - **TLS and users are off** in all systems, except that "Several users" has users.
@@ -191,6 +191,23 @@ all keys, so a key's first change in a cycle also stores its old version.
 `t/security/488_node_time.t` takes these times on three nodes. Shares limit what the
 busy user gets, and guarantee no latency to the other, so the test puts no bound on them. The lower
 shares are not the default, because they slow down loads and scans whenever a second user is active.
+
+== cold
+The client sends 500 requests a second to 1,000 keys, and a fifth of them are puts. Before
+each row, the page cache is emptied, those keys are read, and their idle latency is measured.
+"Faults" are the disk reads for which the event loops waited (major page faults). "Failed" counts
+the client's requests and the work's commands. The disk's figures are those of all three nodes.
+
+Control groups limit each node's memory, including its page cache, and its read operations, but not
+their size. Both releases use the same data and options, at feature level 15. The backup that runs
+beside the client begins with the ordered keys. A scan lists keys, and a filter returns one row in a
+hundred. Gets come from 32 clients, and an index lookup returns 100 rows; both use the keys that
+were loaded in random order. The scrub runs without pauses between replicas. In the repair, one node
+has lost its store, and the primaries that it takes back do not count as elections.
+
+etcd's heap alone exceeds the limit, so it gets the same memory on top of its heap. It has the same
+keys, but no large values and no index. Its cold gets go to all members, and all other requests to
+the leader.
 
 == failover
 `t/lib/failover.c` kills a node of either release while it serves writes. It then writes

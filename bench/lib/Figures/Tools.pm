@@ -84,13 +84,4 @@ sub small_reads {
         . verbatim($run, 'bench/small-reads', $run->{smoke} ? 'trips' : qw(far puts trips));
 }
 
-sub cold_cache {
-    my ($run) = @_;
-    my $keys = $run->{smoke} ? 10_000 : 200_000;
-    my ($output) = run_tool($run, 'bench/cold', $keys);
-    my ($pages, $table) = $output =~ /\A(\d+) pages\n\n(.*)/s;
-    return paragraph('The disk reads for which the event loop of one node waits, with', number($keys),
-        'keys in a store of', number($pages), 'pages. "Cold" means an empty page cache.') . "$table\n";
-}
-
 1;
