@@ -82,10 +82,14 @@ sub load {
     remove_tree("$self->{home}/seed");
 }
 
+# etcd reads its whole file at the start, one page at a time, unless it is cached.
 sub start {
     my ($self) = @_;
     $self->make_groups($self->{home});
-    $self->start_member($_, "e$_", 0 .. 2) for 0 .. 2;
+    for my $i (0 .. 2) {
+        output_of($self, $self->{groups}[$i]->launcher, qw(dd bs=1M of=/dev/null), "if=$self->{home}/e$i/member/snap/db");
+        $self->start_member($i, "e$i", 0 .. 2);
+    }
     $self->find_leader;
 }
 

@@ -17,7 +17,7 @@ package Cold::System;
 use strict;
 use warnings;
 use List::Util qw(shuffle sum);
-use Bench::Process qw(free_port spawn stop_children);
+use Bench::Process qw(at_end free_port spawn stop_children);
 use Cairn::Cgroup;
 use Figures::Common qw(output_of write_file);
 
@@ -36,7 +36,9 @@ END
 
 sub new {
     my ($class, $run, %with) = @_;
-    return bless { %$run, %with, pids => [], groups => [] }, $class;
+    my $self = bless { %$run, %with, pids => [], groups => [] }, $class;
+    at_end(sub { $self->stop });
+    return $self;
 }
 
 sub address {
