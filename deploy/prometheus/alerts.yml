@@ -316,6 +316,15 @@ groups:
           runbook: docs/reference/messages.md#backups-and-standbys
           entry: "stopped reporting"
 
+      - alert: CairnBackupFailed
+        expr: max by (job) (cairn_backups_failed) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} backups or off-site copies have failed"
+          runbook: docs/reference/messages.md#backups-and-standbys
+          entry: "has failed"
+
       - alert: CairnBackupDamaged
         expr: max by (job) (cairn_backups_damaged) > 0
         for: 5m

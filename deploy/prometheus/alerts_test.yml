@@ -517,6 +517,20 @@ tests:
         exp_samples:
           - { labels: '{alertname="CairnBackupSilent"}', value: 1 }
 
+  - name: CairnBackupFailed
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_backups_failed{job="bad", instance="n1"}', values: 0 1x2 0x9 }
+      - { series: 'cairn_backups_failed{job="bad", instance="n2"}', values: 0x3 1x9 }
+      - { series: 'cairn_backups_failed{job="good", instance="n1"}', values: 0 1x3 0x9 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 5m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 7m
+        exp_samples:
+          - { labels: '{alertname="CairnBackupFailed"}', value: 1 }
+
   - name: CairnBackupDamaged
     interval: 1m
     input_series:

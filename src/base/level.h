@@ -49,8 +49,8 @@ enum {
 /* The numbers that are reserved for release 0.5.0. No earlier release uses them, and nothing stores
  * them below LEVEL_0_5.
  *
- *   a failed backup attempt   fields 70 and 71 of HistoryRequest   proto/history.proto
- *                             fields 10 to 12 of BackupRecord      proto/history.proto
+ *   a failed backup attempt   field 70 of HistoryRequest           proto/history.proto
+ *                             fields 10 and 11 of BackupRecord     proto/history.proto
  *   the dates of a recovery   field 67 of HistoryCatalog           proto/history.proto
  *                             fields 64 and 65 of Topology         proto/control.proto
  *   owned SQL tables          format 2 of a definition             pgext/publish/definition.h

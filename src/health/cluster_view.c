@@ -365,6 +365,23 @@ bool cluster_is_settled(const json_t *cluster)
     return true;
 }
 
+long long cluster_count_keys(const json_t *cluster)
+{
+    long long count = 0;
+    size_t i, j;
+    json_t *node, *group;
+    json_array_foreach(json_object_get(cluster, "nodes"), i, node)
+    {
+        json_array_foreach(json_object_get(node, "groups"), j, group)
+        {
+            bool is_counted = strcmp(cluster_text(group, "role"), "leader") == 0 &&
+                              cluster_number(group, "group") != 0;
+            count += is_counted ? cluster_number(group, "keys") : 0;
+        }
+    }
+    return count;
+}
+
 int cluster_count_primaries(const json_t *cluster, const char *name)
 {
     int count = 0;

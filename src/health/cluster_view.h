@@ -42,6 +42,8 @@ size_t cluster_count_orphans(const json_t *cluster, size_t *lost);
 enum partition_state cluster_state_of(const json_t *cluster, const json_t *partition);
 size_t cluster_count_state(const json_t *cluster, enum partition_state state);
 size_t cluster_count_moving(const json_t *cluster);
+/* Counts the keys of the partitions whose primaries have answered. */
+long long cluster_count_keys(const json_t *cluster);
 int cluster_count_primaries(const json_t *cluster, const char *name);
 /* Whether the array object[list] contains the name. */
 bool cluster_names(const json_t *object, const char *list, const char *name);

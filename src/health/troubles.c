@@ -18,10 +18,10 @@
 
 enum {
     CERTIFICATE_WARNING_S = 14 * 24 * 3600,
-    FULL_PERCENT = 90,    /* warn when the store or the descriptors are this full */
-    REPLACED_PERCENT = 5, /* name replaced values from this share of the store on */
+    FULL_PERCENT = 90,          /* warn when the store or the descriptors are this full */
+    REPLACED_PERCENT = 5,       /* name replaced values from this share of the store on */
     UNUSED_BYTES_MIN = 1 << 20, /* less is not worth a compaction */
-    UNUSED_PERCENT = 25,  /* name free space in the store's file from this share on */
+    UNUSED_PERCENT = 25,        /* name free space in the store's file from this share on */
     DISK_FREE_BYTES_MIN = 256 << 20,
     CLOCK_OFF_MS_MAX = 2000,
     QUOTAS_NAMED = 5,
@@ -412,6 +412,31 @@ long long troubles_backup_age_ms(const json_t *cluster)
     return has_only_lost_backups(cluster) ? 0 : greatest_counter(cluster, "backup_age_ms");
 }
 
+/* Only privileged users may see the causes, so the status lacks them. `cairn health` adds them to
+ * it, under the counter's name. */
+static void add_with_causes(json_t *troubles, const json_t *cluster, const char *counter,
+                            const char *one, const char *many, const char *state,
+                            const char *remedy)
+{
+    const char *causes = json_string_value(json_object_get(cluster, counter));
+    struct buf text = { 0 };
+    buf_printf(&text, "%s%s", state, causes ? causes : "");
+    add_counted(troubles, cluster, counter, one, many, text_of(&text), remedy);
+    buf_fini(&text);
+}
+
+/* Only the control group's primary knows the backups. A standby's data comes from one. */
+static bool lacks_backup(const json_t *cluster)
+{
+    const json_t *control = json_array_get(json_object_get(cluster, "partitions"), 0);
+    const json_t *age =
+        json_object_get(counters_of(cluster, cluster_text(control, "primary")), "backup_age_ms");
+    json_t *standby = standby_lag_describe(cluster);
+    bool is_known = json_is_integer(age) && !standby;
+    json_decref(standby);
+    return is_known && json_integer_value(age) == 0 && cluster_count_keys(cluster) > 0;
+}
+
 static void add_backups(json_t *troubles, const json_t *cluster)
 {
     if (has_only_lost_backups(cluster)) {
@@ -419,17 +444,24 @@ static void add_backups(json_t *troubles, const json_t *cluster)
                      "`cairn backups list` names the directories; check their disks, and run "
                      "`cairn backup` again");
     }
-    add_counted(troubles, cluster, "backups_silent", "continuous backup has",
-                "continuous backups have", "stopped reporting",
-                "`cairn backups list` says which; restart its `cairn backup --follow`, or run "
-                "`cairn backups forget NAME` if it is retired");
+    add_with_causes(troubles, cluster, "backups_failed", "backup has", "backups have", "failed",
+                    "correct the cause that `cairn backups list` shows, and repeat the backup or "
+                    "`sudo cairn protect DIR`; run `cairn backups forget NAME` if it is retired");
+    if (greatest_counter(cluster, "backups_silent") > cluster_number(cluster, "silent_failures")) {
+        add_counted(
+            troubles, cluster, "backups_silent", "continuous backup has", "continuous backups have",
+            "stopped reporting",
+            "`cairn backups list` says which, and its log says whether it is stopped, slow, "
+            "cut off or refused; `sudo cairn protect DIR` renews the service's "
+            "credentials and starts it; run `cairn backups forget NAME` if it is retired");
+    }
     add_counted(troubles, cluster, "backups_damaged", "backup is", "backups are", "damaged or lost",
                 "`cairn backups list` says which; check its disk, and run `cairn backup` again; "
                 "one with --follow is already taking a full backup");
-    add_counted(troubles, cluster, "backups_unmerged", "backup directory", "backup directories",
-                "cannot be pruned",
-                "`cairn backups list` says which, and the backup's log says why; if its disk is "
-                "full, free space there, or lower --retain or --keep");
+    add_with_causes(troubles, cluster, "backups_unmerged", "backup directory", "backup directories",
+                    "cannot be pruned",
+                    "`cairn backups list` says which; if its disk is full, free space there, or "
+                    "lower --retain or --keep");
     add_counted(troubles, cluster, "restores_unfinished", "restore has", "restores have",
                 "not finished",
                 "`cairn backups list` says which; unless it is still running, repeat it with "
@@ -713,7 +745,10 @@ json_t *troubles_advice(const json_t *cluster, int64_t now_s)
     }
     if (greatest_counter(cluster, "backup_missing") > 0) {
         troubles_add(advice, NULL, "no backup since the cluster was restored or promoted",
-                     "run `cairn backup --full DIR`, and start the regular backups again");
+                     "run `sudo cairn protect DIR --new-series`, or `cairn backup --full DIR`");
+    } else if (lacks_backup(cluster)) {
+        troubles_add(advice, NULL, "the cluster has keys, but no backup",
+                     "run `sudo cairn protect DIR`");
     }
     if (is_paused(cluster) && !are_moves_due(cluster)) {
         troubles_add(advice, NULL, "moves are paused", pause_advice);

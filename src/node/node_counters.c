@@ -93,7 +93,7 @@ static void count_catalog(const struct node *node, struct counters *out)
     bool is_elsewhere = node->log && !node->leads[0] && reach_has_control(node);
     out->backup_age_ms = out->backups_silent = out->backups_damaged = out->backups_unmerged =
         out->backup_missing = out->restores_unfinished = out->snapshot_schedules_late =
-            is_elsewhere ? 0 : COUNTER_UNKNOWN;
+            out->backups_failed = is_elsewhere ? 0 : COUNTER_UNKNOWN;
 }
 
 size_t node_measure_users(const struct node *node, struct share_load out[SHARE_USERS_REPORTED])

@@ -330,6 +330,21 @@ SQL
         },
     },
 
+    {   name           => 'failed backups, from level 16',
+        is_overwritten => 1,
+        write          => sub {
+            must($cluster, 'backup', "$scratch/failing") if !-e "$scratch/failing";
+            unlink "$scratch/failing/lock" and mkdir "$scratch/failing/lock";
+            like(fails($cluster, qw(--timeout 30s backup), "$scratch/failing"), qr/Is a directory/,
+                'a backup fails');
+        },
+        check => sub {
+            my ($record) = grep { $_->{name} =~ /failing$/ } @{ json_of($cluster, qw(backups list)) };
+            ok($record->{state_at}, 'the good backup stays on record');
+            like($record->{cause} // '', $_[0] eq 'forward' ? qr/Is a directory/ : qr/^$/, 'the cause');
+        },
+    },
+
     # Backups come last, so that they have all of the above. Each phase adds a layer to the same
     # directory, and the next phase restores it.
     {   name           => 'backups',

@@ -152,11 +152,22 @@ int schedule_delete(struct cairn *cairn, const char *name, bool with_snapshots)
 int backup_record_report(struct cairn *cairn, const char *name, uint64_t time, uint64_t every_us,
                          uint32_t troubles)
 {
-    struct history_admin_request report = { .base = { .name = name },
-                                            .action = HISTORY_ADMIN_BACKUP_REPORT,
-                                            .every_us = every_us,
-                                            .troubles = troubles,
-                                            .time = time };
+    const struct backup_record record = {
+        .name = name, .time = time, .every_us = every_us, .troubles = troubles
+    };
+    return backup_record_send(cairn, &record, 0);
+}
+
+int backup_record_send(struct cairn *cairn, const struct backup_record *record, uint32_t timeout_ms)
+{
+    struct history_admin_request report = {
+        .base = { .name = record->name, .timeout_ms = timeout_ms },
+        .action = HISTORY_ADMIN_BACKUP_REPORT,
+        .every_us = record->every_us,
+        .troubles = record->troubles,
+        .time = record->time,
+        .cause = record->cause,
+    };
     return change(cairn, &report);
 }
 

@@ -137,10 +137,12 @@ static void make_extras(struct room *room, const Cairn__V1__HistoryReport *from)
                                              .every_us = backup->every_us,
                                              .state_us = backup->state_us,
                                              .reported_us = backup->reported_us,
+                                             .failed_us = backup->failed_us,
                                              .troubles = backup->troubles,
                                              .is_silent = backup->is_silent };
         backups[i].name = place_text(room, backup->name);
         backups[i].user = place_text(room, backup->user);
+        backups[i].cause = place_text(room, backup->cause);
     }
 }
 
@@ -155,7 +157,7 @@ make_report(struct core *core, const Cairn__V1__HistoryReport *from, size_t pack
     size_t array_bytes = from->n_rules * (sizeof *details + sizeof *rules) +
                          from->n_snapshots * sizeof *snapshots + size_of_extras(from);
     size_t string_count =
-        2 * (from->n_rules + from->n_schedules + from->n_backups) + 4 * from->n_snapshots;
+        2 * (from->n_rules + from->n_schedules) + 3 * from->n_backups + 4 * from->n_snapshots;
     for (size_t i = 0; i < from->n_rules; i++) {
         array_bytes += count_exclusions(from->rules[i]) * sizeof(char *) +
                        from->rules[i]->n_largest * sizeof(struct cairn_key_usage);
@@ -324,6 +326,7 @@ int history_admin_submit(struct core *core, const struct history_admin_request *
     message.keep_count = whole->keep_count;
     message.time = whole->time;
     message.troubles = whole->troubles;
+    message.cause = (char *)(whole->cause ? whole->cause : "");
     message.is_unmeasured = whole->listing.is_unmeasured;
     message.largest_count = whole->listing.largest_count;
     message.search_ms = whole->listing.search_ms;

@@ -25,6 +25,7 @@ struct history_admin_request {
     uint32_t keep_count; /* SCHEDULE_SET */
     uint32_t troubles;   /* BACKUP_REPORT */
     uint64_t time;       /* BACKUP_REPORT */
+    const char *cause;   /* BACKUP_REPORT; may be NULL */
 };
 
 /* Like core_history_submit. */

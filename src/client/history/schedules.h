@@ -55,6 +55,8 @@ enum { BACKUP_NAME_BYTES_MAX = 255 };
 
 struct backup_record {
     const char *name, *user;
+    const char *cause;    /* the error behind BACKUP_FAILED, or else BACKUP_UNMERGED; may be "" */
+    uint64_t failed_us;   /* with BACKUP_FAILED: the date of the last failure */
     uint64_t time;        /* the commit time of its newest restorable backup, or BACKUP_TIME_NONE */
     uint64_t state_us;    /* the same as a date */
     uint64_t reported_us; /* the date of its last report */
@@ -77,6 +79,9 @@ struct backup_record {
  * CAIRN_LIMIT if all of them follow. */
 int backup_record_report(struct cairn *cairn, const char *name, uint64_t time, uint64_t every_us,
                          uint32_t troubles);
+/* The same, with a cause of up to BACKUP_CAUSE_BYTES_MAX bytes. A timeout of 0 is the handle's. */
+int backup_record_send(struct cairn *cairn, const struct backup_record *record,
+                       uint32_t timeout_ms);
 /* Forgets a backup until it reports again; for administrators. Returns CAIRN_NOT_FOUND if there is
  * none. */
 int backup_record_forget(struct cairn *cairn, const char *name);

@@ -89,7 +89,7 @@ static void count_troubles(struct history_admin *admin, bool is_coordinator)
     const HistoryCatalog *all = admin->catalog.message;
     counters->snapshot_schedules_late = counters->backups_silent = counters->backup_age_ms = 0;
     counters->backups_damaged = counters->backups_unmerged = counters->backup_missing = 0;
-    counters->restores_unfinished = 0;
+    counters->restores_unfinished = counters->backups_failed = 0;
     if (!is_coordinator) {
         counters->backup_age_ms = COUNTER_UNKNOWN; /* node_count applies this to all of them */
         return;

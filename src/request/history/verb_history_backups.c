@@ -4,6 +4,10 @@
  * A backup that follows has promised a report in every interval, and is *silent* when that is
  * overdue. A single run promises nothing, so it only has an age.
  *
+ * A failed attempt adds BACKUP_FAILED and its cause to the record. It does not count as the
+ * promised report, so that an alert on silence also covers failures. A single run in the directory
+ * of a continuous backup changes only what the record says about the files.
+ *
  * A restore uses the same records: one with BACKUP_RESTORING while it runs, and afterwards one with
  * BACKUP_MISSING, which exists only while no backup has reported.
  *
@@ -25,6 +29,10 @@ int backups_validate(const HistoryRequest *asked, struct err *err)
     if (asked->name[0] == '\0' || strlen(asked->name) > NAME_BYTES_MAX) {
         return err_set(err, ERR_USAGE, "the name of a backup must have 1 to %d bytes",
                        NAME_BYTES_MAX);
+    }
+    if (strlen(asked->cause) > BACKUP_CAUSE_BYTES_MAX) {
+        return err_set(err, ERR_USAGE, "the cause of a failed backup can have at most %d bytes",
+                       BACKUP_CAUSE_BYTES_MAX);
     }
     if (asked->action == HISTORY_ACTION(BACKUP_REPORT) && asked->time == 0) {
         return err_set(err, ERR_USAGE, "the report of a backup needs a commit time");
@@ -83,28 +91,93 @@ bool backups_is_over(const struct history_admin *admin, const BackupRecord *back
     return (backup->troubles & BACKUP_USERS_DUE) && admin->requests->access.is_on;
 }
 
+/* Whether a record or a report shows that a backup has been taken. */
+static bool is_taken(uint32_t troubles, uint64_t time)
+{
+    return is_backup(troubles) && !(troubles & BACKUP_COPY) &&
+           !((troubles & BACKUP_FAILED) && time == BACKUP_TIME_NONE);
+}
+
+/* Whether the next backup into any directory ends the record. A single run that has never succeeded
+ * has probably had a mistyped directory. */
+static bool is_provisional(const BackupRecord *backup)
+{
+    return (backup->troubles & BACKUP_MISSING) ||
+           (backup->troubles == BACKUP_FAILED && backup->time == BACKUP_TIME_NONE &&
+            backup->every_us == 0);
+}
+
+static BackupRecord record_of(const struct request_host *host, const HistoryRequest *asked)
+{
+    uint32_t level = host->groups->topology->feature_level;
+    BackupRecord backup = CAIRN__V1__BACKUP_RECORD__INIT;
+    backup.name = asked->name;
+    backup.user = asked->user;
+    backup.every_us = asked->every_us;
+    backup.time = asked->time;
+    backup.troubles = level >= LEVEL_0_4 ? asked->troubles : 0;
+    backup.cause = level >= LEVEL_0_5 ? asked->cause : backup.cause;
+    backup.reported_us = history_date_us(host);
+    backup.reported_time = request_time(host);
+    backup.failed_us = asked->troubles & BACKUP_FAILED ? backup.reported_us : 0;
+    /* The log's time can be ahead of the date, so only a difference of commit times counts. */
+    uint64_t age_us =
+        backup.reported_time > asked->time ? hlc_to_us(backup.reported_time - asked->time) : 0;
+    bool is_dated = asked->time != BACKUP_TIME_NONE && backup.reported_us > age_us;
+    backup.state_us = is_dated ? backup.reported_us - age_us : 0;
+    return backup;
+}
+
+/* Carries over what a report does not replace. */
+static void inherit(BackupRecord *backup, const BackupRecord *old)
+{
+    const uint32_t outcome = BACKUP_FAILED | BACKUP_UNMERGED;
+    bool has_failed = backup->troubles & BACKUP_FAILED;
+    bool is_damaged = backup->troubles & BACKUP_DAMAGED;
+    bool is_guest = old->every_us != 0 && backup->every_us == 0;
+    if (has_failed && !is_damaged) { /* it says nothing about the files */
+        backup->time = old->time;
+        backup->state_us = old->state_us;
+        backup->troubles |= old->troubles;
+    }
+    if (is_guest || (is_damaged && !has_failed && (old->troubles & BACKUP_FAILED))) {
+        backup->troubles = (backup->troubles & ~outcome) | (old->troubles & outcome);
+        backup->cause = old->cause;
+        backup->failed_us = old->failed_us;
+    }
+    if (is_guest || (has_failed && old->every_us != 0)) {
+        backup->user = old->user;
+        backup->every_us = old->every_us;
+        backup->reported_us = old->reported_us;
+        backup->reported_time = old->reported_time;
+    }
+}
+
 bool backups_apply(struct history_admin *admin, const HistoryRequest *asked)
 {
     struct catalog *catalog = &admin->catalog;
     HistoryCatalog *all = catalog->message;
-    bool has_troubles = admin->requests->host.groups->topology->feature_level >= LEVEL_0_4;
+    uint32_t level = admin->requests->host.groups->topology->feature_level;
     bool is_report = asked->action == HISTORY_ACTION(BACKUP_REPORT);
-    if (!is_backup(asked->troubles) && !has_troubles) {
+    if ((level < LEVEL_0_4 && !is_backup(asked->troubles)) ||
+        (level < LEVEL_0_5 && (asked->troubles & (BACKUP_FAILED | BACKUP_COPY)))) {
         return true;
     }
     for (size_t i = all->n_backups; is_report && i-- > 0;) {
-        uint32_t troubles = all->backups[i]->troubles;
-        if ((asked->troubles & BACKUP_MISSING) && is_backup(troubles)) {
+        const BackupRecord *other = all->backups[i];
+        if ((asked->troubles & BACKUP_MISSING) && is_taken(other->troubles, other->time)) {
             return true;
         }
-        if (((troubles & BACKUP_MISSING) && is_backup(asked->troubles)) ||
-            backups_is_over(admin, all->backups[i])) {
-            catalog_erase(catalog, (void *)&all->backups, &all->n_backups, all->backups[i]);
+        if ((is_provisional(other) && is_taken(asked->troubles, asked->time)) ||
+            backups_is_over(admin, other)) {
+            catalog_erase(catalog, (void *)&all->backups, &all->n_backups, other);
         }
     }
     const BackupRecord *old = find(all, asked->name);
-    /* A single backup into the directory of a continuous one must not end the watch on that. */
-    uint64_t every_us = old && asked->every_us == 0 ? old->every_us : asked->every_us;
+    BackupRecord record = record_of(&admin->requests->host, asked);
+    if (old && is_backup(asked->troubles)) {
+        inherit(&record, old);
+    }
     old = old || all->n_backups < BACKUPS_MAX ? old : find_oldest_single(all);
     if (old) {
         catalog_erase(catalog, (void *)&all->backups, &all->n_backups, old);
@@ -114,22 +187,10 @@ bool backups_apply(struct history_admin *admin, const HistoryRequest *asked)
     }
     BackupRecord *backup = catalog_append(catalog, (void *)&all->backups, &all->n_backups,
                                           &cairn__v1__backup_record__descriptor);
-    if (!backup) {
-        return false;
+    if (backup) {
+        *backup = record;
     }
-    backup->name = asked->name;
-    backup->user = asked->user;
-    backup->every_us = every_us;
-    backup->time = asked->time;
-    backup->troubles = has_troubles ? asked->troubles : 0;
-    backup->reported_us = history_date_us(&admin->requests->host);
-    backup->reported_time = request_time(&admin->requests->host);
-    /* The log's time can be ahead of the date, so only a difference of commit times counts. */
-    uint64_t age_us =
-        backup->reported_time > asked->time ? hlc_to_us(backup->reported_time - asked->time) : 0;
-    bool is_dated = asked->time != BACKUP_TIME_NONE && backup->reported_us > age_us;
-    backup->state_us = is_dated ? backup->reported_us - age_us : 0;
-    return true;
+    return backup != NULL;
 }
 
 bool backups_is_silent(const struct history_admin *admin, const BackupRecord *backup)
@@ -156,11 +217,12 @@ void backups_count(const struct history_admin *admin, struct counters *counters)
     for (size_t i = 0; i < all->n_backups; i++) {
         const BackupRecord *backup = all->backups[i];
         uint64_t age_ms = age_us_of(&admin->requests->host, backup) / 1000 + 1;
-        if (backup->time != BACKUP_TIME_NONE &&
+        if (backup->time != BACKUP_TIME_NONE && !(backup->troubles & BACKUP_COPY) &&
             (counters->backup_age_ms == 0 || age_ms < counters->backup_age_ms)) {
             counters->backup_age_ms = age_ms;
         }
         counters->backups_silent += backups_is_silent(admin, backup);
+        counters->backups_failed += (backup->troubles & BACKUP_FAILED) != 0;
         counters->backups_damaged += (backup->troubles & BACKUP_DAMAGED) != 0;
         counters->backups_unmerged += (backup->troubles & BACKUP_UNMERGED) != 0;
         counters->backup_missing += (backup->troubles & BACKUP_MISSING) != 0;

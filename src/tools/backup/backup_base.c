@@ -44,20 +44,29 @@ static bool has_lost(const struct backup_set *set, const struct backup_record *r
 
 /* --- Reports */
 
-int base_report(struct backup_base *base, const struct backup_source *source, uint64_t time,
-                uint32_t troubles)
+static void report_restorable(const struct backup_base *base, const struct backup_source *source,
+                              uint32_t troubles, const struct err *cause)
 {
-    if (time == 0) {
-        return source_report(source, base->restorable ? base->restorable : BACKUP_TIME_NONE,
-                             troubles | (base->is_damaged ? BACKUP_DAMAGED : 0));
-    }
+    (void)source_report(source, base->restorable ? base->restorable : BACKUP_TIME_NONE,
+                        troubles | (base->is_damaged ? BACKUP_DAMAGED : 0), cause);
+}
+
+void base_report_failure(const struct backup_base *base, const struct backup_source *source,
+                         const struct err *failure, const struct err *merge)
+{
+    report_restorable(base, source, BACKUP_FAILED | (merge->code ? BACKUP_UNMERGED : 0), failure);
+}
+
+int base_report(struct backup_base *base, const struct backup_source *source, uint64_t time,
+                const struct err *merge)
+{
     struct backup_record record = { 0 };
     bool may_be_marked = source->every_us != 0 && !base->is_damaged; /* during the cycle: B4 */
     int status = may_be_marked ? source_find_record(source, &record) : 0;
     if (status != 0 || (record.troubles & BACKUP_DAMAGED)) {
         return status;
     }
-    status = source_report(source, time, troubles);
+    status = source_report(source, time, merge->code ? BACKUP_UNMERGED : 0, merge);
     base->restorable = time;
     base->is_damaged &= status != 0;
     return status;
@@ -68,7 +77,7 @@ static void report_damage(struct backup_base *base, const struct backup_source *
 {
     base->is_damaged = true;
     base->restorable = restorable;
-    (void)base_report(base, source, 0, 0);
+    report_restorable(base, source, 0, NULL);
 }
 
 static void replace(struct backup_base *base, const struct backup_source *source,
@@ -142,7 +151,7 @@ bool base_report_verdict(struct ctl *ctl, const char *directory, const struct ba
     }
     uint64_t time = good < set->count ? set->layers[good].end.commit_time : 0;
     source.every_us = record.every_us;
-    if (source_report(&source, time ? time : BACKUP_TIME_NONE, BACKUP_DAMAGED) == 0) {
+    if (source_report(&source, time ? time : BACKUP_TIME_NONE, BACKUP_DAMAGED, NULL) == 0) {
         ctl_warn("the cluster now knows that its newest backup in %s cannot be restored",
                  directory);
     }

@@ -49,10 +49,12 @@ void base_report_lost(struct backup_base *base, const struct backup_source *sour
 /* For damage that the caller has found in the base. Warns, reports, and sets needs_full. */
 void base_replace(struct backup_base *base, const struct backup_source *source, const char *reason);
 
-/* Reports a completed backup, with further flags of enum backup_trouble. If `time` is 0, it reports
- * the flags with the last restorable backup. Returns 0 or a status. */
+/* Every attempt ends with one of these reports, unless another command has the directory's lock.
+ * `merge` is why old layers cannot be merged or removed, or has the code 0. */
 int base_report(struct backup_base *base, const struct backup_source *source, uint64_t time,
-                uint32_t troubles);
+                const struct err *merge);
+void base_report_failure(const struct backup_base *base, const struct backup_source *source,
+                         const struct err *failure, const struct err *merge);
 
 /* For `cairn verify`. `is_bad` has an entry for each layer of the set, which may be empty. If
  * endpoints are configured and that cluster has a record of this directory, corrects the record.

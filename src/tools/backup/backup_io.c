@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <libgen.h>
+#include <pwd.h>
 #include <stdio.h>
 #include <sys/file.h>
 #include <sys/statvfs.h>
@@ -114,7 +115,20 @@ int backup_io_unlink(const char *path)
 
 int backup_io_mkdir(const char *path)
 {
-    return mkdir(path, 0700);
+    if (mkdir(path, 0700) != 0) {
+        return -1;
+    }
+    /* Any other user's directory is no reason to let that user read all keys. */
+    const struct passwd *service = geteuid() == 0 ? getpwnam(BACKUP_SERVICE_USER) : NULL;
+    int fd = service ? open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC) : -1;
+    if (fd < 0) {
+        return 0;
+    }
+    struct stat parent;
+    bool is_its = fstatat(fd, "..", &parent, 0) == 0 && parent.st_uid == service->pw_uid;
+    bool has_failed = is_its && fchown(fd, service->pw_uid, service->pw_gid) != 0 && errno != EPERM;
+    close(fd);
+    return has_failed ? -1 : 0;
 }
 
 uint64_t backup_io_free_bytes(const char *directory)

@@ -12,6 +12,8 @@
 
 #include "base/err.h"
 
+#define BACKUP_SERVICE_USER "cairn-backup"
+
 /* --- Files. New files and directories are private to the user. Root gives a new file to the
  * directory's owner, whose backup service could not read it otherwise. */
 
@@ -31,6 +33,7 @@ int backup_io_flock(int fd, int operation);
 int backup_io_stat(const char *path, struct stat *out);
 int backup_io_rename(const char *from, const char *to);
 int backup_io_unlink(const char *path);
+/* In a directory of the backup service's user, root gives the new one to that user. */
 int backup_io_mkdir(const char *path);
 /* Returns the space that the user can still fill, or 0 if it is unknown. */
 uint64_t backup_io_free_bytes(const char *directory);

@@ -15,26 +15,9 @@
 #include "health/standby_lag.h"
 #include "tools/cli/mount_path.h"
 
-enum { ID_AT = BACKUP_SNAPSHOT_ID_AT, REMOVE_TIMEOUT_MS = 2000 };
+enum { ID_AT = BACKUP_SNAPSHOT_ID_AT, SHORT_TIMEOUT_MS = 2000 };
 /* Partitions lift an exclusion a little after the catalog. */
 enum { LIFTING_US = 10 * 1000 * 1000 };
-
-static uint64_t count_keys(const json_t *cluster)
-{
-    uint64_t count = 0;
-    size_t i, j;
-    json_t *node, *group;
-    json_array_foreach(json_object_get(cluster, "nodes"), i, node)
-    {
-        json_array_foreach(json_object_get(node, "groups"), j, group)
-        {
-            bool is_counted = strcmp(cluster_text(group, "role"), "leader") == 0 &&
-                              cluster_number(group, "group") != 0;
-            count += is_counted ? (uint64_t)cluster_number(group, "keys") : 0;
-        }
-    }
-    return count;
-}
 
 static void parse_cluster_id(const char *text, uint8_t id[16])
 {
@@ -56,7 +39,7 @@ int source_load(struct backup_source *source, bool *is_standby)
     parse_cluster_id(cluster_text(cluster, "cluster_id"), source->cluster_id);
     snprintf(source->cluster_name, sizeof source->cluster_name, "%s",
              cluster_text(cluster, "cluster_name"));
-    source->key_estimate = count_keys(cluster);
+    source->key_estimate = (uint64_t)cluster_count_keys(cluster);
     source->feature_level = (uint32_t)cluster_number(cluster, "feature_level");
     json_t *standby = standby_lag_describe(cluster);
     if (is_standby) {
@@ -172,13 +155,16 @@ static void remove_named(const struct backup_source *source, const char *name, u
     }
 }
 
+static bool is_unanswered(int status)
+{
+    return status != 0 && (cairn_error(status)->is_retryable || status == CAIRN_UNKNOWN_OUTCOME);
+}
+
 void source_remove_snapshot(const struct backup_source *source,
                             const struct source_snapshot *snapshot, int status)
 {
-    bool is_silent =
-        status != 0 && (cairn_error(status)->is_retryable || status == CAIRN_UNKNOWN_OUTCOME);
     if (snapshot->name[0]) {
-        remove_named(source, snapshot->name, is_silent ? REMOVE_TIMEOUT_MS : 0);
+        remove_named(source, snapshot->name, is_unanswered(status) ? SHORT_TIMEOUT_MS : 0);
     }
 }
 
@@ -242,9 +228,11 @@ int source_find_record(const struct backup_source *source, struct backup_record 
     const struct history_extras *extras = history_extras_of(report);
     for (size_t i = 0; i < extras->backup_count; i++) {
         const struct backup_record *record = &extras->backups[i];
-        if (strcmp(record->name, source->name) == 0 && !(record->troubles & BACKUP_MISSING)) {
+        bool has_no_backup = record->time == BACKUP_TIME_NONE && record->troubles != 0 &&
+                             !(record->troubles & BACKUP_DAMAGED);
+        if (strcmp(record->name, source->name) == 0 && !has_no_backup) {
             *out = *record;
-            out->name = out->user = NULL;
+            out->name = out->user = out->cause = NULL;
         }
     }
     free(report);
@@ -270,10 +258,34 @@ int source_has_exclusions(const struct backup_source *source, bool *out)
     return 0;
 }
 
-int source_report(const struct backup_source *source, uint64_t time, uint32_t troubles)
+/* The level may have risen since the command began. */
+static bool knows_failures(const struct backup_source *source, int status)
 {
-    int status =
-        backup_record_report(ctl_open(source->ctl), source->name, time, source->every_us, troubles);
+    struct backup_source now = *source;
+    if (now.feature_level < LEVEL_0_5 && !is_unanswered(status)) {
+        (void)source_load(&now, NULL);
+    }
+    return now.feature_level >= LEVEL_0_5;
+}
+
+int source_report(const struct backup_source *source, uint64_t time, uint32_t troubles,
+                  const struct err *cause)
+{
+    _Static_assert(sizeof cause->text <= BACKUP_CAUSE_BYTES_MAX + 1, "every error fits");
+    int code = cause && (troubles & BACKUP_FAILED) ? cause->code : 0;
+    if (code != 0 && !knows_failures(source, code)) { /* it would count as a good backup */
+        troubles &= ~(uint32_t)BACKUP_FAILED;
+        if (troubles == 0) {
+            return 0;
+        }
+    }
+    const struct backup_record record = { .name = source->name,
+                                          .time = time,
+                                          .every_us = source->every_us,
+                                          .troubles = troubles,
+                                          .cause = cause && cause->code ? cause->text : "" };
+    int status = backup_record_send(ctl_open(source->ctl), &record,
+                                    is_unanswered(code) ? SHORT_TIMEOUT_MS : 0);
     return status == CAIRN_UNSUPPORTED || status == ERR_UNKNOWN_VERB ? 0 : status;
 }
 
@@ -282,7 +294,7 @@ void source_expect_backup(struct ctl *ctl, const char *directory)
     struct backup_source source = { .ctl = ctl, .directory = directory };
     source_name(&source);
     if (source_load(&source, NULL) == 0 && source.feature_level >= LEVEL_0_4) {
-        (void)source_report(&source, BACKUP_TIME_NONE, BACKUP_MISSING);
+        (void)source_report(&source, BACKUP_TIME_NONE, BACKUP_MISSING, NULL);
     }
 }
 

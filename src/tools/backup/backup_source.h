@@ -68,8 +68,10 @@ void source_remove_snapshot(const struct backup_source *source,
 /* Gets the last report of this directory, without its texts. out->time is 0 if there is none. */
 int source_find_record(const struct backup_source *source, struct backup_record *out);
 /* Tells the cluster that the state at this commit time can be restored from the directory.
- * `troubles` has flags of enum backup_trouble. Nodes that are too old for that are no error. */
-int source_report(const struct backup_source *source, uint64_t time, uint32_t troubles);
+ * `troubles` has flags of enum backup_trouble, and `cause` is NULL or the error behind them. Nodes
+ * that are too old for that are no error. */
+int source_report(const struct backup_source *source, uint64_t time, uint32_t troubles,
+                  const struct err *cause);
 /* For a cluster that has just been restored or promoted from this directory: makes `cairn health`
  * ask for a backup, until one reports. Ignores errors. */
 void source_expect_backup(struct ctl *ctl, const char *directory);

@@ -40,7 +40,7 @@ struct run {
     struct backup_source source;
     uint64_t keep;      /* number of backups to retain; 0 keeps all */
     bool has_made_room; /* --keep has been applied because the disk was full */
-    uint32_t troubles;  /* BACKUP_UNMERGED if that has failed */
+    struct err merge;   /* why that has failed */
     struct backup_set set;
     struct backup_base base;
     struct cycle_result last;       /* of the last attempt */
@@ -66,7 +66,7 @@ static int run_once(struct run *run)
 
 /* The cluster shows the age of a directory's newest data, which a backup of the past may not be.
  * A backup that lacks keys does not count. */
-static void report(struct run *run, uint32_t troubles)
+static void report(struct run *run, const struct err *merge)
 {
     const struct backup_set *set = &run->set;
     const struct layer_end *end = &run->last.end;
@@ -74,7 +74,7 @@ static void report(struct run *run, uint32_t troubles)
         end->is_past && set->backup_count > 0 &&
         set->layers[set->backups[set->backup_count - 1]].end.snapshot_us > end->snapshot_us;
     if (end->commit_time != 0 && !is_older && !end->lacks_keys &&
-        base_report(&run->base, &run->source, end->commit_time, troubles) != 0) {
+        base_report(&run->base, &run->source, end->commit_time, merge) != 0) {
         ctl_warn("the backup succeeded, but the cluster has no record of it: %s",
                  cairn_last_error(ctl_open(run->ctl)));
     }
@@ -121,7 +121,7 @@ static bool make_room(struct run *run)
     ctl_warn("%s; applying --keep now, and trying again", run->last.err.text);
     if (prune(run, true, &err) != 0) {
         ctl_warn("not all old backups could be removed: %s", err.text);
-        run->troubles = BACKUP_UNMERGED;
+        run->merge = err;
     }
     return !follow_is_over();
 }
@@ -157,7 +157,7 @@ static int print_summary(const struct run *run, uint32_t number)
     return ctl_finish_output(0);
 }
 
-static int fail_run(struct run *run, int status)
+static int print_failure(struct run *run, int status)
 {
     if (run->last.is_local) {
         return ctl_fail(status, "%s%s", run->last.err.text,
@@ -179,6 +179,19 @@ static int fail_run(struct run *run, int status)
     /* Only an error of --at needs the advice on history. */
     return run->source.past_time ? ctl_fail_last(run->ctl, status)
                                  : ctl_fail(status, "%s", run->last.err.text);
+}
+
+static int fail_run(struct run *run, int status)
+{
+    int exit_code = print_failure(run, status);
+    bool is_locked = run->last.is_local && status == ERR_BUSY;
+    if (status == CAIRN_CANCELLED && follow_is_over()) {
+        err_set(&run->last.err, ERR_FAILED, "interrupted by a signal");
+    }
+    if (!is_locked && !run->outage[0]) {
+        base_report_failure(&run->base, &run->source, &run->last.err, &run->merge);
+    }
+    return exit_code;
 }
 
 /* Returns whether to retry with a new snapshot, after the last snapshot or a node was lost. There
@@ -218,15 +231,17 @@ static int take_backup(struct run *run)
         return fail_run(run, status);
     }
     if (run->last.unreadable > 0) {
+        err_set(&run->last.err, CAIRN_UNAVAILABLE, "the nodes cannot read some large values");
+        base_report_failure(&run->base, &run->source, &run->last.err, &run->merge);
         return ctl_fail(ERR_IO,
                         "the nodes cannot read the large values named above, because they have "
                         "lost their data directories; backup %u has all other keys",
                         run->last.number);
     }
-    report(run, run->troubles); /* now, because pruning may take long */
+    report(run, &run->merge); /* now, because pruning may take long */
     struct err err = { 0 };
     if (run->keep != 0 && prune(run, false, &err) != 0) {
-        report(run, BACKUP_UNMERGED);
+        report(run, &err);
         exit_code = ctl_fail(err.code, "%s: %s",
                              err.code == ERR_CORRUPT
                                  ? "old backups were not removed"
@@ -243,6 +258,11 @@ static int choose_point(struct run *run)
     struct past_point at = { 0 };
     const char *when = ctl_option(run->ctl, "at");
     int exit_code = when ? past_resolve(run->ctl, when, &at) : 0;
+    if (exit_code == cairn_error(CAIRN_NO_HISTORY)->exit_code) {
+        err_set(&run->last.err, CAIRN_NO_HISTORY, "cannot use --at %s: %s", when,
+                cairn_last_error(ctl_open(run->ctl)));
+        base_report_failure(&run->base, &run->source, &run->last.err, &run->merge);
+    }
     if (exit_code == 0 && at.prefix[0]) {
         return ctl_usage("a backup needs all keys, but the snapshot %s has only %s; use `cairn "
                          "export --at %s FILE %s`, or create a snapshot without a prefix",
@@ -296,8 +316,8 @@ int ctl_backup(struct ctl *ctl)
                        .source = { .ctl = ctl, .directory = ctl->argv[0] },
                        .set.lock = -1,
                        .base.needs_full = ctl_flag(ctl, "full") };
-    struct err err = { 0 };
     struct backup_set lock = { .lock = -1 };
+    source_name(&run.source);
     int exit_code = take_options(&run);
     exit_code = exit_code ? exit_code : choose_point(&run);
     if (exit_code) {
@@ -309,10 +329,10 @@ int ctl_backup(struct ctl *ctl)
     int status = source_identify(&run.source);
     if (status) {
         exit_code = ctl_fail_last(ctl, status);
-    } else if ((status = backup_set_lock(&lock, run.source.directory, &err)) != 0) {
-        exit_code = ctl_fail(status, "%s", err.text);
+    } else if ((status = backup_set_lock(&lock, run.source.directory, &run.last.err)) != 0) {
+        run.last.is_local = true;
+        exit_code = fail_run(&run, status);
     } else {
-        source_name(&run.source);
         follow_until_signal();
         exit_code = take_backup(&run);
         if (exit_code != 0) {

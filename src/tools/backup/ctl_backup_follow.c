@@ -136,20 +136,6 @@ static int run_cycle(struct follower *follower, struct cycle_result *result)
     return status;
 }
 
-/* A cycle that has failed locally reports only its troubles. Without any, it stays silent. */
-static void report(struct follower *follower, const struct cycle_result *result, int status)
-{
-    struct err err = { 0 };
-    uint32_t troubles = follower->merge_failure.code != 0 ? BACKUP_UNMERGED : 0;
-    if (status != 0 && !(result->is_local && (troubles != 0 || follower->base.is_damaged))) {
-        return;
-    }
-    status = base_report(&follower->base, follower->source, status ? 0 : result->end.commit_time,
-                         troubles);
-    source_describe_error(follower->source, status, &err);
-    warn_once(&follower->report_failure, &err, "cannot report the backup to the cluster");
-}
-
 /* A directory that is missing is permanent, because its lock is gone with it. */
 static bool is_permanent(const struct cycle_result *result, int status)
 {
@@ -159,6 +145,22 @@ static bool is_permanent(const struct cycle_result *result, int status)
     return status == CAIRN_DENIED || status == ERR_UNAUTHENTICATED ||
            status == ERR_CLUSTER_MISMATCH || status == CAIRN_USAGE || status == CAIRN_UNSUPPORTED ||
            status == ERR_UNKNOWN_VERB || status == ERR_PROTOCOL_VERSION;
+}
+
+/* An error of the cluster, such as an election, is reported only if the retry fails too. */
+static void report(struct follower *follower, const struct cycle_result *result, int status)
+{
+    struct err err = { 0 };
+    const struct err *merge = &follower->merge_failure;
+    bool counts = result->is_local ? status != ERR_BUSY
+                                   : follower->failure.code != 0 || is_permanent(result, status);
+    if (status == 0) {
+        status = base_report(&follower->base, follower->source, result->end.commit_time, merge);
+        source_describe_error(follower->source, status, &err);
+        warn_once(&follower->report_failure, &err, "cannot report the backup to the cluster");
+    } else if (counts && !follow_is_over()) {
+        base_report_failure(&follower->base, follower->source, &result->err, merge);
+    }
 }
 
 static int fail(const struct cycle_result *result, int status)
@@ -222,8 +224,8 @@ int backup_follow(struct backup_source *source)
     int exit_code;
     if (backup_set_lock(&follower.lock, source->directory, &err) != 0) {
         exit_code = ctl_fail(err.code, "%s", err.text);
+        report(&follower, &(struct cycle_result){ .is_local = true, .err = err }, err.code);
     } else {
-        source_name(source);
         follow_until_signal();
         follower.merger = merger_new(source->directory, &follower.tiers);
         exit_code = follow(&follower);

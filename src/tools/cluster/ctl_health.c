@@ -11,6 +11,7 @@
 #include "health/standby_lag.h"
 #include "health/survival.h"
 #include "tools/cluster/ctl_cluster.h"
+#include "tools/history/ctl_backups.h"
 
 enum {
     ELECTION_MS = 3000, /* time for an election, or for a primary without a majority to step down */
@@ -96,6 +97,7 @@ int ctl_health(struct ctl *ctl)
     enum health health = HEALTH_DOWN;
     if (load_settled(ctl, &cluster) == 0) {
         cluster_name_broken(ctl, cluster);
+        backups_add_causes(ctl, cluster);
         health = troubles_of_cluster(cluster, time(NULL), troubles);
     } else { /* the cause is already on standard error */
         troubles_add(troubles, NULL, "no node answers, or the cluster is not formed yet",

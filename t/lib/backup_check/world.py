@@ -100,6 +100,12 @@ class Cluster:
             input=text, text=True, capture_output=True, timeout=DEADLINE_S)
         assert done.returncode == 0, done.stderr
 
+    def troubles(self) -> list[str]:
+        done = subprocess.run(
+            [self.build / "bin/cairn", "--endpoints", self.address, "--timeout", "60s", "-o",
+             "json", "health"], text=True, capture_output=True, timeout=DEADLINE_S)
+        return [found["trouble"] for found in json.loads(done.stdout)["troubles"]]
+
     def state(self) -> State:
         users, *lines = self.ask("dump")
         records = {key: rest for key, *rest in (line.split(" ") for line in lines)}
@@ -150,9 +156,16 @@ class World:
         self.source.stop()
         self.target.stop()
 
+    def record_name(self) -> str:
+        return f"{socket.gethostname()}:{self.disk.path.resolve()}"
+
+    def errors(self) -> str:
+        """Returns the standard error of the present or the last run."""
+        return (self.root / "errors").read_text(errors="replace")
+
     def forget_directory(self) -> None:
         """Keeps a backup from noticing that the directory has lost the last case's backups."""
-        self.source.ask(f"forget {socket.gethostname()}:{self.disk.path.resolve()}")
+        self.source.ask(f"forget {self.record_name()}")
 
     def change(self, width: int = 0, is_large: bool = False, has_user: bool = False) -> None:
         """Begins the next generation. Of `width` long keys it changes half, and deletes some."""
@@ -224,8 +237,7 @@ class World:
                 process.kill()
         if words[0] == "backup":
             self.clock_us += (passed_us // SECOND + 1) * SECOND
-        run = Run(process.returncode, reports, (self.root / "errors").read_text(errors="replace"),
-                  self.disk.follow())
+        run = Run(process.returncode, reports, self.errors(), self.disk.follow())
         require(0 <= run.exit <= 7 or (run.exit == CRASH_EXIT and fault.endswith("crash")),
                 f"`{' '.join(words)}` hangs or aborts: {run}")
         require(run.errors or run.exit in (0, CRASH_EXIT), f"`{words[0]}` fails silently: {run}")

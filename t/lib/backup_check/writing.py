@@ -4,8 +4,13 @@ A case starts from a copy of a directory with a few backups, and runs the comman
 It then changes the source, runs the command without a fault, and loses power. After each run, all
 backups that the directory offers must restore exactly, and those that were reported must be among
 them, unless the retention policy has expired them.
+
+After an attempt that fails, `cairn health` must show the error that the command has printed. After
+the next good one, it must show none.
 """
 import random
+import re
+import time
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
@@ -18,6 +23,7 @@ from world import CRASH_EXIT, SECOND, Run, State, World, require
 YOUNG_S, STEP_S, OLD_S = 2, 2, 4
 FOLLOW = ("--follow", "--every", "1s", "--retain", f"all:{YOUNG_S}s,{STEP_S}s:{OLD_S}s")
 KEEP = 2
+HEALTH_S = 10
 
 
 @dataclass(frozen=True)
@@ -26,14 +32,30 @@ class Backup:
     date_s: float | None = None  # None if it was not reported
 
 
+def check_health(world: World, errors: str) -> None:
+    """`errors` is what a failed attempt has printed, and empty after a good one."""
+    deadline = time.monotonic() + HEALTH_S
+    while True:
+        troubles = "\n".join(world.source.troubles())
+        causes = re.findall(rf"\({re.escape(world.record_name())}: (.+)\)$", troubles, re.M)
+        if any(cause in errors for cause in causes) if errors else "backup" not in troubles:
+            return
+        require(time.monotonic() < deadline, f"health says '{troubles}' after '{errors}'")
+        time.sleep(0.1)
+
+
 def back_up(world: World, backups: dict[int, Backup], options: tuple[str, ...], cycles: int = 1,
             fault: str = "", **changes: Any) -> Run:
     """Runs the command, and adds what it reports. `--follow` sees a change after each backup."""
     states: list[State] = []
-    last_s = cycles
+    last_s, judged = cycles, 0
 
     def goes_on(reports: list[Any], calls: int, passed_us: int) -> bool:
-        nonlocal last_s
+        nonlocal last_s, judged
+        failures = re.findall("cannot back up: .*", world.errors())
+        if len(failures) > judged:
+            judged = len(failures)
+            check_health(world, failures[-1])
         second = (passed_us - SECOND // 20) // SECOND + 1
         if fault and calls >= int(fault.split()[0]):
             last_s = min(last_s, second + 1)
@@ -97,6 +119,8 @@ class Writing(Scenario):
         case.confirm(run)
         if run.exit == 0:
             self.check_success(run)
+        elif run.exit != CRASH_EXIT:
+            check_health(world, run.errors)
         if run.exit == CRASH_EXIT:
             world.disk.lose_power(case.loss, choices)
         elif run.reports:
@@ -109,6 +133,7 @@ class Writing(Scenario):
         world.change()
         run = back_up(world, backups, self.options)
         require(run.exit == 0 and run.reports, f"the next run takes no backup: {run}")
+        check_health(world, "")
         left = [path.name for path in world.disk.path.glob("[!.]*.part")]
         require(not left, f"the next run leaves {left}")
         self.check_success(run)
