@@ -248,6 +248,12 @@ const char *base_format_series(const uint8_t cluster_id[16], char out[SERIES_CLU
     return out;
 }
 
+static bool is_series(const uint8_t cluster_id[16], const char *series)
+{
+    char name[SERIES_CLUSTER_BYTES];
+    return series && strcmp(base_format_series(cluster_id, name), series) == 0;
+}
+
 static bool has_word(const char *path, const char *cluster)
 {
     char line[LINE_BYTES + 2] = "";
@@ -346,9 +352,8 @@ void base_name_other_series(const struct backup_set *set, const uint8_t cluster_
     }
 }
 
-/* Returns the last layer that says whose it is, if that is another cluster's. */
-static const struct backup_layer *find_foreign(const struct backup_source *source,
-                                               const struct backup_set *set)
+const struct backup_layer *base_find_foreign(const struct backup_source *source,
+                                             const struct backup_set *set)
 {
     for (size_t i = set->count; i-- > 0;) {
         if (set->layers[i].head.id != 0) {
@@ -362,7 +367,8 @@ static int check_series(struct backup_base *base, const struct backup_source *so
                         const struct backup_set *set, const struct backup_record *record,
                         struct err *err)
 {
-    const struct backup_layer *foreign = find_foreign(source, set);
+    const struct backup_layer *foreign = base_find_foreign(source, set);
+    base->needs_full |= foreign && is_series(source->cluster_id, source->new_series);
     bool is_lost = has_lost(set, record);
     int code = !foreign && (is_lost || set->count == 0) ? end_series(set->directory, err) : 0;
     if (is_lost && !base->is_damaged) {
@@ -374,7 +380,8 @@ static int check_series(struct backup_base *base, const struct backup_source *so
     if (foreign && !base->needs_full) {
         return err_set(err, ERR_FAILED,
                        "%s holds backups of another cluster (%s); restore from it first if you "
-                       "need them, and use --full to back up this cluster there too",
+                       "need them, and use --full to back up this cluster there too (for the "
+                       "service: cairn protect DIR --new-series)",
                        set->directory, foreign->head.cluster_name);
     }
     if (foreign && !base->is_checked) {

@@ -66,6 +66,9 @@ enum { SERIES_CLUSTER_BYTES = 9 };
 
 /* Formats the first digits of a cluster's id. Returns `out`. */
 const char *base_format_series(const uint8_t cluster_id[16], char out[SERIES_CLUSTER_BYTES]);
+/* Returns the last layer that says whose it is, if that is another cluster's. */
+const struct backup_layer *base_find_foreign(const struct backup_source *source,
+                                             const struct backup_set *set);
 /* Says on standard error which other clusters have backups in the set, and how to choose them. */
 void base_name_other_series(const struct backup_set *set, const uint8_t cluster_id[16]);
 

@@ -138,7 +138,7 @@ int source_create_snapshot(const struct backup_source *source, uint64_t layer_id
     return status;
 }
 
-static int list(const struct backup_source *source, struct cairn_history_report **out)
+int source_list(const struct backup_source *source, struct cairn_history_report **out)
 {
     const struct cairn_rules_options options = { .is_unmeasured = true };
     return cairn_history_rules(ctl_open(source->ctl), &options, out);
@@ -174,7 +174,7 @@ int source_keep_only(const struct backup_source *source, uint64_t layer_id, uint
     struct cairn_history_report *report;
     char wanted[SOURCE_SNAPSHOT_NAME_BYTES];
     *out = (struct source_snapshot){ 0 };
-    int status = list(source, &report);
+    int status = source_list(source, &report);
     if (status != 0) {
         return status;
     }
@@ -201,7 +201,7 @@ int source_check_snapshots(const struct backup_source *source,
                            const struct source_snapshot *snapshots, size_t count)
 {
     struct cairn_history_report *report;
-    int status = list(source, &report);
+    int status = source_list(source, &report);
     if (status != 0) {
         return status;
     }
@@ -221,7 +221,7 @@ int source_find_record(const struct backup_source *source, struct backup_record 
 {
     struct cairn_history_report *report;
     *out = (struct backup_record){ 0 };
-    int status = list(source, &report);
+    int status = source_list(source, &report);
     if (status != 0) {
         return status == CAIRN_UNSUPPORTED || status == ERR_UNKNOWN_VERB ? 0 : status;
     }
@@ -246,7 +246,7 @@ int source_has_exclusions(const struct backup_source *source, bool *out)
     if (!source->ctl->is_past_ruled) {
         return 0;
     }
-    int status = list(source, &report);
+    int status = source_list(source, &report);
     if (status != 0) {
         return status;
     }

@@ -22,6 +22,7 @@ struct backup_source {
     uint64_t every_us; /* the interval of --follow; 0 for a single backup */
     /* --at: the commit time and its date. Both are 0 for a backup of the present. */
     uint64_t past_time, past_us;
+    const char *new_series; /* --new-series, or NULL */
 
     /* Set by source_identify: */
     uint8_t cluster_id[16];
@@ -65,6 +66,8 @@ int source_check_snapshots(const struct backup_source *source,
 void source_remove_snapshot(const struct backup_source *source,
                             const struct source_snapshot *snapshot, int status);
 
+/* Lists the catalog, without measuring. The caller frees *out. */
+int source_list(const struct backup_source *source, struct cairn_history_report **out);
 /* Gets the last report of this directory, without its texts. out->time is 0 if there is none. */
 int source_find_record(const struct backup_source *source, struct backup_record *out);
 /* Tells the cluster that the state at this commit time can be restored from the directory.

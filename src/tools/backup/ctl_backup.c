@@ -281,6 +281,7 @@ static int take_options(struct run *run)
     const char *keep = ctl_option(ctl, "keep"), *every = ctl_option(ctl, "every"),
                *life = ctl_option(ctl, "expire");
     bool is_following = ctl_flag(ctl, "follow");
+    source->new_series = ctl_option(ctl, "new-series");
     if (is_following && (keep || ctl_option(ctl, "at"))) {
         return ctl_usage(keep ? "--keep cannot be used with --follow; use --retain"
                               : "--at cannot be used with --follow");

@@ -980,6 +980,9 @@ const struct ctl_command ctl_commands[] = {
               "all:5min,1min:1h,1h:2d,1d:30d)" },
             { "expire", 0, "DURATION",
               "when the cluster removes the snapshot of a backup that has stopped (default: 1d)" },
+            { "new-series", 0, "ID",
+              "start a new series if necessary, but only if the cluster's id begins with these 8 "
+              "digits" },
         },
         .details =
             "Takes a consistent snapshot while the cluster keeps serving, and stores what has "
