@@ -322,7 +322,7 @@ $nodes->follow('Zones, weights and rebalancing', 'apply' => prints('cairn topolo
 $nodes->follow('Drain a node', 'drain' => prints($of_db4, qr/\A0$/), '--undo' => prints($of_db4, qr/\A[1-9]/));
 $nodes->follow('Remove a node',
     'node remove' => is_healthy(3),
-    'disable'     => prints('systemctl is-enabled cairnd; sudo ls /var/lib/cairn/db4', qr/^disabled\n.*No such file/));
+    'disable'     => prints('systemctl is-enabled cairnd || sudo ls /var/lib/cairn/db4', qr/^disabled\n.*No such file/));
 
 on_db1('cairn snapshot create earlier');
 as_root('db3', 'systemctl poweroff');
