@@ -57,6 +57,7 @@ my %holds = (
     'cairn-server' => [qw(/usr/bin/cairnd /etc/cairn/cairnd.conf /lib/systemd/system/cairnd.service /lib/systemd/system/cairnd@.service /usr/share/man/man8/cairnd.8.gz)],
     'cairn-client' => [qw(/usr/bin/cairn /usr/share/man/man1/cairn.1.gz /usr/share/bash-completion/completions/cairn
         /usr/share/zsh/vendor-completions/_cairn /usr/share/fish/vendor_completions.d/cairn.fish
+        /usr/libexec/cairn-offsite /lib/systemd/system/cairn-offsite.service
         /lib/systemd/system/cairn-backup.service /lib/systemd/system/cairn-standby.service /etc/cairn/backup.env /etc/cairn/standby.env)],
     'cairn-fuse'   => [qw(/usr/bin/cairn-fuse /sbin/mount.cairn /usr/share/man/man8/mount.cairn.8.gz)],
     "postgresql-$major-cairn" => ["/usr/lib/postgresql/$major/lib/cairn_fdw.so", "/usr/lib/postgresql/$major/lib/cairn/cairn_preload.so",
@@ -117,7 +118,7 @@ sub load_units {
     my ($generator) = glob "$root/usr/lib/systemd/system-generators/*";
     my ($exit, $out, $err) = run_command([qw(sh -ec), <<'SH', 'sh', $root, $units, $generator, "$dir/fstab"]);
 find "$1" -name 'cairn*.service' -exec cp {} "$2" ';'
-ln -s ../cairn-backup.service ../cairn-standby.service "$2/multi-user.target.wants"
+ln -s ../cairn-backup.service ../cairn-offsite.service ../cairn-standby.service "$2/multi-user.target.wants"
 ln -s ../cairnd.service "$2/multi-user.target.wants/cairnd.service"
 ln -s ../cairnd@.service "$2/multi-user.target.wants/cairnd@n1.service"
 export SYSTEMD_FSTAB=$4
@@ -154,7 +155,7 @@ FSTAB
     like(text("$dir/units/mnt-users.mount"), qr/^After=.*\bcairnd\.service/m, "with the manual's option, its line needs no generator");
     like(text("$dir/units/mnt-app.mount"), qr/^TimeoutSec=infinity$/m, 'mounting waits for the cluster without a limit');
     unlike($complaints, qr/cairn|cycle/, 'systemd has no complaint');
-    like(text("$dir/units/$_.service"), qr/^StartLimitIntervalSec=0\n(?s:.*)^\[Service\]/m, "systemd never gives up on $_") for qw(cairnd cairnd@ cairn-backup cairn-standby);
+    like(text("$dir/units/$_.service"), qr/^StartLimitIntervalSec=0\n(?s:.*)^\[Service\]/m, "systemd never gives up on $_") for qw(cairnd cairnd@ cairn-backup cairn-offsite cairn-standby);
     like($units->{"cairn-$_.service"}, qr/^\s*EnvironmentFile: \/etc\/cairn\/$_\.env$/m, "cairn-$_ loads") for qw(backup standby);
 }
 
