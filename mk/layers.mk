@@ -99,6 +99,7 @@ SIBLINGS_tools/import     := cli index transfer watch
 SIBLINGS_tools/index      := cli history/ctl_past.h
 SIBLINGS_tools/keys       := cli history transfer
 SIBLINGS_tools/lock       := cli history/ctl_path.h
+SIBLINGS_tools/protect    := backup cli dev/dev_process.h history security/ctl_user.h setup
 SIBLINGS_tools/restore    := backup cli history index standby/ctl_standby.h transfer watch
 SIBLINGS_tools/run        := cli history lock/job.h
 SIBLINGS_tools/security   := cli

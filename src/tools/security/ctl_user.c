@@ -22,7 +22,7 @@
 #include "cluster/rights.h"
 #include "health/cluster_view.h"
 #include "proto/control.pb-c.h"
-#include "tools/cli/ctl.h"
+#include "tools/security/ctl_user.h"
 #include "wire/message.h"
 #include "wire/secret.h"
 
@@ -365,8 +365,7 @@ static int token_begin(const struct ctl *ctl, struct token *token, bool is_new)
     if (token->path) {
         /* For a new user, never overwrite a file. It may hold another user's token, perhaps that of
          * the only administrator. */
-        token->fd =
-            open(token->path, O_WRONLY | O_CREAT | O_CLOEXEC | (is_new ? O_EXCL : 0), 0600);
+        token->fd = open(token->path, O_WRONLY | O_CREAT | O_CLOEXEC | (is_new ? O_EXCL : 0), 0600);
         if (token->fd < 0 || !token_prepare_file(token)) {
             return ctl_fail(CAIRN_FAILED, "cannot save the token to %s: %s", token->path,
                             strerror(errno));
@@ -479,6 +478,33 @@ int ctl_user_add(struct ctl *ctl)
                 "anonymous; to prevent that, run `cairn user remove anonymous`\n");
     }
     return has_token ? token_output(ctl, &token, name) : 0;
+}
+
+struct backup_user {
+    const char *name, *token;
+};
+
+static int set_backup(struct ctl *ctl, struct list *list, void *ctx)
+{
+    const struct backup_user *wanted = ctx;
+    User *user = list_find(list, wanted->name);
+    if (user && (!user->is_backup || user->is_admin || user->n_writes > 0)) {
+        return ctl_fail(CAIRN_EXISTS, "user %s exists with other rights than --backup; remove it",
+                        wanted->name);
+    }
+    user = user ? user : list_add(list, wanted->name);
+    user->is_backup = true;
+    if (wanted->token) {
+        struct token token;
+        secret_hash(span_of_string(wanted->token), token.hash);
+        set_hash(list, user, &token);
+    }
+    return 0;
+}
+
+int ctl_user_set_backup(struct ctl *ctl, const char *name, const char *token)
+{
+    return change_list(ctl, set_backup, &(struct backup_user){ name, token });
 }
 
 static int edit(struct ctl *ctl, struct list *list, bool is_grant)

@@ -255,7 +255,7 @@ static int check_leftovers(struct setup *setup)
 
 /* The unit's sandbox hides these directories, or makes them read-only. The first start runs outside
  * the sandbox, and so would not notice. */
-static const char *find_hidden_parent(const char *path)
+const char *setup_find_hidden_parent(const char *path)
 {
     static const char *const hidden[] = { "/boot/", "/etc/", "/home/",   "/root/",
                                           "/tmp/",  "/usr/", "/var/tmp/" };
@@ -273,10 +273,10 @@ static int check_data_path(const struct setup *setup)
     if (setup->data[0] != '/') {
         return ctl_usage("the data directory must be an absolute path, not \"%s\"", setup->data);
     }
-    if (setup->is_service && !setup->installed && find_hidden_parent(setup->data)) {
+    if (setup->is_service && !setup->installed && setup_find_hidden_parent(setup->data)) {
         return ctl_usage("the service cairnd cannot write below %s; choose a data directory such "
                          "as /srv/cairn",
-                         find_hidden_parent(setup->data));
+                         setup_find_hidden_parent(setup->data));
     }
     if (setup->is_service && stat(setup->data, &found) == 0 && found.st_uid != setup->owner.uid) {
         return ctl_fail(CAIRN_FAILED,

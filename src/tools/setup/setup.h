@@ -59,6 +59,9 @@ struct setup {
 const char *setup_choose_directory(struct setup_files *files, const struct ctl *ctl,
                                    const char *otherwise);
 
+/* Returns the parent, such as "/home/", that keeps a service from writing to `path`, or NULL. */
+const char *setup_find_hidden_parent(const char *path);
+
 /* Call setup_close whatever it returns. */
 int setup_open(struct setup *setup, struct ctl *ctl);
 /* `join` is the value of that option. */

@@ -1,0 +1,43 @@
+/* See helper_program.h. */
+#include "tools/protect/helper_program.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <spawn.h>
+#include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "base/check.h"
+
+int helper_program_run(const char *const *arguments, FILE *echo, struct err *err)
+{
+    int ends[2], result = -1;
+    pid_t pid = 0;
+    posix_spawn_file_actions_t actions;
+    if (pipe2(ends, O_CLOEXEC) != 0) {
+        return err_set(err, ERR_IO, "cannot create a pipe: %s", strerror(errno));
+    }
+    posix_spawn_file_actions_init(&actions);
+    posix_spawn_file_actions_adddup2(&actions, ends[1], STDOUT_FILENO);
+    posix_spawn_file_actions_adddup2(&actions, ends[1], STDERR_FILENO);
+    int error = posix_spawnp(&pid, arguments[0], &actions, NULL, (char *const *)arguments, environ);
+    posix_spawn_file_actions_destroy(&actions);
+    close(ends[1]);
+    err_set(err, ERR_FAILED, "%s: %s", arguments[0], error ? strerror(error) : "failed silently");
+    FILE *output = fdopen(ends[0], "r");
+    CHECK(output);
+    for (char line[4096]; fgets(line, sizeof line, output);) {
+        if (echo) {
+            fputs(line, echo);
+        }
+        if (line[0] != '\n') {
+            err_set(err, ERR_FAILED, "%.*s", (int)strcspn(line, "\n"), line);
+        }
+    }
+    fclose(output);
+    if (error == 0 && waitpid(pid, &result, 0) == pid && result == 0) {
+        *err = (struct err){ 0 };
+    }
+    return err->code;
+}
