@@ -269,6 +269,8 @@ int ctl_snapshot_schedules(struct ctl *ctl);
 int ctl_snapshot_unschedule(struct ctl *ctl);
 int ctl_backups_list(struct ctl *ctl);
 int ctl_backups_forget(struct ctl *ctl);
+int ctl_backups_copy(struct ctl *ctl);
+int ctl_protect(struct ctl *ctl);
 int ctl_log(struct ctl *ctl);
 int ctl_diff(struct ctl *ctl);
 int ctl_undo(struct ctl *ctl);

@@ -125,7 +125,7 @@ void ctl_print_everyday(void)
     } groups[] = {
         { "Set up", { "dev", "init", "invite", "join" } },
         { "Use", { "put", "get", "ls", "del", "mount" } },
-        { "Check and recover", { "health", "backup", "undo" } },
+        { "Check and recover", { "health", "protect", "undo" } },
     };
     printf("usage: cairn COMMAND [OPTIONS] [ARGUMENTS]\n");
     for (size_t i = 0; i < sizeof groups / sizeof *groups; i++) {

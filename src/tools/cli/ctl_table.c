@@ -956,6 +956,23 @@ const struct ctl_command ctl_commands[] = {
         .examples = { "cairn sql setup postgresql://postgres@localhost/app" },
     },
     {
+        .name = "protect",
+        .group = group_backup,
+        .summary = "start the continuous backup, or show what is protected",
+        .arguments = "[DIR]",
+        .arguments_max = 1,
+        .run = ctl_protect,
+        .options = {
+            { "offsite", 0, "REMOTE", "also copy the backups to this rclone remote" },
+            { "new-series", 0, NULL,
+              "accept a DIR with an earlier cluster's backups, after a restore or a recovery" },
+        },
+        .details =
+            "`sudo cairn protect DIR` starts a systemd service, and waits for the first backup and "
+            "copy. It is safe to repeat.",
+        .examples = { "cairn protect" },
+    },
+    {
         .name = "backup",
         .group = group_backup,
         .summary = "back up the cluster into a directory",
@@ -1028,6 +1045,19 @@ const struct ctl_command ctl_commands[] = {
             "degraded, until it continues or is forgotten. This command touches no files. NAME is "
             "from `cairn backups list`. Needs an administrator.",
         .examples = { "cairn backups forget \"$(uname -n):$(realpath ./backups)\"" },
+    },
+    {
+        .name = "backups copy",
+        .group = group_backup,
+        .summary = "run a command that copies backups, and report its outcome",
+        .arguments = "DIR NAME -- CMD…",
+        .arguments_min = 3,
+        .arguments_max = -1,
+        .run = ctl_backups_copy,
+        .options = {
+            { "every", 0, "DURATION", "make `cairn health` expect a copy in every such interval" },
+        },
+        .examples = { "cairn backups copy ./backups spare -- cp -a ./backups ./spare" },
     },
     {
         .name = "verify",
