@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# Runs the off-site examples of docs/guides/backup.md with real rclone and a local remote. The
+# Runs the steps of debian/cairn-offsite with real rclone and a local, encrypting remote. The
 # backup directory is then damaged, emptied, lost and started again while the jobs go on, and last
 # week's data is still restored from the remote.
 #
@@ -13,22 +13,19 @@ use File::Basename qw(dirname);
 use File::Path qw(make_path remove_tree);
 use File::Temp qw(tempdir);
 use Cairn::Cluster qw(bin run_command);
-use Cairn::Examples;
 use Cairn::Mount qw(write_bytes);
 use Cairn::Standby qw(must);
 
 my $top       = abs_path(tempdir(CLEANUP => 1));
 my $directory = "$top/backup/cairn";
 my ($source, $target) = map { Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]) } 1, 2;
-make_path(map {"$top/$_"} qw(backup usr/local/bin etc/cron.d));
-write_bytes("$top/backup.password", 'secret');
+make_path("$top/backup");
 write_bytes("$top/rclone.conf", "[s3]\ntype = alias\nremote = $top\n");
 delete @ENV{ grep {/^RCLONE_/} keys %ENV };
 local $ENV{RCLONE_CONFIG}   = "$top/rclone.conf";
 local $ENV{CAIRN_ENDPOINTS} = $target->endpoints;
-local $ENV{PATH}            = join ':', "$top/usr/local/bin", dirname(abs_path(bin('cairn'))), $ENV{PATH};
+local $ENV{PATH}            = join ':', abs_path('debian'), dirname(abs_path(bin('cairn'))), $ENV{PATH};
 
-sub content { open my $in, '<', $_[0] or die "$_[0]: $!"; local $/; return scalar <$in> }
 sub shell { return run_command([ 'sh', '-ec', "cd $top; $_[0]" ]) }
 
 sub works {
@@ -37,19 +34,8 @@ sub works {
     return $out;
 }
 
-my %replace = ('sudo ' => '', map { (" $_/" => " $top$_/") } qw(/backup /usr/local/bin /etc));
-my $examples = Cairn::Examples->new('docs/guides/backup.md', replace => \%replace);
-$examples->shell->run("cd $top");
-$examples->run('config create', check => sub {
-    like(content("$top/rclone.conf"), qr/^\[vault\]\ntype = crypt$/m, 'the remote encrypts');
-});
-$examples->run('install -m 755', check => sub { ok(-x "$top/usr/local/bin/cairn-offsite", 'the script') });
-my %jobs;
-$examples->run('cron.d', check => sub {
-    my $user = getpwuid $>;
-    %jobs = reverse content("$top/etc/cron.d/cairn-offsite") =~ /^(?:\S+ +){5}\Q$user\E (cairn-offsite (\w+) .*)/mg;
-    is_deeply([ sort keys %jobs ], [qw(copy prune)], "both jobs run as the directory's owner");
-});
+works('rclone config create vault crypt remote=s3:my-bucket/cairn password=secret --obscure');
+my %jobs = map { $_ => "cairn-offsite $_ $directory vault:" } qw(copy prune repair);
 sub run_jobs { return join ' ', map { (shell($jobs{$_}))[0] ? 'fails' : 'works' } qw(copy prune) }
 
 # The encrypted files with their sizes, and the names under a path.
@@ -86,12 +72,14 @@ like(must($target, 'verify', "$top/removed"), qr/\A4 backups.*intact/, 'with the
 my ($large) = grep {/^000001-.*values/} listed("$series/current");
 works("head -c 100 $directory/$large | rclone rcat vault:$series/current/$large");
 is(run_jobs(), 'fails works', 'an interrupted upload is reported, and prune repairs it');
+works("head -c 100 $directory/$large | rclone rcat vault:$series/current/$large; $jobs{repair}");
+is((shell($jobs{copy}))[0], 0, 'and so does repair');
 
 my $before = stored();
 {
     open my $earlier, '<', "$directory/series" or die "series: $!";
     flock $earlier, LOCK_EX or die "flock: $!";
-    is((shell($jobs{copy}))[0], 75, 'runs do not overlap');
+    is((shell("timeout 2 $jobs{copy}"))[0], 124, 'a run waits for an earlier one');
 }
 
 # --- Mishaps
@@ -113,14 +101,7 @@ is(run_jobs(), 'works works', 'a new directory is copied');
 is(scalar(listed('')), 2, 'to another path');
 
 # --- Restoring
-$replace{'3f9a12c4-20260131T120000Z-07be'} = $series;
-$replace{'cairn restore'} = 'cairn restore --at 7d';
-$examples->run('rclone lsf', check => sub {
-    ok((grep { $_ eq "$series/" } split /\n/, $_[0]), 'the first series is still listed');
-});
-$examples->run('cairn restore', check => sub {
-    is(must($target, qw(get -o raw day)), 7, 'and last week is restored from it');
-    is(length must($target, qw(get -o raw large)), 200_000, 'with its oldest value');
-});
-$examples->done;
+works("rclone copy vault:$series/current fetched; cairn verify fetched; cairn restore --at 7d fetched");
+is(must($target, qw(get -o raw day)), 7, 'last week is restored from the first series');
+is(length must($target, qw(get -o raw large)), 200_000, 'with its oldest value');
 done_testing;

@@ -141,7 +141,7 @@ like(as_root('db1', 'findmnt -no FSTYPE /mnt/app'), qr/cairn/, '/mnt/app is a Ca
 is(as_root('db1', 'mount -a; grep -c " /mnt/app " /proc/mounts'), "1\n", 'which mount -a recognizes');
 like(as_root('db1', 'cat /etc/cairn/client.env'), qr/=db1:7400,db2:7400,db3:7400$/m, 'and which can start at any node');
 is(as_root('db1', 'find /home/reader/.config ! -user reader'), '', "the CA and the administrator's files are the user's");
-is(on_db1('cairn user list | grep -v "^ "'), "admin (no token)\napp (no token)\n", 'there is no anonymous user');
+is(on_db1('cairn user list | grep -v "^ "'), "admin (no token)\napp (no token)\nbackup-db1 (no token)\n", 'there is no anonymous user');
 my ($status, $output) = @{ as_reader('cairn --endpoints db1:7400 --timeout 1s get app/motd', 'db3')->{db3} };
 isnt($status, 0, 'a client without a certificate cannot read') or diag $output;
 ($status, $output) = @{ as_reader(<<'SH', 'db1')->{db1} };
@@ -176,7 +176,7 @@ my $has_new_key = changes('cksum /etc/cairn/node.key', @NAMES);
 my $has_new_sql_key = changes('cksum ~postgres/.config/cairn/client.key', 'db2');
 $access->follow('Renew certificates', 'invite' => all_of(sub { $has_new_key->($_[0], @NAMES) },
     sub { $has_new_sql_key->($_[0], 'db2') }, prints("$psql -c 'SELECT key FROM kv'", qr{^app/motd$}m, 'db2'),
-    changes('cksum /home/reader/.config/cairn/client.key', 'db1'), is_healthy(3)));
+    map({ changes("cksum $_/client.key", 'db1') } qw(/home/reader/.config/cairn /etc/cairn/backup)), is_healthy(3)));
 $access->follow($_) for 'Recovering access', 'The audit trail';
 
 $monitoring->follow('Monitoring', 'cairn status' => output_has(qr{^db3 .*^node db2 .*PRIM.*GROUP.* app/\n.*node=db1}ms));
@@ -205,30 +205,23 @@ SKIP: {
 
 # --- Backups
 
-my $list     = 'cairn restore --list /backup/cairn';
+my $list     = 'sudo cairn restore --list /backup/cairn';
 my $has_mode = prints('cairn get app/mode', qr/\Alive\z/, 'db1');
-$backup->follow('Take a backup', 'cairn backup' => prints($list, qr/^\s*1\s/m));
-$backup->follow('Back up every night', 'cron' => sub {
-    my ($user, $job) = as_root('db1', 'cat /etc/cron.d/cairn-backup') =~ /^(?:\S+ ){5}(\S+) ([^%]*)\n\z/;
-    as_root('db1', "setpriv --reuid $user --regid $user --init-groups --reset-env sh -c '$job'");
-    like(on_db1($list), qr/^\s*2\s/m, "the job works in cron's environment");
-});
-$backup->follow('Verify backups');
+$backup->follow($_) for 'Protect the cluster', 'Verify backups';
+$restore->{replace}{'--at 2'} = '--at ' . (on_db1($list) =~ /^ *(\d+) /mg)[-1];    # older ones get merged
 on_db1('cairn del app/mode');
 $restore->follow('Restore into a live cluster', '--merge' => $has_mode);
-$backup->follow('Back up the past', '--at' => prints("$list; cairn snapshot list", qr/^\s*3\s.*nightly/ms));
+$backup->follow('Single backups',
+    '--keep' => prints('cairn restore --list nightly', qr/^\s*1\s/m),
+    '--at'   => prints('cairn restore --list nightly; cairn snapshot list', qr/^\s*2\s.*nightly/ms));
+$backup->follow('Protect the cluster');    # waits for a backup with the restored key
 $restore->follow('Restore the whole cluster',
-    'cron.paused'  => prints('echo /etc/cron.*/cairn-*', qr{\A/etc/cron\.paused/cairn-backup$}),
-    'verify'       => output_has(qr/^3 backups, .*: intact/m),
+    'verify'       => output_has(qr/^\d+ backups, .*: intact/m),
     'mv -T'        => all_of($is_stopped, prints('sudo ls /var/lib/cairn | grep db', qr/\Adb\d\.before-restore\n\z/)),
     'bootstrap'    => prints('cairn get app/mode || echo "exit $?"', qr/^exit 3$/m, 'db1'),
     '--users'      => $has_mode,
     'history list' => output_has(qr{app/}),
-    '--full'       => sub {
-        my %series = on_db1($list) =~ /^ *(\d+) .* (\S+) *$/mg;
-        isnt($series{4} // $series{3}, $series{3}, 'a new series has begun');
-    },
-    'cron.paused'  => prints('echo /etc/cron.*/cairn-*', qr{\A/etc/cron\.d/cairn-backup$}));
+    '--new-series' => output_has(qr/^The earlier series /m));
 
 # --- An upgrade
 
@@ -245,6 +238,7 @@ $upgrade->follow('Upgrade the clients',
         prints('cat /mnt/app/mode', qr/\Alive\z/)),
     'postgresql-' => changes('stat -c %z /usr/lib/postgresql/*/lib/cairn_fdw.so', 'db2'),
     'ALTER'       => prints("$psql app -c 'TABLE pg_available_extensions'", qr/^cairn_fdw\|([\d.]+)\|\1\|/m));
+$backup->follow('Stop backing up', 'disable' => prints('pgrep -cu cairn-backup || cairn backups list', qr{\A0\n(?!.*/backup/cairn)}s));
 
 # --- Volumes
 

@@ -1,6 +1,6 @@
 #!/usr/bin/perl
 # Runs the examples of docs/guides/backup.md and docs/guides/restore.md that need neither the
-# packages (906_three_machines.t) nor rclone (810_offsite_copy.t).
+# packages (906_three_machines.t) nor rclone (907_protect.t).
 #
 # Tier: gate
 use strict;
