@@ -18,6 +18,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "base/arena_mark.h"
 #include "base/check.h"
 #include "base/panic.h"
 
@@ -300,6 +301,33 @@ static void arena_free_list(struct arena_chunk *chunk)
         arena_chunk_free(chunk);
         chunk = next;
     }
+}
+
+struct arena_mark arena_mark(const struct arena *arena)
+{
+    struct arena_chunk *newest = arena->chunks;
+
+    return newest ? (struct arena_mark){ newest, newest->next, newest->used, arena->used_bytes }
+                  : (struct arena_mark){ 0 };
+}
+
+static void arena_free_until(struct arena_chunk **first, const struct arena_chunk *kept)
+{
+    while (*first != kept) {
+        struct arena_chunk *chunk = *first;
+        *first = chunk->next;
+        arena_chunk_free(chunk);
+    }
+}
+
+void arena_rewind(struct arena *arena, const struct arena_mark *mark)
+{
+    arena_free_until(&arena->chunks, mark->newest);
+    if (mark->newest) {
+        arena_free_until(&mark->newest->next, mark->second);
+        mark->newest->used = mark->newest_used;
+    }
+    arena->used_bytes = mark->used_bytes;
 }
 
 void arena_reset(struct arena *arena)
