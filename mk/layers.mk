@@ -46,6 +46,7 @@ SIBLINGS_base/share       :=
 
 SIBLINGS_store/compact    := large/chunk_files.h
 SIBLINGS_store/expiry     :=
+SIBLINGS_store/fetch      := history/store_history.h
 SIBLINGS_store/files      := txn/store_range.h
 SIBLINGS_store/history    :=
 SIBLINGS_store/index      :=

@@ -109,6 +109,10 @@ int store_find_flushed(struct store_replica *replica, struct span key, struct sp
     if (rc != 0) {
         return rc;
     }
+    bool probes = store_probes(store, STORE_SEARCH_STEPS);
+    if (probes && store_probe_get(replica, STORE_RECORDS, key, err) != 0) {
+        return ERR_COLD;
+    }
     MDB_val key_val = val_of(key), value;
     rc = mdb_get(store->reader, replica->dbi, &key_val, &value);
     if (rc == MDB_NOTFOUND) {
@@ -116,6 +120,12 @@ int store_find_flushed(struct store_replica *replica, struct span key, struct sp
     }
     if (rc != 0) {
         return store_read_failed(replica, store_lmdb_error(err, rc, "reading a key"), true, err);
+    }
+    if (probes) {
+        size_t wanted = store_judge_size(store, value.mv_size, NULL) == 0 ? value.mv_size : 1;
+        if (store_probe_value(store, value.mv_data, wanted, err) != 0) {
+            return ERR_COLD;
+        }
     }
     rc = store_map_check(&store->map, value, err);
     if (rc != 0) {
@@ -230,8 +240,12 @@ uint64_t store_replica_keys(const struct store_replica *replica)
     int64_t count = 0;
     bool is_counted = blind == 0;
     if (!is_counted && !store->frozen && store->active->operations <= COUNT_OPERATIONS_MAX) {
+        struct store_wait nobody = { 0 };
+        store_fetch_begin(store, &nobody);
         is_counted = count_new((struct store_replica *)replica, &count) ==
                      0; /* begins to read, changes nothing */
+        store_fetch_forgo(store); /* an estimate is better than a wait for the disk */
+        store_fetch_end(store);
     }
     if (!is_counted) {
         count = (int64_t)(blind * store->blind_new / store->blind_seen);
@@ -467,6 +481,7 @@ static void set_entry(struct store_replica *replica, const struct overlay_place 
                       const struct attributes *attributes)
 {
     if (!list_is_empty(&replica->moments)) {
+        store_fetch_commit(replica->store);
         store_snapshot_keep(replica, place->node, command->key);
     }
     struct overlay_node *node =
@@ -1136,6 +1151,7 @@ void store_turn_end(struct store *store)
     }
     store->has_lent = false;
     store->turn++;
+    store->steps_to_look = 0;
     for (size_t i = 0; i < store->retired_count; i++) {
         blob_unref(store->retired[i]);
     }
@@ -1257,6 +1273,7 @@ void store_close(struct store *store)
     env_timer_stop(store->config.env, &store->release_timer);
     env_timer_stop(store->config.env, &store->remove_timer);
     list_remove(&store->damage_task.link);
+    store_fetch_close(store);
     store_jobs_detach(store);
     store_compaction_close(store);
     store_images_detach(store);

@@ -190,6 +190,7 @@ int store_open(const struct store_config *config, struct store **out, struct err
     store->changes = changes_new(store->config.changes_bytes);
     store->blind_seen = store->blind_new = 1;
     store_damage_init(store);
+    store_fetch_open(store);
     store->release_timer.fire = store_release_more;
     store->retry_timer.fire = store_flush_again;
     store->remove_timer.fire = store_remove_again;

@@ -23,6 +23,7 @@
  *   store_history*.c  old versions of keys (store_history_private.h)
  *   store_expiry.c    keys that end, and fences
  *   store_directories.c   which replicas may have keys below which folder
+ *   fetch/            reading cold data without blocking (fetch/store_fetch.h)
  *   index/            indexes (index/index_private.h)
  *   store_scrub.c     verifying what LMDB holds of a replica, by store_walk.c
  *   store_meta.c      a replica's meta record, names and prefixes
@@ -102,6 +103,7 @@
 #include "base/share/share.h"
 #include "store/changes.h"
 #include "store/expiry/expiry_table.h"
+#include "store/fetch/store_fetch.h"
 #include "store/files/directory_index.h"
 #include "store/overlay.h"
 #include "store/session.h"
@@ -182,6 +184,12 @@ struct store_mark {
 
 enum { STORE_INTACT_KEYS = 16 };
 
+/* The root of a database, as of one of store->views. */
+struct store_tree {
+    uint64_t view, root;
+    unsigned depth;
+};
+
 struct store_replica {
     struct store *store;
     struct list link;
@@ -223,6 +231,7 @@ struct store_replica {
     const struct txn_id *settling; /* the transaction whose prepared writes are being installed */
     struct buf frozen_sessions; /* packed changes, for the job */
     uint64_t intact_keys[STORE_INTACT_KEYS]; /* digests of large records that cursors have verified */
+    struct store_tree tree;
 };
 
 struct flush;
@@ -310,6 +319,10 @@ struct store {
     uint64_t turn;   /* calls of store_turn_end */
     size_t read_bytes_max; /* of a stored item, see store_limit_reads; 0: no limit */
     uint64_t verified_bytes;
+    struct fetcher *fetcher;
+    bool may_miss;     /* a read may fail with ERR_COLD now */
+    bool is_wary;      /* as of the last store_fetch_look */
+    int steps_to_look; /* until the next one */
     unsigned cursors;
     struct blob **retired; /* overwritten, dropped at the turn's end (I4) */
     size_t retired_count, retired_capacity;
@@ -342,6 +355,58 @@ static inline struct span span_of_val(MDB_val val)
 {
     return span_of(val.mv_data, val.mv_size);
 }
+
+static inline const uint8_t *store_map_page(const struct store_map *map, uint64_t number)
+{
+    /* NOLINTNEXTLINE(performance-no-int-to-ptr) */
+    return (const uint8_t *)(map->begin + number * map->page_bytes);
+}
+
+/* --- fetch/ */
+
+void store_fetch_open(struct store *store);
+void store_fetch_close(struct store *store);
+/* Applying is about to change the replica, so its further reads must block (F4). */
+void store_fetch_commit(struct store *store);
+/* Decides whether the store is wary. */
+bool store_fetch_look(struct store *store);
+
+/* Whether a read must be probed first. A cursor's move is one of `steps`. */
+enum { STORE_SEARCH_STEPS = 16, STORE_LOOK_STEPS = 128 };
+static inline bool store_probes(struct store *store, int steps)
+{
+    if (!store->may_miss) {
+        return false;
+    }
+    store->steps_to_look -= steps;
+    return store->steps_to_look < 0 ? store_fetch_look(store) : store->is_wary;
+}
+
+enum store_database { STORE_STATES, STORE_INDEXES, STORE_MIRRORS, STORE_RECORDS };
+enum { STORE_SHARED_TREES = STORE_RECORDS };
+/* Where a cursor of LMDB is going. Empty spans are open ends. */
+struct store_way {
+    struct store_replica *replica;
+    enum store_database database;
+    struct span at, end;
+    bool reverse;
+};
+
+/* The probes return 0 or ERR_COLD. They need the loop's read transaction. This one is for mdb_get. */
+int store_probe_get(struct store_replica *replica, enum store_database database, struct span key,
+                    struct err *err);
+/* For MDB_SET_RANGE, one step past an equal key, and with `steps_back` one step back. */
+int store_probe_seek(const struct store_way *way, bool steps_back, struct err *err);
+/* The same for a new cursor on records, with all that is forecast for it. */
+int store_probe_cursor(const struct store_way *way, struct err *err);
+/* For MDB_NEXT or MDB_PREV. way->at must be the key as LMDB has returned it. */
+int store_probe_step(const struct store_way *way, struct err *err);
+/* For the first bytes of a value that LMDB has returned. */
+int store_probe_value(const struct store *store, const void *value, size_t size, struct err *err);
+/* After a cursor has missed a value: notes what it will miss next. */
+void store_probe_ahead(const struct store_way *way);
+/* For the first bytes of a file. It takes the path, and needs only store->may_miss. */
+int store_probe_file(struct store *store, char *path, uint64_t size, struct err *err);
 
 /* --- store_directories.c */
 

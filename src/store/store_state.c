@@ -81,6 +81,9 @@ static int find_in_file(struct store_replica *replica, struct span key,
     if (rc != 0 || !is_read) {
         return rc;
     }
+    if (store->may_miss && chunk_file_probe(store, &name, key, file, err) != 0) {
+        return ERR_COLD;
+    }
     uint8_t *bytes = store_lend(store, file->size);
     if (!bytes) {
         return err_set(err, ERR_NO_MEMORY, "no memory to read a chunk of a large value");
@@ -114,9 +117,19 @@ static int find(struct store_replica *replica, struct span key, bool is_read, st
     struct store_name name = store_replica_name(replica);
     struct state_key packed;
     MDB_val key_val = pack_key(&name, key, &packed), value;
+    bool probes = store_probes(store, STORE_SEARCH_STEPS);
+    if (probes && store_probe_get(replica, STORE_STATES, span_of_val(key_val), err) != 0) {
+        return ERR_COLD;
+    }
     rc = mdb_get(store->reader, store->state, &key_val, &value);
     if (rc == MDB_NOTFOUND) {
         return ERR_NOT_FOUND;
+    }
+    if (rc == 0 && probes) {
+        bool is_wanted = is_read && store_judge_size(store, value.mv_size, NULL) == 0;
+        if (store_probe_value(store, value.mv_data, is_wanted ? value.mv_size : 1, err) != 0) {
+            return ERR_COLD;
+        }
     }
     rc = rc == 0 ? store_map_check(&store->map, value, err)
                  : store_lmdb_error(err, rc, "reading a replica's state");
@@ -257,6 +270,7 @@ bool store_state_reserve(struct store_replica *replica, size_t count)
 {
     struct store *store = replica->store;
     size_t pieces = 0;
+    store_fetch_commit(store);
     replica->state = replica->state ? replica->state : overlay_new(store->active);
     if (!replica->state || !store_retire_reserve(store, count)) {
         return false;
@@ -404,6 +418,12 @@ int store_state_damaged(struct state_seeker *seeker, const char *what, struct er
 int store_state_verify_item(struct state_seeker *seeker, const struct state_item *item,
                             struct err *err)
 {
+    struct store *store = seeker->replica->store;
+    if (item->is_flushed && store_probes(store, 1) &&
+        store_probe_value(store, item->value.data - STATE_HEAD_BYTES,
+                          STATE_HEAD_BYTES + item->value.size, err) != 0) {
+        return ERR_COLD;
+    }
     return !item->is_flushed || item->checksum == record_content_checksum(item->key, item->value)
                ? 0
                : store_state_damaged(seeker, "checksum does not match", err);
@@ -432,6 +452,12 @@ static const struct overlay_node *seek_overlay(const struct overlay *overlay, st
                                                                           : node;
 }
 
+static struct store_way way_of(const struct search *search, struct span at)
+{
+    return (struct store_way){ search->seeker->replica, STORE_STATES, at,
+                               .reverse = search->reverse };
+}
+
 /* Takes what LMDB has answered as search->flushed. */
 static int take_flushed(struct search *search, int rc, MDB_val key, MDB_val value, struct err *err)
 {
@@ -448,6 +474,12 @@ static int take_flushed(struct search *search, int rc, MDB_val key, MDB_val valu
     struct span prefix = span_of(search->packed.bytes, SESSION_KEY_PREFIX_BYTES + search->prefix.size);
     if (!span_has_prefix(span_of_val(key), prefix)) {
         return 0;
+    }
+    if (store_probes(replica->store, 1) &&
+        store_probe_value(replica->store, value.mv_data, 1, err) != 0) {
+        struct store_way way = way_of(search, span_of_val(key));
+        store_probe_ahead(&way);
+        return ERR_COLD;
     }
     if (store_map_check(&replica->store->map, value, err) != 0 ||
         value.mv_size < STATE_HEAD_BYTES || key.mv_size > sizeof search->packed.bytes) {
@@ -469,6 +501,11 @@ static int seek_flushed(struct search *search, struct span at, enum state_seek h
     MDB_cursor *cursor = search->seeker->cursor;
     struct store_name name = store_replica_name(search->seeker->replica);
     MDB_val wanted = pack_key(&name, at, &search->packed), key = wanted, value = { 0 };
+    struct store_way way = way_of(search, span_of_val(wanted));
+    if (store_probes(way.replica->store, STORE_SEARCH_STEPS) &&
+        store_probe_seek(&way, search->reverse, err) != 0) {
+        return ERR_COLD;
+    }
     int rc = mdb_cursor_get(cursor, &key, &value, MDB_SET_RANGE);
     if (how == SEEK_BEFORE && (rc == 0 || rc == MDB_NOTFOUND)) {
         rc = mdb_cursor_get(cursor, &key, &value, rc == 0 ? MDB_PREV : MDB_LAST);
@@ -511,6 +548,12 @@ static int pass_key(struct search *search, struct span key, struct err *err)
     }
     if (!span_equal(search->flushed.key, key)) {
         return 0;
+    }
+    struct store_way way =
+        way_of(search, span_of(search->flushed.key.data - SESSION_KEY_PREFIX_BYTES,
+                               SESSION_KEY_PREFIX_BYTES + key.size));
+    if (store_probes(way.replica->store, 1) && store_probe_step(&way, err) != 0) {
+        return ERR_COLD;
     }
     MDB_val next = { 0 }, value = { 0 };
     int rc =

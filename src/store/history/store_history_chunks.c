@@ -202,6 +202,13 @@ int history_apply_offer(struct store_replica *replica, const struct history_step
         result->status = ERR_BUSY;
         return 0;
     }
+    for (size_t i = 0; i < count && store_fetch_is_wary(replica->store); i++) {
+        struct refcount refcount; /* read while the entry can still wait for the disk */
+        int rc = refcount_read(replica, step->bytes.data + i * CHUNK_KEY_BYTES, &refcount, err);
+        if (rc != 0) {
+            return rc;
+        }
+    }
     if (!store_state_reserve(replica, count)) {
         return history_refuse_starved(err);
     }

@@ -174,10 +174,31 @@ static int add_marked(struct step *step, const struct history_found *found, stru
     return rc;
 }
 
+/* Finds what history_deleted_tidy would miss, because step_install cannot wait any more. */
+static int step_fetch(const struct step *step, struct err *err)
+{
+    struct store *store = step->replica->store;
+    int rc = 0;
+    for (size_t i = 0; i < step->count && store_fetch_is_wary(store); i++) {
+        unsigned missing;
+        int found = history_deleted_plan(step->replica, step->victims[i].found.entry.change.key,
+                                         &missing, err);
+        if (found != 0 && found != ERR_COLD) {
+            return found;
+        }
+        rc = found != 0 ? found : rc;
+    }
+    return rc;
+}
+
 /* After this, the step needs no more memory. */
 static int step_reserve(struct step *step, struct err *err)
 {
-    int rc = history_refcounts_plan(step->replica, &step->refcounts, -1, step->index, err);
+    int rc = step_fetch(step, err);
+    if (rc != 0) {
+        return rc;
+    }
+    rc = history_refcounts_plan(step->replica, &step->refcounts, -1, step->index, err);
     size_t changes = step->count * (2 + HISTORY_DELETED_CHANGES) + step->refcounts.count + 1;
     return rc == 0 && !store_state_reserve(step->replica, changes) ? history_refuse_starved(err)
                                                                    : rc;

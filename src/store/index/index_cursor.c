@@ -3,7 +3,7 @@
 
 #include "base/check.h"
 
-/* --- Single moves. They set `found` and `has_found`, and return 1, 0 at the end, or
+/* --- Single moves. They set `found` and `has_found`, and return 1, 0 at the end, ERR_COLD or
  * ERR_CORRUPT. */
 
 static int take_node(struct index_cursor *cursor, const struct overlay_node *node)
@@ -54,6 +54,23 @@ static int agree(const struct index_cursor *cursor, int status, int mirrored)
                : ERR_CORRUPT;
 }
 
+/* Whether a jump to `wanted`, or a step if that is NULL, would miss a page in either database. */
+static bool is_cold(const struct index_cursor *cursor, const MDB_val *wanted)
+{
+    if (!store_probes(cursor->replica->store, wanted ? STORE_SEARCH_STEPS : 1)) {
+        return false;
+    }
+    bool has_missed = false;
+    for (const struct index_cursor *each = cursor; each; each = each->mirror) {
+        struct store_way way = { .replica = cursor->replica,
+                                 .database = each == cursor ? STORE_INDEXES : STORE_MIRRORS,
+                                 .at = span_of_val(wanted ? *wanted : each->stored_key) };
+        int rc = wanted ? store_probe_seek(&way, true, NULL) : store_probe_step(&way, NULL);
+        has_missed |= rc != 0;
+    }
+    return has_missed;
+}
+
 static int step_stored(struct index_cursor *cursor)
 {
     MDB_val key = { 0 }, value = { 0 };
@@ -66,6 +83,9 @@ static int step(struct index_cursor *cursor)
 {
     if (cursor->layer != INDEX_LAYER_LMDB) {
         return take_node(cursor, overlay_next(cursor->node));
+    }
+    if (is_cold(cursor, NULL)) {
+        return ERR_COLD;
     }
     int status = step_stored(cursor);
     return cursor->mirror ? agree(cursor, status, step_stored(cursor->mirror)) : status;
@@ -102,6 +122,9 @@ static int jump(struct index_cursor *cursor, struct span at, bool is_before)
     }
     struct index_key room;
     MDB_val wanted = index_key_of(&room, cursor->build->number, at);
+    if (is_cold(cursor, &wanted)) {
+        return ERR_COLD;
+    }
     int status = jump_stored(cursor, wanted, is_before);
     return cursor->mirror ? agree(cursor, status, jump_stored(cursor->mirror, wanted, is_before))
                           : status;

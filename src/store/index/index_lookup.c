@@ -242,7 +242,7 @@ static int walk_saved(struct search *search, unsigned layer)
 /* Passes on a cursor's result. */
 static int moved(struct search *search, int status)
 {
-    search->is_damaged |= status < 0;
+    search->is_damaged |= status < 0 && status != ERR_COLD;
     return status;
 }
 
@@ -482,9 +482,12 @@ int index_lookup_run(struct index_lookup *lookup, struct store_replica *const *r
     }
     store->has_lent = true;
     search_init(&search, lookup, store, err);
-    for (size_t i = 0; i < count && status == 0; i++) {
+    bool is_cold = false;
+    for (size_t i = 0; i < count && (status == 0 || status == ERR_COLD); i++) {
         status = walk_replica(&search, replicas[i], position, lmdb, mirror);
+        is_cold |= status == ERR_COLD; /* go on, so that one fetch serves all replicas */
     }
+    status = is_cold ? ERR_COLD : status;
     lookup->dropped = search.read;
     if (status == 0) {
         arrange(&search);

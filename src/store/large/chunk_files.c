@@ -154,6 +154,13 @@ int chunk_file_read(const struct chunk_files *files, const struct store_name *ow
     return status;
 }
 
+int chunk_file_probe(struct store *store, const struct store_name *owner, struct span key,
+                     const struct chunk_file *file, struct err *err)
+{
+    return store_probe_file(store, path_of(store->chunk_files, owner, key, file->index),
+                            (uint64_t)file->offset + file->size, err);
+}
+
 static bool is_unreadable(struct env *env, const char *path, struct err *err)
 {
     uint8_t byte;

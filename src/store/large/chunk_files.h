@@ -30,9 +30,8 @@
  * only by a get or the scrub. `cairnd recover` names the files that the sample misses, and keeps
  * those replicas. A start opens none of the files, and a compaction copies only their references.
  *
- * A get reads its file on the event loop, and the node pauses after a read of 10 ms or more (O7 in
- * request/share/outflow.h). A disk that needs more than about 100 ms for a chunk can still cause
- * elections.
+ * A get lets a thread bring its file into the page cache (store/fetch/store_fetch.h), and then
+ * copies it on the event loop. The kernel evicts pages first that were read only once.
  *
  * LMDB holds the size of each replica's files, and updates it with the references. --map-bytes,
  * store_used_bytes, `df`, `cairn du` and the sizes for rebalancing include it. */
@@ -151,6 +150,9 @@ bool chunk_file_unpack(struct span key, struct span stored, struct chunk_file *o
  * ERR_IO: it cannot be opened now, or the whole store was moved. */
 int chunk_file_read(const struct chunk_files *files, const struct store_name *owner,
                     struct span key, const struct chunk_file *file, uint8_t *out, struct err *err);
+/* Returns ERR_COLD if that could wait for the disk, and otherwise 0. On the loop. */
+int chunk_file_probe(struct store *store, const struct store_name *owner, struct span key,
+                     const struct chunk_file *file, struct err *err);
 /* Remembers, for store_check_unreadable_file, that chunk_file_read has returned ERR_IO. On the loop. */
 void chunk_file_note_unreadable(struct store *store, const struct store_name *owner,
                                 struct span key, const struct chunk_file *file);

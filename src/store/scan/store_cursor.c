@@ -19,6 +19,7 @@ struct source {
 struct store_cursor {
     struct store_replica *replica;
     bool reverse, keys_only, has_end;
+    bool probes;                       /* store_probes, as of LMDB's last move */
     uint64_t hidden_us;                /* see store_cursor_hide_due; 0: nothing is hidden */
     const struct expiry_table *hidden; /* NULL: nothing */
     struct past_cursor *past;          /* NULL: it reads the present */
@@ -36,12 +37,31 @@ struct store_cursor {
     uint8_t end_bytes[];
 };
 
+static struct store_way way_of(const struct store_cursor *cursor, struct span at)
+{
+    return (struct store_way){ cursor->replica, STORE_RECORDS, at, cursor->end, cursor->reverse };
+}
+
+/* Probes the first bytes of the current pair's value. */
+static int cursor_probe_value(const struct store_cursor *cursor, size_t size, struct err *err)
+{
+    int rc = store_probe_value(cursor->replica->store, cursor->data.mv_data, size, err);
+    if (rc != 0) {
+        struct store_way way = way_of(cursor, span_of_val(cursor->key));
+        store_probe_ahead(&way);
+    }
+    return rc;
+}
+
 /* What LMDB said becomes the current pair. */
 static int cursor_judge(struct store_cursor *cursor, int rc, struct err *err)
 {
     cursor->has_lmdb = rc == 0;
     if (rc == MDB_NOTFOUND) {
         return 0;
+    }
+    if (cursor->probes && rc == 0 && cursor_probe_value(cursor, 1, err) != 0) {
+        return ERR_COLD;
     }
     const struct store_map *map = &cursor->replica->store->map;
     int code = rc == 0 ? store_leaf_check(&cursor->leaf, map, cursor->key, cursor->data, err)
@@ -54,18 +74,23 @@ static int cursor_fetch(struct store_cursor *cursor, MDB_cursor_op op, struct er
     return cursor_judge(cursor, mdb_cursor_get(cursor->lmdb, &cursor->key, &cursor->data, op), err);
 }
 
-/* Moves on, and LMDB's cursor one further. */
+/* Moves on, and LMDB's cursor one further unless that might wait for the disk. */
 static int cursor_step(struct store_cursor *cursor, struct err *err)
 {
     MDB_cursor_op op = cursor->reverse ? MDB_PREV : MDB_NEXT;
+    cursor->probes = store_probes(cursor->replica->store, 1);
+    if (cursor->probes && !cursor->is_ahead) {
+        struct store_way way = way_of(cursor, span_of_val(cursor->key));
+        return store_probe_step(&way, err) != 0 ? ERR_COLD : cursor_fetch(cursor, op, err);
+    }
     int rc = cursor->is_ahead ? cursor->ahead_rc
                               : mdb_cursor_get(cursor->lmdb, &cursor->key, &cursor->data, op);
     if (cursor->is_ahead) {
         cursor->key = cursor->ahead_key;
         cursor->data = cursor->ahead_data;
     }
-    cursor->is_ahead = rc == 0;
-    if (rc == 0) {
+    cursor->is_ahead = rc == 0 && !cursor->probes;
+    if (cursor->is_ahead) {
         cursor->ahead_rc =
             mdb_cursor_get(cursor->lmdb, &cursor->ahead_key, &cursor->ahead_data, op);
         if (cursor->ahead_rc == 0) {
@@ -169,6 +194,12 @@ int store_cursor_open_below(struct store_replica *replica, const struct overlay 
     }
     store->cursors++;
     store->has_lent = true;
+    cursor->probes = store_probes(store, STORE_SEARCH_STEPS);
+    struct store_way way = way_of(cursor, reverse ? to : from);
+    if (cursor->probes && store_probe_cursor(&way, err) != 0) {
+        store_cursor_close(cursor);
+        return ERR_COLD;
+    }
     rc = reverse ? cursor_begin_reverse(cursor, to, err) : cursor_begin_forward(cursor, from, err);
     if (rc != 0) {
         store_cursor_close(cursor);
@@ -344,6 +375,10 @@ int store_cursor_next_present(struct store_cursor *cursor, struct span *key, str
         }
         if (!node) {
             struct span bytes = span_of_val(cursor->data);
+            if (cursor->probes && !cursor->keys_only &&
+                cursor_probe_value(cursor, bytes.size, err) != 0) {
+                return ERR_COLD;
+            }
             rc = cursor->keys_only ? unpack_unchecked(*key, bytes, record, err)
                                    : unpack_verified(cursor->replica, *key, bytes, record, err);
             if (rc == 0 && record && !cursor->past) {
@@ -372,6 +407,9 @@ int store_cursor_peek(struct store_cursor *cursor, bool verifies, struct span *k
     struct span bytes = span_of_val(cursor->data);
     bool is_flushed = status == 1 && key->data == cursor->key.mv_data;
     if (is_flushed && verifies && !keys_only && !is_key_intact(cursor->replica, *key, bytes)) {
+        if (cursor->probes && cursor_probe_value(cursor, bytes.size, err) != 0) {
+            return ERR_COLD;
+        }
         struct record record;
         int rc = unpack_verified(cursor->replica, *key, bytes, &record, err);
         status = rc == 0 ? 1 : store_read_failed(cursor->replica, rc, false, err);

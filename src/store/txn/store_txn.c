@@ -405,11 +405,15 @@ static int stage(struct store_replica *replica, const struct command *command, u
     struct txn_key key;
     struct span items =
         span_of(value.data + TXN_PIECE_HEAD_BYTES, value.size - TXN_PIECE_HEAD_BYTES);
+    struct span name = make_piece_key(&id, piece, &key);
+    if (store_fetch_is_wary(replica->store) && store_state_has(replica, name, err) == ERR_COLD) {
+        return ERR_COLD;
+    }
+    store_fetch_commit(replica->store); /* another attempt would add the piece's cost again */
     /* Update the table first: that is safe to repeat if the second step fails. */
     if (!txn_table_stage(replica->txns, &id, piece, items.size, txn_cost_of_items(items))) {
         return refuse_starved(err);
     }
-    struct span name = make_piece_key(&id, piece, &key);
     int rc = command->feature_level >= LEVEL_0_4 ? store_state_has(replica, name, err) /* T5 */
                                                  : ERR_NOT_FOUND;
     return rc == ERR_NOT_FOUND ? store_state_set(replica, name, &items, err) : rc;
@@ -836,7 +840,11 @@ bool store_txn_find_item(struct store_replica *replica, const struct command *co
         struct txn_key key;
         struct span items;
         struct err err;
-        if (store_state_get(replica, make_piece_key(&staged, i, &key), &items, &err) != 0) {
+        int rc = store_state_get(replica, make_piece_key(&staged, i, &key), &items, &err);
+        if (rc == ERR_COLD) {
+            continue; /* so that one fetch serves all pieces */
+        }
+        if (rc != 0) {
             return false; /* applying the command reports it */
         }
         if (find_in(items, matches, ctx)) {

@@ -1,0 +1,287 @@
+/* Tests fetch/store_fetch.h with a page cache whose missing pages are unreadable. So a test crashes
+ * if a read touches a page for which a node would have waited. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+#include <sys/mman.h>
+
+#include "base/level.h"
+#include "env/page_cache.h"
+#include "store/store_private.h"
+#include "store/txn/command_txn.h"
+#include "store/txn/txn_table.h"
+
+#include "../store_fixture.h"
+
+enum { KEYS = 1500, KEY_BYTES = 200, PAGES_MAX = 8192, META_PAGES = 2, MAIN_DATABASE = 1 };
+
+static struct fixture fixture;
+static struct store_wait waiter;
+static bool is_missing[PAGES_MAX];
+static bool loads_fail;
+static unsigned wakes;
+
+/* --- The page cache */
+
+static size_t page_of(const void *at)
+{
+    return ((uintptr_t)at - fixture.store->map.begin) / fixture.store->map.page_bytes;
+}
+
+static void set_missing(size_t first, size_t end, bool missing)
+{
+    const struct store_map *map = &fixture.store->map;
+    assert_in_range(end, first, PAGES_MAX);
+    memset(is_missing + first, missing, end - first);
+    assert_int_equal(mprotect((void *)store_map_page(map, first), (end - first) * map->page_bytes,
+                              missing ? PROT_NONE : PROT_READ),
+                     0);
+}
+
+static bool has(struct page_cache *cache, const void *mapped, size_t size)
+{
+    size_t first = page_of(mapped), last = page_of((const char *)mapped + size - 1);
+    return !loads_fail && !memchr(is_missing + first, true, last + 1 - first);
+}
+
+static void load(struct page_cache *cache, const char *path, const struct extent *extents,
+                 size_t count)
+{
+    for (size_t i = 0; i < count && fixture.store; i++) {
+        size_t bytes = fixture.store->map.page_bytes;
+        set_missing(extents[i].offset / bytes, (extents[i].offset + extents[i].size) / bytes,
+                    false);
+    }
+}
+
+static uint64_t major_faults(struct page_cache *cache)
+{
+    return fixture.env.now_us;
+}
+
+/* Only the list of databases stays, which every read needs. */
+static void evict(void)
+{
+    MDB_val key = val_of(span_of_string("state")), value;
+    assert_int_equal(store_reader_begin(fixture.store, NULL), 0);
+    assert_int_equal(mdb_get(fixture.store->reader, MAIN_DATABASE, &key, &value), 0);
+    set_missing(META_PAGES, PAGES_MAX, true);
+    set_missing(page_of(value.mv_data), page_of(value.mv_data) + 1, false);
+    fixture.env.now_us += 1000000;
+    store_turn_end(fixture.store);
+}
+
+/* --- The store */
+
+static struct span key_of(unsigned number)
+{
+    static char key[KEY_BYTES + 1];
+    snprintf(key, sizeof key, "%0*u", KEY_BYTES, number);
+    return span_of_string(key);
+}
+
+static struct span value_of(unsigned number)
+{
+    static const char zeroes[40000];
+    return span_of(zeroes, number % 100 == 0 ? sizeof zeroes : number % 300);
+}
+
+static void on_ready(struct store_wait *wait)
+{
+    wakes++;
+}
+
+/* The even numbers below 2 * KEYS are keys. */
+static int setup(void **state)
+{
+    static struct page_cache cache = { .has = has, .load = load, .major_faults = major_faults };
+    fixture_init(&fixture);
+    fixture.config.level = LEVEL_0_4;
+    fixture.env.env.page_cache = &cache;
+    fixture_open(&fixture);
+    for (unsigned i = 0; i < 2 * KEYS; i += 2) {
+        fixture_apply(&fixture, (struct command){
+                                    .type = COMMAND_PUT, .key = key_of(i), .value = value_of(i) });
+    }
+    fixture_flush(&fixture);
+    waiter = (struct store_wait){ .ready = on_ready };
+    loads_fail = false;
+    wakes = 0;
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    assert_int_equal(fixture.damaged + fixture.failed, 0);
+    fixture_fini(&fixture);
+    return 0;
+}
+
+/* Ends an attempt. Returns true after a fetch. */
+static bool must_repeat(int status)
+{
+    bool waits = store_fetch_end(fixture.store);
+    assert_int_equal(waits, status == ERR_COLD); /* F2 */
+    fake_env_settle(&fixture.env);
+    return waits;
+}
+
+static void expect_get(unsigned number)
+{
+    struct record record;
+    int status;
+    do {
+        store_fetch_begin(fixture.store, &waiter);
+        status = store_get(fixture.replica, key_of(number), &record, NULL);
+    } while (must_repeat(status));
+    assert_int_equal(status, number % 2 ? ERR_NOT_FOUND : 0);
+    assert_true(status != 0 || span_equal(record.value, value_of(number)));
+}
+
+static int try_scan(unsigned at, bool reverse, unsigned count)
+{
+    struct span open = span_of(NULL, 0), key;
+    struct store_cursor *cursor = NULL;
+    struct record record;
+    int status = store_cursor_open(fixture.replica, reverse ? open : key_of(at),
+                                   reverse ? key_of(at) : open, reverse, &cursor, NULL);
+    unsigned next = at + at % 2 - (reverse ? 2 : 0);
+    for (; status >= 0 && count > 0; count--, next = reverse ? next - 2 : next + 2) {
+        status = store_cursor_next(cursor, &key, &record, NULL);
+        assert_true(status == ERR_COLD || (status == 1 && span_equal(key, key_of(next)) &&
+                                           span_equal(record.value, value_of(next))));
+    }
+    store_cursor_close(cursor);
+    return status;
+}
+
+static void expect_scan(unsigned at, bool reverse, unsigned count, struct store_forecast forecast)
+{
+    do {
+        store_fetch_begin(fixture.store, &waiter);
+        store_fetch_forecast(fixture.store, &forecast);
+    } while (must_repeat(try_scan(at, reverse, count)));
+}
+
+static struct store_result apply(struct command command)
+{
+    command.time = ++fixture.time;
+    struct blob *blob = command_pack(&command);
+    uint64_t index = store_replica_applied(fixture.replica) + 1;
+    struct store_result result;
+    struct err err;
+    do {
+        store_fetch_begin(fixture.store, &waiter);
+    } while (must_repeat(store_apply(fixture.replica, index, blob, &result, &err)));
+    assert_int_equal(store_replica_applied(fixture.replica), index);
+    blob_unref(blob);
+    return result;
+}
+
+/* --- Tests */
+
+static void reads_touch_no_missing_page(void **state)
+{
+    for (unsigned at = 100; at < 700; at++) {
+        evict();
+        expect_get(at);
+        evict();
+        expect_scan(at, false, 12, (struct store_forecast){ 0 });
+        evict();
+        expect_scan(at, true, 12, (struct store_forecast){ 0 });
+    }
+    assert_true(wakes >= 3 * 600);
+}
+
+static void a_forecast_saves_fetches(void **state)
+{
+    evict();
+    expect_scan(0, false, KEYS, (struct store_forecast){ 0 });
+    unsigned unforecast = wakes;
+    wakes = 0;
+    evict();
+    expect_scan(0, false, KEYS,
+                (struct store_forecast){ .cursors = 1, .records = KEYS, .value_bytes = 4 << 20 });
+    assert_in_range(wakes, 1, unforecast / 2);
+}
+
+static void a_write_waits_for_its_old_record(void **state)
+{
+    evict();
+    assert_true(apply((struct command){ .type = COMMAND_DELETE, .key = key_of(200) }).existed);
+    assert_true(wakes > 0);
+}
+
+static void a_delayed_piece_counts_once(void **state)
+{
+    struct txn_id id = { { 1, 2 }, 7 };
+    uint8_t value[TXN_PIECE_HEAD_BYTES + 10] = { 0 };
+    struct command piece = { .type = COMMAND_STAGE,
+                             .feature_level = LEVEL_0_4,
+                             .attributes = { .mask = ATTRIBUTE_MTIME, .mtime_us = 5 },
+                             .value = span_of(value, sizeof value) };
+    txn_id_pack(&id, value);
+    fixture_apply(&fixture, piece);
+    fixture_flush(&fixture);
+    evict();
+    put_u32(value + TXN_ID_BYTES, 1);
+    apply(piece);
+    assert_true(wakes > 0);
+    assert_int_equal(txn_table_find_staged(fixture.replica->txns, &id)->bytes, 20);
+}
+
+static void counting_keys_estimates(void **state)
+{
+    fixture_put(&fixture, "new", "1");
+    evict();
+    assert_in_range(store_replica_keys(fixture.replica), KEYS, KEYS + 1);
+    assert_false(fake_env_work(&fixture.env));
+}
+
+static void a_read_blocks_if_fetching_does_not_help(void **state)
+{
+    loads_fail = true;
+    expect_get(200);
+    assert_int_equal(wakes, STORE_FETCH_STALLS);
+}
+
+static void reads_block_if_the_layout_is_unknown(void **state)
+{
+    loads_fail = true;
+    fixture.store->map.begin = 0; /* as store_map_find leaves it */
+    expect_get(200);
+    expect_scan(0, false, KEYS, (struct store_forecast){ .cursors = 1, .records = KEYS });
+    assert_int_equal(wakes, 0);
+}
+
+static void closing_wakes_nobody(void **state)
+{
+    evict();
+    store_fetch_begin(fixture.store, &waiter);
+    store_fetch_key(fixture.replica, key_of(2));
+    assert_true(store_fetch_end(fixture.store));
+    fixture_close(&fixture);
+    assert_false(store_is_awaited(&waiter));
+    assert_int_equal(wakes, 0);
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(reads_touch_no_missing_page),
+        TEST(a_forecast_saves_fetches),
+        TEST(a_write_waits_for_its_old_record),
+        TEST(a_delayed_piece_counts_once),
+        TEST(counting_keys_estimates),
+        TEST(a_read_blocks_if_fetching_does_not_help),
+        TEST(reads_block_if_the_layout_is_unknown),
+        TEST(closing_wakes_nobody),
+    };
+    cmocka_set_message_output(CM_OUTPUT_TAP);
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
