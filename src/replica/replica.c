@@ -752,7 +752,8 @@ void replica_turn(struct replica *replica)
     replica_tell_done(replica);
     replica_want_round(replica);
     if (!list_is_empty(&replica->queued) && raft->role == RAFT_LEADER && raft->transfer_to == 0 &&
-        replica->applied >= raft->noop_index && !replica->is_held && !replica->is_paused) {
+        replica->applied >= raft->noop_index && !replica->is_held && !replica->is_paused &&
+        !store_is_awaited(&replica->proposing)) {
         replica_wake(replica);
     }
     replica_cut_log(replica);

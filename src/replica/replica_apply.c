@@ -37,13 +37,18 @@ static bool is_late(const struct replica *replica)
 }
 
 /* Applies one entry and completes the write that waits for it. Returns false if the entry cannot be
- * applied now, or if the node must stop. */
-static bool apply_entry(struct replica *replica, uint64_t index, struct blob *payload)
+ * applied now, or if the node must stop. `payloads` is as for replica_apply_cached. */
+static bool apply_entry(struct replica *replica, struct blob *const *payloads, uint32_t count)
 {
+    uint64_t index = replica->applied + 1;
+    struct blob *payload = payloads[0];
     struct store_result result = { 0 };
     struct err err;
     store_replica_is_late(replica->store, is_late(replica));
-    int status = store_apply(replica->store, index, payload, &result, &err);
+    int status = replica_apply_cached(replica, payloads, count, &result, &err);
+    if (status == ERR_COLD) {
+        return false;
+    }
     if (status != 0) {
         if (status == ERR_NO_MEMORY) { /* nothing has changed */
             starve(replica);
@@ -87,7 +92,7 @@ static bool apply_entry(struct replica *replica, uint64_t index, struct blob *pa
 static bool may_apply(const struct replica *replica)
 {
     return !replica->is_installing && !replica->failed && !replica->is_closing &&
-           !store_replica_is_stopped(replica->store);
+           !store_replica_is_stopped(replica->store) && !store_is_awaited(&replica->applying);
 }
 
 /* Whether the next entry to apply is a hole (I6). */
@@ -128,7 +133,7 @@ static void apply_read_done(void *ctx, int status, uint64_t first, struct blob *
     for (uint32_t i = 0; i < count; i++) {
         if (first + i == replica->applied + 1 && first + i <= find_apply_end(replica) &&
             may_apply(replica)) {
-            apply_entry(replica, first + i, payloads[i]);
+            apply_entry(replica, payloads + i, count - i);
         }
         blob_unref(payloads[i]);
     }
@@ -160,7 +165,7 @@ void replica_apply_committed(struct replica *replica)
             }
             break;
         }
-        if (!apply_entry(replica, next, payload)) {
+        if (!apply_entry(replica, &payload, 1)) {
             break;
         }
     }

@@ -33,7 +33,7 @@ static void check_waiting(const struct replica *replica)
 {
     const struct raft *raft = &replica->raft;
     bool may_propose = raft->transfer_to == 0 && replica->applied >= raft->noop_index && /* I3 */
-                       !replica->is_paused;
+                       !replica->is_paused && !store_is_awaited(&replica->proposing);
     bool is_kept = raft->role == RAFT_LEADER && (!may_propose || replica->is_held);    /* I8 */
     CHECK(list_is_empty(&replica->queued) || is_kept || replica->is_awake);
     CHECK(list_is_empty(&replica->done_writes) || replica->is_awake);

@@ -31,6 +31,8 @@ void replica_close(struct replica *replica)
     lease_gate_fini(&replica->gate, replica->host->cache_leases);
     replica_note_behind(replica, true);
     finish_all(replica, ERR_SHUTDOWN);
+    store_wait_cancel(&replica->proposing);
+    store_wait_cancel(&replica->applying);
     raft_fini(&replica->raft);
     mem_free(replica);
 }
@@ -42,6 +44,8 @@ void replica_retire(struct replica *replica)
     replica_note_behind(replica, true);
     replica_count_unapplied(replica, 0, replica->unapplied);
     finish_all(replica, ERR_NOT_PRIMARY);
+    store_wait_cancel(&replica->proposing);
+    store_wait_cancel(&replica->applying);
     lease_gate_fini(&replica->gate, replica->host->cache_leases);
 }
 

@@ -6,6 +6,7 @@
 
 #include "replica/replica.h"
 #include "replica/service_clock.h"
+#include "store/fetch/store_fetch.h"
 
 /* A read of the log for a laggard. */
 struct replica_fetch {
@@ -79,8 +80,21 @@ struct replica {
     struct replica_write mark; /* the last one proposed, linked while it waits */
     uint64_t mark_since;         /* commit index at the last replica_mark */
     struct service_clock service;
+    struct store_wait proposing, applying; /* replica_fetch.c */
+    uint64_t cold_since_us;                /* since when the first queued write has waited */
     int turns_to_skip; /* for CHECK_TURN */
 };
+
+/* --- replica_fetch.c. The replica is woken when what it has missed is in memory. */
+
+/* Returns how many of the queued writes may be proposed now. */
+uint32_t replica_fetch_queued(struct replica *replica, uint32_t count_max);
+/* Whether they have waited for the disk for so long that the primary does not count as serving. */
+bool replica_fetch_is_stuck(const struct replica *replica, uint64_t now_us);
+/* Applies the next entry as store_apply does, or returns ERR_COLD. `payloads` has that entry, and
+ * any of the following ones. */
+int replica_apply_cached(struct replica *replica, struct blob *const *payloads, uint32_t count,
+                         struct store_result *result, struct err *err);
 
 /* --- replica.c */
 

@@ -190,9 +190,10 @@ void replica_propose_queued(struct replica *replica)
     hlc_hear(replica->host->hlc, store_replica_time(replica->store), now_us); /* I3 */
     bool is_dated = hlc_is_ahead(replica->host->hlc, wall_us, now_us);
     uint32_t count = 0, sizes[PROPOSE_ENTRIES_MAX];
+    uint32_t count_max = replica_fetch_queued(replica, PROPOSE_ENTRIES_MAX);
     LIST_FOR_SAFE(node, &replica->queued)
     {
-        if (count == PROPOSE_ENTRIES_MAX) {
+        if (count == count_max) {
             break;
         }
         struct replica_write *write = container_of(node, struct replica_write, link);
@@ -264,7 +265,7 @@ void replica_count_service(struct replica *replica, uint64_t now_us, bool is_rea
         .term = raft->term,
         .is_serving = is_reachable && replica->applied >= raft->noop_index &&
                       raft->transfer_to == 0 && !replica->is_held && !replica->is_paused &&
-                      replica_is_readable(replica),
+                      replica_is_readable(replica) && !replica_fetch_is_stuck(replica, now_us),
         .last_index = raft->last_index,
         .applied = replica->applied,
         .version = replica_version(replica),
