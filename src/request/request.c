@@ -187,6 +187,9 @@ static void request_free(struct request *request)
     list_remove(&request->link);
     list_remove(&request->parked_link);
     list_remove(&request->turn_link);
+    if (store_is_awaited(&request->fetching)) {
+        store_wait_cancel(&request->fetching);
+    }
     if (request->fetched_bytes > 0) {
         outflow_release_fetched(request);
     }

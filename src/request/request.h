@@ -154,6 +154,7 @@ struct requests {
     uint64_t proposed_cost; /* of the large steps that are being proposed here */
     /* counts the steps that have left either list or proposed_cost, which may unblock others */
     uint64_t freed;
+    size_t delayed_count; /* requests whose writes wait in verb_kv_fetch.c */
     uint32_t freeing;    /* rounds of freeing chunks that are in progress (verb_large.c) */
     struct list watching; /* watch requests that wait for a change (verb_watch.c) */
     struct watch_index *watch_index; /* of those; NULL until there is one */

@@ -3,7 +3,7 @@
  *
  *   Q1  A request in `all` is unanswered, and its verb has a handler for its deadline.
  *   Q2  It has unfinished work. A finished request is answered in the same turn, or is parked or
- *       queued.
+ *       queued, or waits for the disk.
  *   Q3  Its origin counts the request and its bytes until it is answered. A request whose sender is
  *       gone has no origin.
  *   Q4  The verb of a parked request has a handler that retries it.
@@ -20,7 +20,8 @@ static void check_request(const struct request *request)
     CHECK(!request->is_finished && request->handler && request->handler->expire); /* Q1 */
     CHECK(request->unfinished <= request->operation_count);                       /* Q2 */
     CHECK(request->operation_count == 0 || request->unfinished > 0 ||
-          list_is_linked(&request->parked_link) || list_is_linked(&request->turn_link)); /* Q2 */
+          store_is_awaited(&request->fetching) || list_is_linked(&request->parked_link) ||
+          list_is_linked(&request->turn_link));                                       /* Q2 */
     CHECK(!origin || (origin->count > 0 && origin->bytes >= request->counted_bytes)); /* Q3 */
     CHECK((origin != NULL) == list_is_linked(&request->origin_link));               /* Q3 */
 }

@@ -10,6 +10,7 @@
 #include "proto/client.pb-c.h"
 #include "query/generation_list.h"
 #include "request/request.h"
+#include "request/request_fetch.h"
 #include "request/snapshot/snapshot.h"
 #include "store/command.h"
 #include "wire/get_message.h"
@@ -140,6 +141,7 @@ struct request {
     union { /* by handler */
         struct fence_listing *fence_listing;
         struct usage_reading *usage;
+        const ProtobufCMessage *meter_request;
         const Cairn__V1__IndexesRequest *index_listing;
     };
     struct ordering *ordering;
@@ -156,6 +158,8 @@ struct request {
     bool may_have_written; /* a write was proposed or passed on */
     bool is_given_up;      /* expired early: ERR_UNAVAILABLE is reported as ERR_NOT_PRIMARY */
     bool is_finished;
+    bool is_delayed; /* see verb_kv_fetch.c */
+    struct store_wait fetching;
     struct operation single; /* room for the common case, */
     uint8_t small_key[64];   /* and for its key */
 };

@@ -361,6 +361,7 @@ static bool is_paced(struct operation *operation)
 /* Begins what the replicas here can do. */
 static void dispatch_here(struct request *request)
 {
+    bool has_write = false, is_delayed = false;
     for (size_t i = 0; i < request->operation_count; i++) {
         struct operation *operation = &request->operations[i];
         struct replica *replica = groups_find(request->host->groups, operation->group);
@@ -380,6 +381,14 @@ static void dispatch_here(struct request *request)
             kv_bar_weak_way(operation);
         }
         if (replica_is_primary(replica)) {
+            if (!kv_is_read(operation)) {
+                is_delayed = has_write ? is_delayed : kv_delay_writes(request);
+                has_write = true;
+                if (is_delayed) {
+                    operation->text = request_cold_text;
+                    continue;
+                }
+            }
             if (kv_is_read(operation) ||
                 (!is_paced(operation) && request_has_majority(request->host, operation->group))) {
                 start_here(operation, replica);
@@ -387,6 +396,9 @@ static void dispatch_here(struct request *request)
         } else if (may_follow(operation, replica)) {
             start_read(operation, replica, replica_follow);
         }
+    }
+    if (request->is_delayed && !is_delayed) {
+        kv_end_delay(request);
     }
 }
 
@@ -516,6 +528,9 @@ static void kv_drop(struct request *request)
         operation->command = NULL;
     }
     request->operation_count = 0;
+    if (request->is_delayed) {
+        kv_end_delay(request);
+    }
 }
 
 const struct request_verb verb_kv = {

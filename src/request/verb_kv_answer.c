@@ -45,10 +45,7 @@ static int read_store(struct operation *operation, struct replica *replica, stru
         return read_notes(operation, store, err);
     }
     if (operation->space == CAIRN__V1__SPACE__CHUNKS) {
-        uint64_t began_us = env_now_us(operation->request->host->env);
-        int status = store_chunk_get(store, operation->key, &operation->record, err);
-        outflow_note_read(operation->request, began_us);
-        return status;
+        return store_chunk_get(store, operation->key, &operation->record, err);
     }
     if (kv_is_follow(operation)) {
         return kv_follow_read(operation, store, err);
@@ -105,6 +102,9 @@ static void read_record(struct operation *operation, size_t room)
     operation->has_record = operation->status == 0;
     operation->was_read_here = true;
     operation->state = OPERATION_DONE;
+    if (operation->status == ERR_COLD) {
+        return; /* see read_cached */
+    }
     if (operation->is_tentative) {
         operation->staleness_ms = store_replica_applied(replica_store(replica)) + 1;
     }
@@ -171,11 +171,6 @@ static size_t read_records(struct request *request, size_t room, int refusal)
  * that do not fit in one frame get ERR_LIMIT, and the asker then reads them one by one. */
 static bool read_in_turn(struct request *request)
 {
-    if (request->operation_count > 0 && request->operations[0].state == OPERATION_READABLE &&
-        request->operations[0].space == CAIRN__V1__SPACE__CHUNKS && outflow_is_resting(request) &&
-        outflow_wait(request)) {
-        return false; /* also a get of a chunk's metadata reads its file */
-    }
     size_t bytes = read_records(request, OUTFLOW_SMALL_BYTES, 0);
     if (bytes <= OUTFLOW_TINY_BYTES || outflow_is_small(request, bytes)) {
         return true;
@@ -192,6 +187,38 @@ static bool read_in_turn(struct request *request)
     } else {
         read_records(request, OUTFLOW_TINY_BYTES, ERR_BUSY);
     }
+    return true;
+}
+
+static void give_up_cold(struct request *request)
+{
+    for (size_t i = 0; i < request->operation_count; i++) {
+        struct operation *operation = &request->operations[i];
+        if (operation->status == ERR_COLD) {
+            operation->status = ERR_UNAVAILABLE;
+            operation->text = request_cold_text;
+        }
+    }
+}
+
+/* As read_in_turn, but the request may also wait for the disk. All its keys are then read again, so
+ * that they are still read and judged at one instant. */
+static bool read_cached(struct request *request)
+{
+    struct env *env = request->host->env;
+    if (store_is_awaited(&request->fetching) && env_now_us(env) < request->deadline_us) {
+        return false;
+    }
+    request_fetch_begin(request);
+    bool is_read = read_in_turn(request);
+    if (!request_fetch_end(request) || !is_read) {
+        return is_read;
+    }
+    if (env_now_us(env) < request->deadline_us) {
+        forget_reads(request);
+        return false;
+    }
+    give_up_cold(request);
     return true;
 }
 
@@ -515,7 +542,7 @@ void kv_settle(struct request *request)
     if (request->unfinished > 0 || !pass_locks(request)) {
         return;
     }
-    if (!read_in_turn(request) || !judge_alone(request)) {
+    if (!read_cached(request) || !judge_alone(request)) {
         return;
     }
     for (size_t i = 0; i < request->operation_count; i++) {

@@ -62,6 +62,12 @@ static inline bool kv_is_stale_read(const struct operation *operation)
     return kv_is_read(operation) && operation->consistency == CAIRN__V1__CONSISTENCY__STALE;
 }
 
+/* --- verb_kv_fetch.c */
+
+/* Whether the request must not propose its writes yet. If so, it is_delayed, and must be parked. */
+bool kv_delay_writes(struct request *request);
+void kv_end_delay(struct request *request);
+
 /* --- verb_kv.c */
 
 void kv_dispatch(struct request *request);

@@ -312,7 +312,8 @@ static int64_t find_slot(const struct watching *watching, const struct change *c
 }
 
 /* Adds the matching changes to the page, and sets *has_more if more remain to be examined. Returns
- * 0, ERR_NO_MEMORY, or ERR_BUSY if the first change must wait for its turn (share/outflow.h). */
+ * 0, ERR_NO_MEMORY, or ERR_BUSY if the first change must wait for its turn (share/outflow.h), or
+ * ERR_COLD if for its value. */
 static int fill_page(struct watching *watching, struct buf *page, bool *has_more)
 {
     struct mem_gate *gate = env_gate(watching->request->host->env, MEM_SCAN);
@@ -329,6 +330,14 @@ static int fill_page(struct watching *watching, struct buf *page, bool *has_more
         }
         if (slot >= 0 && is_wanted(watching, change.key)) {
             struct change_page_entry entry = make_entry(watching, &change, (size_t)slot);
+            if (store_fetch_has_missed(watching->request->host->store)) {
+                if (page->size == 0) {
+                    return ERR_COLD;
+                }
+                store_fetch_forgo(watching->request->host->store);
+                *has_more = true;
+                return 0;
+            }
             size_t size = change_page_entry_size(&entry);
             if (page->size > 0 && page->size + size > bytes_max) {
                 *has_more = true;
@@ -412,7 +421,11 @@ static void poll_changes(struct watching *watching)
     }
     note_rights(watching);
     if (can_continue(watching)) {
+        struct arena_mark mark = request_fetch_begin_page(request, &(struct store_forecast){ 0 });
         status = fill_page(watching, &page, &has_more);
+        if (request_fetch_end_page(request, &mark, status)) {
+            return;
+        }
     } else {
         has_more = true; /* the client must ask again from its last places */
     }

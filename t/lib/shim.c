@@ -7,7 +7,7 @@
  *   not 0: fdatasync, fsync and msync of the store hang until it is 0; LMDB's file, that is, and its map
  *   a step of a compaction (enum below), at which the process kills itself or waits
  *   offset of CLOCK_MONOTONIC, µs     only for a test that must skip a long wait; it may only grow
- *   delay before pread of one of the store's chunk files, µs
+ *   delay before pread of one of the store's chunk files, µs; lowering it also shortens a wait
  *
  * The delays model a device with long latencies (a full write cache, a neighbour's load): each call of each thread waits by itself.
  * They do not model a limited bandwidth, nor other reads from a slow device.
@@ -190,7 +190,9 @@ static void before_read(int fd)
 {
     char path[4096];
     if (shim && shim->chunk_read_us > 0 && strstr(path_of(fd, path), "/store/chunks/")) {
-        wait_us(shim->chunk_read_us);
+        for (int64_t us = 0; us < shim->chunk_read_us; us += 10000) {
+            wait_us(10000);
+        }
     }
 }
 

@@ -27,6 +27,7 @@ enum { BITS_WORDS = LIMIT_PARTITIONS_MAX / 64 + 1 };
 struct lookup {
     struct request *request;
     struct read_all read;
+    const Cairn__V1__LookRequest *asked;
     struct span key, directory, end; /* the keys below are [directory, end) */
     uint8_t groups[BITS_WORDS * 8];
     Cairn__V1__LookResponse response;
@@ -150,13 +151,16 @@ static void read_records(struct request *request, uint64_t *groups)
     }
 }
 
-/* Fills in the response from these groups. NULL means none. */
-static void read_groups(struct request *request, const uint64_t *groups)
+/* Fills in the response from these groups. NULL means none. Returns false if the request waits for
+ * the disk. It then begins again, because the confirmation holds only for this instant. */
+static bool read_groups(struct request *request, const uint64_t *groups)
 {
     struct lookup *lookup = request->lookup;
     size_t words = (request->host->groups->count + 63) / 64;
     uint64_t answered[BITS_WORDS] = { 0 };
     const struct store_replica *store = any_store(request);
+    cairn__v1__look_response__init(&lookup->response);
+    request_fetch_begin(request);
     if (groups && store) {
         memcpy(answered, groups, words * sizeof *answered);
         if (store_has_txns(store)) {
@@ -169,13 +173,15 @@ static void read_groups(struct request *request, const uint64_t *groups)
         put_u64(lookup->groups + 8 * i, answered[i]);
     }
     lookup->response.groups = (ProtobufCBinaryData){ words * 8, lookup->groups };
+    return !request_fetch_end(request);
 }
 
 static void on_read(struct read_all *read, const uint64_t *groups)
 {
     struct lookup *lookup = container_of(read, struct lookup, read);
-    read_groups(lookup->request, groups);
-    request_answer(lookup->request, 0, 0, &lookup->response.base, NULL, 0);
+    if (read_groups(lookup->request, groups)) {
+        request_answer(lookup->request, 0, 0, &lookup->response.base, NULL, 0);
+    }
 }
 
 static void answer_unconfirmed(struct request *request, uint64_t known_terms)
@@ -188,7 +194,9 @@ static void answer_unconfirmed(struct request *request, uint64_t known_terms)
         groups[group / 64] |= (uint64_t)(replica && replica_may_read_unconfirmed(replica))
                               << group % 64;
     }
-    read_groups(request, groups);
+    if (!read_groups(request, groups)) {
+        return;
+    }
     response->terms = replica_terms_report(request, known_terms);
     if (response->terms) {
         request_answer(request, 0, 0, &response->base, NULL, 0);
@@ -231,6 +239,18 @@ static bool may_read_all(struct request *request)
            span_equal(from, lookup->directory) && span_equal(to, lookup->end);
 }
 
+static void lookup_dispatch(struct request *request)
+{
+    struct lookup *lookup = request->lookup;
+    const Cairn__V1__LookRequest *asked = lookup->asked;
+    lookup->read = (struct read_all){ .done = on_read };
+    if (asked->client_confirms) {
+        answer_unconfirmed(request, asked->known_terms);
+    } else {
+        read_index_all(request->host->reads, &lookup->read);
+    }
+}
+
 static void lookup_start(struct request *request, const struct frame *frame)
 {
     Cairn__V1__LookRequest *asked =
@@ -249,8 +269,7 @@ static void lookup_start(struct request *request, const struct frame *frame)
         return;
     }
     lookup->request = request;
-    lookup->read.done = on_read;
-    cairn__v1__look_response__init(&lookup->response);
+    lookup->asked = asked;
     request->lookup = lookup;
     struct store_replica *store = any_store(request);
     if (!may_read_all(request) || !store) {
@@ -259,11 +278,7 @@ static void lookup_start(struct request *request, const struct frame *frame)
     }
     request->host->counters->looks++;
     store_directories_want(store, (uint32_t)request->host->groups->count);
-    if (asked->client_confirms) {
-        answer_unconfirmed(request, asked->known_terms);
-    } else {
-        read_index_all(request->host->reads, &lookup->read);
-    }
+    lookup_dispatch(request);
 }
 
 static void lookup_drop(struct request *request)
@@ -276,11 +291,15 @@ static void lookup_drop(struct request *request)
 
 static void lookup_expire(struct request *request)
 {
-    request_fail(request, ERR_UNAVAILABLE, "no other node responded in time to confirm the lookup");
+    request_fail(request, ERR_UNAVAILABLE,
+                 store_is_awaited(&request->fetching)
+                     ? request_cold_text
+                     : "no other node responded in time to confirm the lookup");
 }
 
 const struct request_verb verb_lookup = {
     .start = lookup_start,
+    .look_again = lookup_dispatch,
     .expire = lookup_expire,
     .drop = lookup_drop,
 };

@@ -393,7 +393,8 @@ void history_pause_fini(struct history_admin *admin);
 
 /* --- verb_history_survey.c */
 
-/* Reads a page of the confirmed primary into *out. Returns false if that is not possible now. */
+/* Reads a page of the confirmed primary into *out. Returns false if that is not possible now. The
+ * request may then be waiting for the disk. */
 bool history_survey(struct request *request, const StepRequest *asked, struct replica *replica,
                     StepResponse *out);
 

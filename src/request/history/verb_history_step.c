@@ -629,6 +629,8 @@ static void on_read(struct replica_read *read, int status)
     } else if (status == 0 && work->asked->group != 0) {
         if (history_survey(work->request, work->asked, replica, &work->response)) {
             cover(work, replica_group(replica));
+        } else if (store_is_awaited(&work->request->fetching)) {
+            return; /* until survey_again */
         }
     } else if (status == 0) {
         uint64_t time = store_replica_time(replica_store(replica));
@@ -765,6 +767,12 @@ static void step_start(struct request *request, const struct frame *frame)
     close_part(work);
 }
 
+static void survey_again(struct request *request)
+{
+    visit_primaries(request->history_step);
+    close_part(request->history_step);
+}
+
 static void step_drop(struct request *request)
 {
     struct step_work *work = request->history_step;
@@ -781,6 +789,7 @@ static void step_drop(struct request *request)
 
 const struct request_verb verb_history_step = {
     .start = step_start,
+    .look_again = survey_again,
     .expire = answer,
     .drop = step_drop,
 };

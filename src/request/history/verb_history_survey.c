@@ -90,11 +90,16 @@ bool history_survey(struct request *request, const StepRequest *asked, struct re
     if (place.size > 0) {
         memcpy(place.bytes, asked->place.data, place.size);
     }
+    struct arena_mark mark = request_fetch_begin_page(request, &(struct store_forecast){ 0 });
     int status = is_search
                      ? store_history_survey_references(store, &place, add_reference, &page, &err)
                  : asked->step == HISTORY_STEP(KEYS)
                      ? store_history_survey_keys(store, &place, add_usage, &page, &err)
                      : store_history_survey_linked(store, &place, add_usage, &page, &err);
+    if (request_fetch_end_page(request, &mark, status)) {
+        buf_fini(&page.items);
+        return false;
+    }
     void *items = keep(request, buf_span(&page.items));
     out->place.data = keep(request, span_of(place.bytes, place.size));
     bool is_read = status >= 0 && !page.is_starved && items && out->place.data;

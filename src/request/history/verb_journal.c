@@ -214,8 +214,12 @@ static void read_when_final(struct request *request)
     }
     Cairn__V1__JournalResponse page = CAIRN__V1__JOURNAL_RESPONSE__INIT;
     struct err err;
+    struct arena_mark mark = request_fetch_begin_page(request, &(struct store_forecast){ 0 });
     int status = journal_page_read(request, journal->asked, replica_store(replica), &page, &err);
     pacing_end_scan(&work);
+    if (request_fetch_end_page(request, &mark, status)) {
+        return;
+    }
     if (status == 0) {
         if (journal->asked->since != 0 && !is_internal_scope(journal->asked)) {
             history_spare(request_owner(request), replica_store(replica),

@@ -27,10 +27,16 @@ static void answer_granted(struct request *request, struct replica *replica)
     struct record record;
     struct err err;
     response.token = request->row_lock->token;
+    if (store_is_awaited(&request->fetching)) {
+        return;
+    }
+    request_fetch_begin(request);
     if (store_get(replica_store(replica), request->row_lock->row->key, &record, &err) == 0) {
         response.version = record.version;
     }
-    request_answer(request, 0, 0, &response.base, NULL, 0);
+    if (!request_fetch_end(request)) {
+        request_answer(request, 0, 0, &response.base, NULL, 0);
+    }
 }
 
 static void answer_blocked(struct request *request, uint64_t *blockers, size_t count)

@@ -200,10 +200,12 @@ int count_page_make(struct request *request, struct count_page *count,
     }
     load_memo(request, &counting, replica_count);
     count->counted = count->counted_bytes = 0;
+    bool is_cold = false;
     for (size_t i = 0; i < replica_count; i++) {
         bool had_bound = counting.has_bound;
         int status = count_replica(&counting, i, replicas[i], err);
-        if (status < 0) {
+        is_cold |= status == ERR_COLD; /* go on, so that one fetch serves all replicas */
+        if (status < 0 && status != ERR_COLD) {
             return status;
         }
         if (status == 1 && (had_bound || i > 0)) {
@@ -212,6 +214,9 @@ int count_page_make(struct request *request, struct count_page *count,
             counting.odd_count = 0;
             i = (size_t)-1;
         }
+    }
+    if (is_cold) {
+        return ERR_COLD;
     }
     count->resume = counting.has_bound ? counting.bound : (struct span){ 0 };
     int status = pack_odd(request, &counting, page, err);

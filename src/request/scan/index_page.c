@@ -198,6 +198,18 @@ static struct scan_page_entry entry_of(struct span key, const struct record *rec
     };
 }
 
+/* Notes what the candidates from number `first` on will miss. */
+static void fetch_candidates(const struct index_page *page, const struct index_lookup *lookup,
+                             size_t first)
+{
+    size_t limit = page->asked->limit;
+    size_t end = first + (limit > 0 && limit < RUN_KEYS ? limit : RUN_KEYS);
+    for (size_t i = first; i < lookup->count && i < end; i++) {
+        size_t at = page->asked->reverse ? lookup->count - 1 - i : i;
+        store_fetch_key(lookup->candidates[at].replica, lookup->candidates[at].key);
+    }
+}
+
 static int feed(struct index_page *page, const struct index_lookup *lookup, struct err *err)
 {
     bool must_finish = index_match_reduces(lookup->match) && fits_page(lookup); /* I1 */
@@ -222,6 +234,8 @@ static int feed(struct index_page *page, const struct index_lookup *lookup, stru
         } else if (status == ERR_NOT_FOUND) {
             query_page_skip(page->query, candidate->key);
             status = 0;
+        } else if (status == ERR_COLD) {
+            fetch_candidates(page, lookup, i + 1);
         }
         if (status != 0) {
             return status;

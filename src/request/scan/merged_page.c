@@ -27,6 +27,9 @@
  * if all pages read the same state: otherwise the next page might no longer find those. Below
  * feature level 15, the other nodes send plain pages instead of pages for the merge.
  *
+ * A page that meets cold data (request_fetch.h) ends there, unless it is still empty. Then it fails
+ * with ERR_COLD, but first opens its other parts, so that one fetch serves all of them.
+ *
  * A scan of numbered keys has one source for all parts here, which looks the keys up
  * (number_cursor.h). It uses no index, and waits only for transactions that write those keys. */
 #include "base/check.h"
@@ -43,6 +46,8 @@
 enum { PAGE_BYTES_FIRST = 4000 }; /* it grows */
 enum { PAGE_ABSENT_MAX = 8192 };  /* keys that a page of the past passes over */
 enum { PAGE_SKIPS_MAX = 16384 };  /* a folded page ends after moving cursors this often */
+enum { COLD_COUNTED_MAX = 4096 }; /* a count cannot end early, so it is short if it has missed */
+enum { QUERY_CUT = 2 };           /* see query_head */
 
 /* --- Sources */
 
@@ -235,6 +240,7 @@ static int verify_first_keys(struct request *request, struct err *err)
             store_cursor_close(source.cursor);
         }
     }
+    scan->verified_parts -= status == ERR_COLD; /* that one is not verified yet */
     return status < 0 ? status : 0;
 }
 
@@ -303,19 +309,21 @@ static int open_parts(struct request *request, struct merging *merging, struct e
     if (scan->numbers.count > 0) {
         return open_numbers(request, merging, err);
     }
-    for (size_t i = 0; i < scan->part_count; i++) {
+    bool is_cold = false;
+    for (size_t i = 0; i < scan->part_count && !(is_cold && has_verified_enough(request)); i++) {
         if (scan->parts[i].state == PART_READABLE) {
             struct span begin = span_of(scan->asked->from.data, scan->asked->from.len);
             bool verifies = i >= scan->verified_parts;
             int status = verifies && has_verified_enough(request)
                              ? pause_at(request, i, err)
                              : open_cursor(request, merging, i, begin, verifies, err);
-            if (status < 0) {
+            if (status < 0 && status != ERR_COLD) {
                 return status;
             }
+            is_cold |= status == ERR_COLD;
         }
     }
-    return 0;
+    return is_cold ? ERR_COLD : 0;
 }
 
 static void add_pages(const struct scan *scan, struct merging *merging)
@@ -335,6 +343,17 @@ static void begin_merge(struct request *request, struct merging *merging)
         merge_enter(&merging->merge, (uint32_t)i, merging->sources[i]->key);
     }
     merge_begin(&merging->merge);
+}
+
+/* Lets a page that is not empty end at cold data, and returns whether it does. Numbered keys are
+ * fetched together instead. */
+static bool cut_if_cold(const struct request *request, int status)
+{
+    if (status != ERR_COLD || request->scan->numbers.count > 0) {
+        return false;
+    }
+    store_fetch_forgo(request->host->store);
+    return true;
 }
 
 /* --- Plain pages */
@@ -381,14 +400,12 @@ struct filling {
 static void filling_init(struct filling *filling, struct request *request, struct buf *page)
 {
     const Cairn__V1__ScanRequest *asked = request->scan->asked;
-    size_t limit = asked->limit, bytes = asked->page_bytes;
     *filling = (struct filling){
         .page = page,
         .gate = env_gate(request->host->env, MEM_SCAN),
         .begin = page->size,
-        .limit = limit && limit < LIMIT_SCAN_PAGE_ENTRIES ? limit : LIMIT_SCAN_PAGE_ENTRIES,
-        .bytes_max =
-            page->size + (bytes && bytes < LIMIT_SCAN_PAGE_BYTES ? bytes : LIMIT_SCAN_PAGE_BYTES),
+        .limit = scan_entries_max(request->scan, LIMIT_SCAN_PAGE_ENTRIES),
+        .bytes_max = page->size + scan_bytes_max(request->scan),
         .wanted = wanted_flags(asked),
         .knows_large = request_knows_large(request),
         .knows_names = request_knows_names(request),
@@ -557,7 +574,9 @@ static int merge_page(struct request *request, struct buf *page, struct err *err
     if (status == 0) {
         add_pages(request->scan, merging);
         begin_merge(request, merging);
+        size_t empty_size = page->size;
         status = fill_page(request, merging, page, err);
+        status = page->size > empty_size && cut_if_cold(request, status) ? 1 : status;
     }
     close_sources(merging);
     return status;
@@ -586,8 +605,8 @@ static int count_parts(struct request *request, struct buf *page, Cairn__V1__Sca
         .store_snapshot =
             is_of_snapshot(scan) ? snapshot_local(request, asked->max_staleness_ms) : NULL,
         .hidden_us = asked->consistency == CAIRN__V1__CONSISTENCY__STALE ? request->started_us : 0,
-        .limit =
-            asked->limit && asked->limit < LIMIT_SCAN_COUNTED ? asked->limit : LIMIT_SCAN_COUNTED,
+        .limit = scan_entries_max(scan, request->fetching.tries > 0 ? COLD_COUNTED_MAX
+                                                                    : LIMIT_SCAN_COUNTED),
     };
     int status = count_page_make(request, &count, replicas, scan->part_count, page, err);
     response->counted = status < 0 ? 0 : count.counted;
@@ -604,7 +623,8 @@ static bool is_query_full(const struct request *request, const struct query_page
     return query_page_is_full(query) || has_verified_enough(request);
 }
 
-/* Examines the source's head and moves on. Returns as `advance` does. */
+/* Examines the source's head and moves on. Returns as `advance` does, or QUERY_CUT if the next key is
+ * cold. The functions below pass that on to query_parts. */
 static int query_head(const struct scan *scan, struct query_page *query, struct scan_source *source,
                       struct err *err)
 {
@@ -615,11 +635,12 @@ static int query_head(const struct scan *scan, struct query_page *query, struct 
     }
     if (is_absent(scan, source)) {
         query_page_skip(query, source->key);
-        return advance(source, err);
+    } else {
+        make_entry(source, SCAN_PAGE_META | SCAN_PAGE_VALUE, true, &entry);
+        status = query_page_add(query, &entry, err);
     }
-    make_entry(source, SCAN_PAGE_META | SCAN_PAGE_VALUE, true, &entry);
-    status = query_page_add(query, &entry, err);
-    return status < 0 ? status : advance(source, err);
+    status = status < 0 ? status : advance(source, err);
+    return status == ERR_COLD ? QUERY_CUT : status;
 }
 
 /* Examines the candidates of `count` parts, if an index has them. Returns as index_page_feed does. */
@@ -694,6 +715,20 @@ static int query_part(struct request *request, struct merging *merging, struct q
     return status;
 }
 
+/* A part has missed. Notes what the following ones will miss first. */
+static void fetch_parts(struct request *request, struct merging *merging, struct query_page *query,
+                        size_t first, struct span from)
+{
+    struct err err;
+    int status = 0;
+    store_fetch_forecast(request->host->store, &(struct store_forecast){ 0 });
+    for (size_t i = first; i < request->scan->part_count && (status >= 0 || status == ERR_COLD) &&
+                           !is_query_full(request, query);
+         i++) {
+        status = query_part(request, merging, query, i, from, &err);
+    }
+}
+
 /* Examines one part after another, and counts the complete ones in *done. Returns 1 if it stopped
  * within a part, 0 if not, or an error. */
 static int query_unordered(struct request *request, struct merging *merging,
@@ -706,6 +741,9 @@ static int query_unordered(struct request *request, struct merging *merging,
     struct span begin = span_compare(first, from) > 0 ? first : from;
     for (; *done < scan->part_count && !is_query_full(request, query); ++*done, begin = from) {
         int status = query_part(request, merging, query, *done, begin, err);
+        if (status == ERR_COLD && (scan->index || first.size == 0)) { /* else the parts are long */
+            fetch_parts(request, merging, query, *done + 1, from);
+        }
         if (status != 0) {
             return status;
         }
@@ -772,7 +810,10 @@ static int query_parts(struct request *request, struct buf *page, Cairn__V1__Sca
     int status = is_unordered
                      ? query_unordered(request, merging, query, &response->groups_done, err)
                      : query_merged(request, merging, query, err);
-    index_page_end(scan->index, response);
+    if (status == QUERY_CUT) {
+        status = cut_if_cold(request, ERR_COLD) ? 1 : ERR_COLD;
+    }
+    index_page_end(status == ERR_COLD ? NULL : scan->index, response);
     status = query_page_end(query, status, response, err);
     close_sources(merging);
     response->is_unordered = is_unordered;

@@ -58,6 +58,19 @@ static int look_up(const struct number_cursor *cursor, struct store_replica *rep
     return is_hidden ? ERR_NOT_FOUND : store_get(replica, key, record, err);
 }
 
+/* A key has missed. Notes what the following ones will miss. */
+static void fetch_ahead(struct number_cursor *cursor, const struct topology *topology)
+{
+    enum { AHEAD_KEYS = 512 };
+    struct span next;
+    for (size_t i = 0; i < AHEAD_KEYS && key_number_walk_next(&cursor->walk, &next); i++) {
+        struct store_replica *replica = cursor->replicas[topology_locate(topology, next)];
+        if (replica) {
+            store_fetch_key(replica, next);
+        }
+    }
+}
+
 int number_cursor_next(struct number_cursor *cursor, struct span *key, struct record *record,
                        struct err *err)
 {
@@ -68,6 +81,9 @@ int number_cursor_next(struct number_cursor *cursor, struct span *key, struct re
         int status = replica ? look_up(cursor, replica, next, record, err) : ERR_NOT_FOUND;
         if (status == ERR_NOT_FOUND) {
             continue;
+        }
+        if (status == ERR_COLD) {
+            fetch_ahead(cursor, topology);
         }
         if (status != 0) {
             return status;

@@ -632,11 +632,30 @@ static void add_origins(struct request *request, Cairn__V1__ScanResponse *respon
     }
 }
 
+static struct store_forecast make_forecast(const struct scan *scan)
+{
+    const Cairn__V1__ScanRequest *asked = scan->asked;
+    struct store_forecast forecast = { .records = scan_entries_max(scan, LIMIT_SCAN_PAGE_ENTRIES) };
+    for (size_t i = 0; i < scan->part_count; i++) {
+        forecast.cursors += scan->parts[i].state == PART_READABLE;
+    }
+    if (asked->folds) {
+        forecast.cursors = 0; /* what follows a key is likely to be skipped */
+    } else if (scan->program) {
+        forecast.cursors = asked->unordered && scan->page_count == 0 ? 1 : forecast.cursors;
+        forecast.records = LIMIT_SCAN_PAGE_ENTRIES;
+        forecast.value_bytes = LIMIT_QUERY_PAGE_WORK;
+    } else if (!asked->keys_only && !asked->shape[0]) {
+        forecast.value_bytes = asked->meta_only ? PAGE_VERIFIED_MAX : scan_bytes_max(scan);
+    }
+    return forecast;
+}
+
 /* All parts are there: merges and answers. Frees the request then. */
 static void scan_settle(struct request *request)
 {
     struct scan *scan = request->scan;
-    if (scan->unfinished > 0) {
+    if (scan->unfinished > 0 || store_is_awaited(&request->fetching)) {
         return;
     }
     if (is_one_gone(request)) {
@@ -656,8 +675,15 @@ static void scan_settle(struct request *request)
     Cairn__V1__ScanResponse response = CAIRN__V1__SCAN_RESPONSE__INIT;
     struct buf payload = { 0 };
     struct err err;
+    struct store_forecast forecast = make_forecast(scan);
+    struct arena_mark mark = request_fetch_begin_page(request, &forecast);
     int status = merged_page_make(request, &payload, &response, &err);
     pacing_end_scan(&work);
+    if (request_fetch_end_page(request, &mark, status)) {
+        buf_fini(&payload);
+        rewind_pages(scan);
+        return;
+    }
     bool is_paused = scan->is_verifying;
     if (status < 0 && !is_paused && status != ERR_SNAPSHOT_LOST && !past_is_refusal(status)) {
         LOG_ERROR(request->host->logger, "scan failed: %s (%s)", err.text, err_info(status)->name);
@@ -695,6 +721,10 @@ static void scan_expire(struct request *request)
 {
     const struct scan *scan = request->scan;
     const char *text = "the deadline passed before every partition had answered";
+    if (store_is_awaited(&request->fetching)) { /* a snapshot is not lost for that */
+        request_fail(request, ERR_UNAVAILABLE, request_cold_text);
+        return;
+    }
     for (size_t i = 0; i < scan->part_count; i++) {
         if (!request_has_majority(request->host, scan->parts[i].group)) {
             text = request_tell_reach(request, scan->parts[i].group);

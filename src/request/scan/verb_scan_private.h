@@ -83,6 +83,18 @@ static inline uint8_t wanted_flags(const Cairn__V1__ScanRequest *asked)
                               : SCAN_PAGE_META | SCAN_PAGE_VALUE;
 }
 
+/* These return where a page ends. `most` is the node's limit for its kind. */
+static inline size_t scan_entries_max(const struct scan *scan, size_t most)
+{
+    return scan->asked->limit > 0 && scan->asked->limit < most ? scan->asked->limit : most;
+}
+
+static inline size_t scan_bytes_max(const struct scan *scan)
+{
+    size_t bytes = scan->asked->page_bytes, most = LIMIT_SCAN_PAGE_BYTES;
+    return bytes > 0 && bytes < most ? bytes : most;
+}
+
 /* Notes how far the source's page reaches. Returns false if the scan could not go on from there. */
 bool scan_source_end(const struct scan *scan, struct scan_source *source, bool has_more);
 

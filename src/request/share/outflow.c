@@ -55,10 +55,10 @@ static void add_unsent(struct outflow *outflow, struct request_origin *origin, s
     }
 }
 
-/* O1, O7 */
-static bool has_turn(const struct outflow *outflow, uint64_t now_us)
+/* O1 */
+static bool has_turn(const struct outflow *outflow)
 {
-    return outflow->turn_bytes < OUTFLOW_TURN_BYTES && now_us >= outflow->rest_until_us;
+    return outflow->turn_bytes < OUTFLOW_TURN_BYTES;
 }
 
 /* O2 */
@@ -129,22 +129,8 @@ bool outflow_admits(const struct request *request)
         return origin != NULL;
     }
     uint64_t now_us = env_now_us(request->host->env);
-    return list_is_empty(&origin->outflow.queue) && has_turn(outflow, now_us) &&
-           has_window(origin) && has_memory(outflow, origin) && has_paid(request, now_us);
-}
-
-void outflow_note_read(const struct request *request, uint64_t began_us)
-{
-    uint64_t now_us = env_now_us(request->host->env);
-    if (now_us - began_us >= OUTFLOW_SLOW_READ_US) {
-        outflow_of(request)->rest_until_us = now_us + (now_us - began_us) / 4;
-    }
-}
-
-bool outflow_is_resting(const struct request *request)
-{
-    return request->origin && request->origin->outflow.is_paced &&
-           env_now_us(request->host->env) < outflow_of(request)->rest_until_us;
+    return list_is_empty(&origin->outflow.queue) && has_turn(outflow) && has_window(origin) &&
+           has_memory(outflow, origin) && has_paid(request, now_us);
 }
 
 bool outflow_wait(struct request *request)
@@ -313,7 +299,7 @@ static void begin_turn(struct env_timer *timer)
     uint64_t now_us = env_now_us(outflow->requests->host.env);
     size_t count = measure(outflow, now_us);
     outflow->turn_bytes = 0;
-    for (size_t idle = 0; idle < count && has_turn(outflow, now_us);) {
+    for (size_t idle = 0; idle < count && has_turn(outflow);) {
         struct list *first = list_take_first(&outflow->origins);
         list_append(&outflow->origins, first);
         struct request *request = find_next(outflow, origin_at(first), now_us);
@@ -324,9 +310,6 @@ static void begin_turn(struct env_timer *timer)
             request->handler->look_again(request);
             outflow->serving = NULL;
         }
-    }
-    if (now_us < outflow->rest_until_us) {
-        arm(outflow, 0, now_us);
     }
 }
 

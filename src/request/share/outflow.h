@@ -16,8 +16,6 @@
  *       stalled last goes first, so that slow clients which began earlier can finish.
  *   O6  Values that other nodes have sent for unanswered requests are bounded too. They cannot
  *       wait elsewhere, so the excess is dropped, and the client asks again after ERR_BUSY.
- *   O7  Chunks are read from the disk on the loop. After a slow read, no large answer and no read
- *       of a chunk begins for a quarter of its time. Heartbeats thus wait for one read at most.
  *
  * Other small answers never wait. All but O4 and the user's limit also apply without users. */
 #ifndef REQUEST_OUTFLOW_H
@@ -42,7 +40,6 @@ enum {
     OUTFLOW_NODE_BYTES = 256 << 20,
     OUTFLOW_RESERVE_BYTES = 64 << 20,
     OUTFLOW_STALLED_US = 1000 * 1000,
-    OUTFLOW_SLOW_READ_US = 10 * 1000, /* O7 */
     /* O6: for a connection. A user may have twice as much, and the node four times. */
     OUTFLOW_FETCHED_BYTES = 32 << 20,
 };
@@ -70,7 +67,6 @@ struct outflow {
     size_t turn_bytes, unsent, fetched;
     uint64_t round;                /* counts the times that the unsent bytes were measured */
     uint64_t closed_us;            /* O5 */
-    uint64_t rest_until_us;        /* O7 */
     const struct request *serving; /* the request whose turn it is */
     struct env_timer timer;        /* begins the next turn */
 };
@@ -92,11 +88,6 @@ bool outflow_wait(struct request *request);
 bool outflow_may_send_page(struct request *request);
 /* Counts an answer of more than OUTFLOW_TINY_BYTES that is about to be sent. */
 void outflow_count(const struct request *request, size_t size);
-
-/* O7. Call after chunks were read, with the time at which that began. */
-void outflow_note_read(const struct request *request, uint64_t began_us);
-/* O7. Whether the request must read no chunk now, even for a small answer. */
-bool outflow_is_resting(const struct request *request);
 
 /* O6. Returns whether the request may keep so many bytes of another node's answer. */
 bool outflow_keep_fetched(struct request *request, size_t size);

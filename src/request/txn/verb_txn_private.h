@@ -30,6 +30,7 @@ struct txn_step {
     enum step_state state;
     bool is_patient; /* waits if other transactions have locked its keys */
     bool is_early;   /* is prepared before the others (begin_early in verb_txn.c) */
+    bool is_fetched; /* what its primary reads before proposing it was in memory */
     bool is_blocked; /* is waiting for keys now */
     bool is_refused; /* by files/xattr_guard.h, when it was last proposed */
     bool maybe_applied;

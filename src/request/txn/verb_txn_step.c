@@ -203,6 +203,7 @@ void txn_step_begin(struct request *request, struct txn_step *step, struct blob 
     step->state = STEP_NEW;
     step->maybe_applied = step->is_applied = false;
     step->not_after_us = 0;
+    step->is_fetched = false;
     request->txn->open++;
     if (!command) {
         fail(step, ERR_NO_MEMORY);
@@ -519,12 +520,51 @@ static void weigh(struct txn_step *step, struct replica *replica)
     }
 }
 
+struct guarded_part {
+    const struct txn *txn;
+    struct store_replica *store;
+};
+
+static bool fetch_guarded(void *ctx, const struct batch_item *item)
+{
+    const struct guarded_part *part = ctx;
+    if (part->txn->weights ? batch_writes(item)
+                           : part->txn->guards_xattrs && batch_may_detach_xattrs(item)) {
+        store_fetch_key(part->store, item->key);
+    }
+    return false;
+}
+
+/* Whether the step waits for what the primary reads before proposing it: its staged pieces, and the
+ * records for the guards of quotas and extended attributes. */
+static bool waits_for_disk(struct txn_step *step, struct replica *replica)
+{
+    struct request *request = step->request;
+    if (step->is_fetched || step->command->data[0] != COMMAND_TXN || !request->host->store) {
+        return false;
+    }
+    if (store_is_awaited(&request->fetching)) {
+        return true;
+    }
+    request_fetch_begin(request);
+    if (store_fetch_is_wary(request->host->store)) {
+        struct guarded_part part = { request->txn, replica_store(replica) };
+        struct command command = command_of(step);
+        store_txn_find_item(part.store, &command, fetch_guarded, &part);
+    }
+    step->is_fetched = !request_fetch_end(request);
+    return !step->is_fetched;
+}
+
 static void send(struct txn_step *step)
 {
     struct request *request = step->request;
     struct replica *replica = groups_find(request->host->groups, step->group);
     int status;
     bool is_primary = replica && replica_is_primary(replica);
+    if (is_primary && waits_for_disk(step, replica)) {
+        return;
+    }
     if (is_primary && request->txn->weights) {
         weigh(step, replica);
         return;
@@ -653,6 +693,7 @@ void txn_expire(struct request *request)
     while ((taken = list_take_first(&request->forwards))) {
         container_of(taken, struct forward, link_in_request)->request = NULL;
     }
+    store_wait_cancel(&request->fetching);
     txn->expired(request);
 }
 

@@ -251,6 +251,15 @@ static const char *judge_side_record(struct request *request, struct store_repli
     return adds ? refuse(request, item) : NULL;
 }
 
+bool quota_guard_is_exceeded(const struct requests *requests, struct span key)
+{
+    const struct quota_item *item = quota_list_next(requests->quotas, key, NULL);
+    while (item && !(state_of(requests, item) & QUOTA_EXCEEDED)) {
+        item = quota_list_next(requests->quotas, key, item);
+    }
+    return item != NULL;
+}
+
 /* Unpacking verifies the checksum. This spares that for writes that no quota can refuse. */
 static bool may_refuse(const struct quota_list *list, struct span key, const struct blob *packed)
 {

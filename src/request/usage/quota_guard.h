@@ -60,6 +60,9 @@ extern const char quota_guard_wait[];
 const char *quota_guard_key(struct request *request, struct store_replica *store, struct span key,
                             const struct blob *packed);
 
+/* Whether a quota above the key is exceeded, so that quota_guard_key will read its record. */
+bool quota_guard_is_exceeded(const struct requests *requests, struct span key);
+
 /* What a transaction adds to each quota of one version of the list. It lives in its request. */
 struct quota_weights {
     uint64_t version;

@@ -224,6 +224,8 @@ static void answer_page(struct request *request, const Cairn__V1__MeterRequest *
     struct span from = span_of(asked->from.data, asked->from.len);
     struct err err;
     int status = 0;
+    struct store_forecast forecast = { .cursors = 1, .records = KEY_WALK_PAGE_COST };
+    struct arena_mark mark = request_fetch_begin_page(request, &forecast);
     for (uint32_t i = asked->index; i < part_count && status == 0; i++) {
         if (metering.is_changed[i] || from.size > 0) {
             status = add_part(&metering, i, from, &response, &err);
@@ -233,6 +235,9 @@ static void answer_page(struct request *request, const Cairn__V1__MeterRequest *
     }
     buf_fini(&metering.links);
     buf_fini(&metering.charges.packed);
+    if (request_fetch_end_page(request, &mark, status)) {
+        return;
+    }
     response.is_space_short = quota_guard_is_space_short(request_owner(request));
     response.applied = store_replica_applied(store);
     response.from = (ProtobufCBinaryData){ metering.walk.next.size,
@@ -250,18 +255,9 @@ static void answer_page(struct request *request, const Cairn__V1__MeterRequest *
     buf_fini(&report);
 }
 
-static void meter_start(struct request *request, const struct frame *frame)
+static void meter_dispatch(struct request *request)
 {
-    if (!request->origin->is_node) {
-        request_fail(request, ERR_UNKNOWN_VERB, "only cluster nodes may send this request");
-        return;
-    }
-    Cairn__V1__MeterRequest *asked =
-        message_unpack(&cairn__v1__meter_request__descriptor, &request->allocator, frame->message);
-    if (!asked || asked->group == 0 || asked->from.len > LIMIT_KEY_BYTES) {
-        request_fail_unpack(request);
-        return;
-    }
+    const Cairn__V1__MeterRequest *asked = (const Cairn__V1__MeterRequest *)request->meter_request;
     const struct quota_list *list = request_owner(request)->quotas;
     struct replica *replica = groups_find(request->host->groups, asked->group);
     int status = 0;
@@ -276,6 +272,22 @@ static void meter_start(struct request *request, const struct frame *frame)
     } else {
         answer_page(request, asked, replica_store(replica));
     }
+}
+
+static void meter_start(struct request *request, const struct frame *frame)
+{
+    if (!request->origin->is_node) {
+        request_fail(request, ERR_UNKNOWN_VERB, "only cluster nodes may send this request");
+        return;
+    }
+    Cairn__V1__MeterRequest *asked =
+        message_unpack(&cairn__v1__meter_request__descriptor, &request->allocator, frame->message);
+    if (!asked || asked->group == 0 || asked->from.len > LIMIT_KEY_BYTES) {
+        request_fail_unpack(request);
+        return;
+    }
+    request->meter_request = &asked->base;
+    meter_dispatch(request);
 }
 
 static void meter_answered(struct forward *forward, const struct frame *frame)
@@ -297,6 +309,7 @@ static void meter_lost(struct forward *forward)
 
 const struct request_verb verb_meter = {
     .start = meter_start,
+    .look_again = meter_dispatch,
     .answered = meter_answered,
     .lost = meter_lost,
     .expire = meter_expire,

@@ -47,8 +47,14 @@ static void answer_page(struct request *request, struct store_replica *store)
     Cairn__V1__UsageResponse response = CAIRN__V1__USAGE_RESPONSE__INIT;
     struct buf page = { 0 };
     struct err err;
+    struct store_forecast forecast = { .cursors = 1, .records = KEY_WALK_PAGE_COST };
+    struct arena_mark mark = request_fetch_begin_page(request, &forecast);
     int status = usage_rows_make(request, asked, user, store, &page, &response, &err);
     pacing_end_scan(&work);
+    if (request_fetch_end_page(request, &mark, status)) {
+        buf_fini(&page);
+        return;
+    }
     if (status == 0) {
         struct conn_piece piece = { buf_span(&page), NULL };
         request_answer(request, 0, 0, &response.base, &piece, page.size > 0);
@@ -186,6 +192,8 @@ static void usage_expire(struct request *request)
     const struct usage_reading *reading = request->usage;
     if (!reading->is_confirmed) {
         request_fail(request, ERR_UNAVAILABLE, request_tell_reach(request, reading->group));
+    } else if (store_is_awaited(&request->fetching)) {
+        request_fail(request, ERR_UNAVAILABLE, request_cold_text);
     } else {
         request_fail(request, list_is_linked(&request->turn_link) ? ERR_BUSY : ERR_LOCKED, NULL);
     }
