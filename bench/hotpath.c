@@ -174,6 +174,7 @@ static void init_node(struct cluster *cluster, uint32_t i)
     node->env = env_sim_new(&cluster->schedule, &cluster->network, node->disk, i, host, SEED);
     node->env->is_real_too = true;
     node->env->grain_us = GRAIN_US;
+    env_sim_make_cold(node->env, 0, random_stream(SEED, 0)); /* everything is cached */
     env_sim_boot(node->env);
     node->start = (struct schedule_event){ .run = run_start, .owner = node->env };
     schedule_add(&cluster->schedule, &node->start, cluster->schedule.now_us);

@@ -3,12 +3,13 @@
  *   sim [--seed N [--trace]] [--seeds N] [--seconds N] [--first N] [--jobs N]
  *       [--cpu SECONDS] [--patience SECONDS] [--bias none|reigns|leaders|images|scans|disks|cutoff|logs|txns|snapshots|watches|expiry|chunks|history]
  *       [--like SEED] [--twice] [--trouble SECONDS] [--least SECONDS] [--damage] [--break-sync] [--expect-violation]
- *       [--partitions 1|2|4|8]
+ *       [--partitions 1|2|4|8] [--cold]
  *   sim --calendar DAYS [--seed N] [--seeds N] …
  *   sim --self-test[=PART]
  *
  * --calendar: each run is so many days of snapshot schedules (scenarios/calendar.c).
  * --skip RULE,…: leaves these rules unchecked (mount/README.md; here only `clocks`).
+ * --cold: all runs have cold reads (world/world_cold.c).
  * --like: all runs get the nodes, settings, workloads and kinds of faults of that seed.
  * --partitions: all runs have so few, except with the biases `health` and `replicas`.
  * --trouble: how long faults strike, virtual, in place of what is drawn; --least: no run is shorter, in
@@ -118,11 +119,11 @@ static const char *replay_flags(const struct arguments *arguments, char *out, si
         snprintf(few, sizeof few, " --partitions %u", world->few_partitions);
     }
     bool has_any = world->break_sync || world->damage || trouble[0] || least[0] || bias[0] ||
-                   like[0] || few[0] || world->skip;
-    snprintf(out, size, "%s%s%s%s%s%s%s%s%s%s%s", has_any ? " SIM_FLAGS='" : "",
-             world->break_sync ? " --break-sync" : "", world->damage ? " --damage" : "", trouble,
-             least, bias, like, few, world->skip ? " --skip " : "", world->skip ? world->skip : "",
-             has_any ? "'" : "");
+                   like[0] || few[0] || world->skip || world->cold;
+    snprintf(out, size, "%s%s%s%s%s%s%s%s%s%s%s%s", has_any ? " SIM_FLAGS='" : "",
+             world->cold ? " --cold" : "", world->break_sync ? " --break-sync" : "",
+             world->damage ? " --damage" : "", trouble, least, bias, like, few,
+             world->skip ? " --skip " : "", world->skip ? world->skip : "", has_any ? "'" : "");
     return out;
 }
 
@@ -341,7 +342,7 @@ static int usage(void)
     fprintf(
         stderr,
         "usage: sim [--seed N [--trace]] [--seeds N] [--seconds N] [--first N] [--jobs N]\n"
-        "           [--cpu SECONDS] [--patience SECONDS] [--bias NAME]\n"
+        "           [--cpu SECONDS] [--patience SECONDS] [--bias NAME] [--cold]\n"
         "           [--like SEED] [--twice] [--trouble SECONDS] [--least SECONDS] [--damage]\n"
         "           [--break-sync] [--expect-violation] [--skip RULE,...] [--partitions 1|2|4|8]\n"
         "       sim --calendar DAYS [--seed N] [--seeds N]\n"
@@ -392,6 +393,7 @@ static int parse(int argc, char **argv, struct arguments *arguments)
                                              { "trace", no_argument, NULL, 'v' },
                                              { "twice", no_argument, NULL, 'w' },
                                              { "damage", no_argument, NULL, 'm' },
+                                             { "cold", no_argument, NULL, 'C' },
                                              { "break-sync", no_argument, NULL, 'b' },
                                              { "expect-violation", no_argument, NULL, 'e' },
                                              { "self-test", optional_argument, NULL, 'x' },
@@ -457,6 +459,9 @@ static int parse(int argc, char **argv, struct arguments *arguments)
         case 'w':
             arguments->twice_every = 1;
             break;
+        case 'C':
+            arguments->world.cold = true;
+            break;
         case 'm':
             arguments->world.damage = true;
             break;
@@ -511,7 +516,7 @@ static void prepare_heap(void)
 
 int main(int argc, char **argv)
 {
-    struct arguments arguments = { .first = (uint64_t)time(NULL) % 1000000 * 1000,
+    struct arguments arguments = { .first = WORLD_COLD_SEED + (uint64_t)time(NULL) % 1000000 * 1000,
                                    .world.bias = BIAS_DRAWN,
                                    .twice_every = 100 };
     switch (parse(argc, argv, &arguments)) {

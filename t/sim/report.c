@@ -74,6 +74,7 @@ void report_add(struct report *report, const struct world_report *run, double cp
     report->exact += run->exact;
     report->queries += run->queries;
     report->indexed_queries += run->indexed_queries;
+    report->fetches += run->fetches;
     report->compactions += run->compactions;
     report->compactions_cut += run->compactions_cut;
     report->slow_networks += run->slow_networks;
@@ -239,6 +240,9 @@ void report_print(const struct report *report)
         printf("shares: %lu requests waited for their turn\n", report->waits);
         printf("compactions: %lu finished, %lu cut short by the end of the process\n",
                report->compactions, report->compactions_cut);
+    }
+    if (report->fetches > 0) {
+        printf("cold reads: %lu fetches\n", report->fetches);
     }
     if (report->raises + report->raises_survived > 0) {
         printf("replicas: %lu raises during faults, %lu refusals, %lu losses of nodes survived\n",

@@ -25,6 +25,7 @@ struct report {
     uint64_t closes, hurried; /* links to live nodes; elections after a closed link */
     uint64_t raises, raises_refused, raises_survived;
     uint64_t compactions, compactions_cut;
+    uint64_t fetches;
     uint64_t waits; /* for a turn */
     uint64_t history[CHECKED_KINDS];
     uint64_t recovery_us_max, writable_us_max;

@@ -270,12 +270,50 @@ static void sim_timer_stop(struct env *base, struct env_timer *timer)
     timer->due_us = 0;
 }
 
+/* --- The page cache. Any page may be missing at any time, even right after it was loaded. */
+
+static bool sim_has_pages(struct page_cache *cache, const void *mapped, size_t size)
+{
+    struct env_sim *env = container_of(cache, struct env_sim, page_cache);
+    return env->cold_one_in == 0 || !random_one_in(&env->evictions, env->cold_one_in);
+}
+
+static void sim_load_pages(struct page_cache *cache, const char *path, const struct extent *extents,
+                           size_t count)
+{
+    for (size_t i = 1; i < count; i++) { /* nothing is read twice */
+        CHECK(extents[i].offset >= extents[i - 1].offset + extents[i - 1].size);
+    }
+}
+
+static void sim_release_pages(struct page_cache *cache, const void *mapped, size_t size)
+{
+    CHECK(size > 0);
+}
+
+/* The count keeps rising, so the store stays wary, unless no page is ever missing. */
+static uint64_t sim_major_faults(struct page_cache *cache)
+{
+    const struct env_sim *env = container_of(cache, struct env_sim, page_cache);
+    return env->cold_one_in > 0 ? env->schedule->now_us : 0;
+}
+
+void env_sim_make_cold(struct env_sim *env, uint32_t one_in, struct random evictions)
+{
+    env->page_cache =
+        (struct page_cache){ sim_has_pages, sim_load_pages, sim_release_pages, sim_major_faults };
+    env->env.page_cache = &env->page_cache;
+    env->evictions = evictions;
+    env->cold_one_in = one_in;
+}
+
 /* --- Jobs */
 
 static uint64_t draw_job_delay(struct env_sim *env, int class)
 {
     uint64_t typical = class == ENV_JOB_READ    ? env->read_delay_us
                        : class == ENV_JOB_FLUSH ? env->flush_delay_us
+                       : class >= ENV_JOB_FETCH ? env->read_delay_us
                                                 : env->log_delay_us;
     uint64_t delay = random_delay(&env->timing, typical);
     uint64_t factor = env->slow_factor;

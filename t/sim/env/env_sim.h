@@ -8,6 +8,7 @@
 #define SIM_ENV_SIM_H
 
 #include "env/env.h"
+#include "env/page_cache.h"
 #include "sim/env/disk.h"
 #include "sim/env/network.h"
 #include "sim/env/random.h"
@@ -49,6 +50,9 @@ struct env_sim {
     uint64_t hangs_until_us; /* the disk: jobs that have not begun wait until then */
     uint32_t log_delay_us, flush_delay_us, read_delay_us; /* typical */
     uint32_t flush_factor; /* of flush_delay_us, where greater than slow_factor */
+    struct page_cache page_cache; /* see env_sim_make_cold */
+    struct random evictions;
+    uint32_t cold_one_in;
     struct list deferred;
     struct env_sim_jobs jobs[ENV_JOB_CLASSES];
     struct list conns, listeners;
@@ -63,6 +67,9 @@ struct env_sim *env_sim_new(struct schedule *schedule, struct network *network, 
                             uint64_t seed);
 /* After it was killed and reaped, and after network_fini: others may hold streams to it until then. */
 void env_sim_free(struct env_sim *env);
+/* Gives the machine a page cache, which answers one in so many questions with "not in memory".
+ * With 0, it never does. */
+void env_sim_make_cold(struct env_sim *env, uint32_t one_in, struct random evictions);
 /* The process starts. */
 void env_sim_boot(struct env_sim *env);
 /* Ends the process at once. Jobs that wait may be carried out, wholly or up to the middle of their file calls, as the dice say; `done`

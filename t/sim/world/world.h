@@ -102,10 +102,14 @@ struct world_program {
 };
 extern const struct world_program world_program;
 
+/* Fresh seeds begin here, and most of them have cold reads. Lower ones keep their traces. */
+enum { WORLD_COLD_SEED = 2000000000 };
+
 struct world_options {
     uint64_t seed;
     uint64_t like;      /* the seed that decides what the run is like; 0: its own */
     bool trace;         /* tell what happens, on stderr */
+    bool cold;          /* reads miss the page cache in every run */
     bool damage;        /* disks may rot in every run: FAULT_FLIP_LOG and so on */
     enum world_bias bias; /* BIAS_DRAWN: drawn */
     bool break_sync;    /* the disks lie: nothing is durable after a sync; must be found */
@@ -131,6 +135,7 @@ struct world_report {
     uint64_t log_percent_max; /* of its budget that any log took */
     uint64_t flushes_hung; /* until the log was full, so that primaries were to be handed over */
     uint64_t compactions, compactions_cut; /* that replaced a file; whose process ended first */
+    uint64_t fetches;                      /* of cold data */
     uint64_t validated, invalidated, exact; /* tentative snapshots */
     uint64_t queries, indexed_queries; /* compared with scans */
     uint64_t waits;                  /* requests that waited for their turn */

@@ -827,6 +827,7 @@ void world_init(struct world *world)
     init_workload(world);
     draw_chunk_files(world);
     draw_compactions(world);
+    world_draw_cold(world);
     if (world->node_count > 1 && world->bias != BIAS_HEALTH &&
         random_percent(&world->draw, MOVER_PERCENT)) {
         /* Clients find one that moved by what the others tell. */

@@ -90,6 +90,7 @@ void world_end_process(struct world_node *node, enum env_sim_end end)
     }
     if (node->server) {
         world_note_compactions(node);
+        world_judge_cold(node);
         server_abandon(node->server);
         node->server = NULL;
     }

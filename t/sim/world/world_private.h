@@ -402,6 +402,12 @@ void world_watch_indexes(struct world *world, struct world_node *node);
 /* After the replicas have converged. It lets time pass. */
 void world_judge_indexes(struct world *world);
 
+/* --- world_cold.c */
+
+void world_draw_cold(struct world *world);
+/* Call before a node's process ends. */
+void world_judge_cold(struct world_node *of);
+
 /* --- world_compaction.c */
 
 /* Asks a node to compact, and schedules itself again. */
