@@ -50,6 +50,7 @@ void request_origin_init(struct request_origin *origin,
     origin->count = origin->bytes = origin->waiting = 0;
     origin->outflow = (struct outflow_origin){ 0 };
     list_init(&origin->outflow.queue);
+    origin->bulk = (struct bulk_origin){ 0 };
     origin->respond = respond;
     origin->room = room;
     origin->abandon = abandon;
@@ -521,15 +522,20 @@ static void refuse_frame(const struct request_host *host, struct request_origin 
     origin->respond(origin, &frame, NULL, 0);
 }
 
-/* Whether the verb makes its user active (share/pacing.h). Long polls and monitoring do not. The
- * client's own node decides, because it also forwards reads of settings as plain reads. */
-static bool is_activity(const struct request_origin *origin, uint16_t verb)
+static bool is_on_data(uint16_t verb)
 {
     const uint64_t mask = 1ull << VERB_GET | 1ull << VERB_PUT | 1ull << VERB_DELETE |
                           1ull << VERB_SETATTR | 1ull << VERB_MULTI | 1ull << VERB_SCAN |
                           1ull << VERB_GETS | 1ull << VERB_TXN | 1ull << VERB_STAGE |
                           1ull << VERB_LOOK | 1ull << VERB_LOG;
-    return origin->is_node ? verb == VERB_ACTIVE : verb < 64 && (mask >> verb & 1);
+    return verb < 64 && (mask >> verb & 1);
+}
+
+/* Whether the verb makes its user active (share/pacing.h). Long polls and monitoring do not. The
+ * client's own node decides, because it also forwards reads of settings as plain reads. */
+static bool is_activity(const struct request_origin *origin, uint16_t verb)
+{
+    return origin->is_node ? verb == VERB_ACTIVE : is_on_data(verb);
 }
 
 /* Returns the account for the requests of a frame, in a cluster that has users. */
@@ -643,6 +649,9 @@ void request_start(struct requests *requests, struct request_origin *origin,
     struct account *account = requests->access.is_on || requests->host.has_host_accounts
                                   ? find_account(requests, origin, frame, now_us)
                                   : NULL;
+    if (is_on_data(frame->verb) && frame->payload.size < BULK_VALUE_BYTES) {
+        bulk_note_request(&requests->bulk, &origin->bulk, now_us);
+    }
     int status = frame->verb == VERB_GETS ? judge_gets(frame) : 0;
     if (frame->verb == VERB_GETS && status == 0) {
         start_gets(requests, origin, account, frame, now_us);
@@ -716,6 +725,7 @@ void requests_init(struct requests *requests, const struct request_host *host)
     list_init(&requests->accounts.all);
     pacing_init(&requests->pacing, requests);
     outflow_init(&requests->outflow, requests);
+    bulk_init(&requests->bulk, host->env);
 }
 
 bool request_yields(struct request *request, struct session_id session, struct span key)
@@ -857,6 +867,7 @@ void requests_fini(struct requests *requests)
     requests->watch_index = NULL;
     pacing_fini(&requests->pacing);
     outflow_fini(&requests->outflow);
+    bulk_fini(&requests->bulk);
     accounts_fini(&requests->accounts);
     requests_trim(requests);
     request_free_peers(requests);

@@ -25,6 +25,7 @@
 #include "request/access.h"
 #include "request/settings.h"
 #include "request/share/accounts.h"
+#include "request/share/bulk_share.h"
 #include "request/share/certificate_watch.h"
 #include "request/txn/reservations.h"
 
@@ -62,6 +63,7 @@ struct request_origin {
     size_t count, bytes; /* unanswered requests, and the memory that they took on arrival */
     size_t waiting;      /* those of them that may wait for long: see request_set_waiting */
     struct outflow_origin outflow;
+    struct bulk_origin bulk;
     /* Sends an answer. The payload pieces are as for conn_send_pieces, and valid only during the
      * call. */
     void (*respond)(struct request_origin *origin, const struct frame *frame,
@@ -166,6 +168,7 @@ struct requests {
     struct accounts accounts;
     struct pacing pacing;
     struct outflow outflow;
+    struct bulk bulk;
     /* Requests from and to each other node, indexed by the slot of its link. */
     struct request_peer *peers[LIMIT_NODES];
     /* Slow client requests since the last log line about them. */

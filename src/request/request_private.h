@@ -103,7 +103,7 @@ struct request {
     struct list link;        /* all requests, or the free ones */
     struct list origin_link;
     struct list parked_link;
-    struct list turn_link;   /* in a queue of share/pacing.h or share/outflow.h */
+    struct list turn_link;   /* in one of the queues of share/ */
     struct account *account; /* of its user; NULL: none */
     const struct request_host *host;
     const struct request_verb *handler; /* NULL: none was found yet */

@@ -169,7 +169,7 @@ static size_t read_records(struct request *request, size_t room, int refusal)
 
 /* Returns false if the request waits for its turn to send a large answer (share/outflow.h). Values
  * that do not fit in one frame get ERR_LIMIT, and the asker then reads them one by one. */
-static bool read_in_turn(struct request *request)
+static bool read_in_turn(struct request *request, struct bulk_work *work)
 {
     size_t bytes = read_records(request, OUTFLOW_SMALL_BYTES, 0);
     if (bytes <= OUTFLOW_TINY_BYTES || outflow_is_small(request, bytes)) {
@@ -181,7 +181,10 @@ static bool read_in_turn(struct request *request)
     }
     forget_reads(request);
     if (is_admitted) {
-        read_records(request, LIMIT_VALUE_BYTES, ERR_LIMIT);
+        if (!bulk_begin(request, work)) {
+            return false;
+        }
+        bulk_note_values(request, read_records(request, LIMIT_VALUE_BYTES, ERR_LIMIT));
     } else if (outflow_wait(request)) {
         return false;
     } else {
@@ -203,14 +206,14 @@ static void give_up_cold(struct request *request)
 
 /* As read_in_turn, but the request may also wait for the disk. All its keys are then read again, so
  * that they are still read and judged at one instant. */
-static bool read_cached(struct request *request)
+static bool read_cached(struct request *request, struct bulk_work *work)
 {
     struct env *env = request->host->env;
     if (store_is_awaited(&request->fetching) && env_now_us(env) < request->deadline_us) {
         return false;
     }
     request_fetch_begin(request);
-    bool is_read = read_in_turn(request);
+    bool is_read = read_in_turn(request, work);
     if (!request_fetch_end(request) || !is_read) {
         return is_read;
     }
@@ -537,12 +540,12 @@ static void hide_version(struct request *request, struct operation *operation)
     }
 }
 
-void kv_settle(struct request *request)
+static void settle(struct request *request, struct bulk_work *work)
 {
     if (request->unfinished > 0 || !pass_locks(request)) {
         return;
     }
-    if (!read_cached(request) || !judge_alone(request)) {
+    if (!read_cached(request, work) || !judge_alone(request)) {
         return;
     }
     for (size_t i = 0; i < request->operation_count; i++) {
@@ -560,5 +563,14 @@ void kv_settle(struct request *request)
         answer_multi(request);
     } else {
         answer_single(request);
+    }
+}
+
+void kv_settle(struct request *request)
+{
+    struct bulk_work work = { 0 };
+    settle(request, &work);
+    if (work.gives_way) {
+        bulk_end(&work);
     }
 }

@@ -635,7 +635,8 @@ static void add_origins(struct request *request, Cairn__V1__ScanResponse *respon
 static struct store_forecast make_forecast(const struct scan *scan)
 {
     const Cairn__V1__ScanRequest *asked = scan->asked;
-    struct store_forecast forecast = { .records = scan_entries_max(scan, LIMIT_SCAN_PAGE_ENTRIES) };
+    struct store_forecast forecast = { .records = scan_entries_max(scan, LIMIT_SCAN_PAGE_ENTRIES),
+                                       .is_bulk = scan->bulk.is_stream };
     for (size_t i = 0; i < scan->part_count; i++) {
         forecast.cursors += scan->parts[i].state == PART_READABLE;
     }
@@ -649,6 +650,16 @@ static struct store_forecast make_forecast(const struct scan *scan)
         forecast.value_bytes = asked->meta_only ? PAGE_VERIFIED_MAX : scan_bytes_max(scan);
     }
     return forecast;
+}
+
+/* Whether the page is one of a long scan. Clients begin each scan with a low limit. */
+static bool is_full(const struct scan *scan, const Cairn__V1__ScanResponse *response, bool has_more)
+{
+    enum { LOW_LIMIT = 256 };
+    if (response->is_unordered) { /* the client may ask for a few parts at a time */
+        has_more = response->groups_done < scan->part_count || scan->asked->first_from.len > 0;
+    }
+    return has_more && (scan->asked->limit == 0 || scan->asked->limit > LOW_LIMIT);
 }
 
 /* All parts are there: merges and answers. Frees the request then. */
@@ -669,7 +680,7 @@ static void scan_settle(struct request *request)
         return;
     }
     struct pacing_work work;
-    if (!pacing_may_scan(request, &work)) {
+    if (!pacing_may_scan(request, &work) || !bulk_begin(request, &scan->bulk)) {
         return;
     }
     Cairn__V1__ScanResponse response = CAIRN__V1__SCAN_RESPONSE__INIT;
@@ -679,6 +690,7 @@ static void scan_settle(struct request *request)
     struct arena_mark mark = request_fetch_begin_page(request, &forecast);
     int status = merged_page_make(request, &payload, &response, &err);
     pacing_end_scan(&work);
+    bulk_end(&scan->bulk);
     if (request_fetch_end_page(request, &mark, status)) {
         buf_fini(&payload);
         rewind_pages(scan);
@@ -707,6 +719,7 @@ static void scan_settle(struct request *request)
         request_fail(request, status, err.text);
     } else {
         add_origins(request, &response);
+        bulk_note_page(request, is_full(scan, &response, status == 1));
         struct blob *page = buf_take_blob(&payload);
         struct conn_piece piece = { blob_span(page), page };
         request_answer(request, 0, status == 1 ? FRAME_MORE : 0, &response.base, &piece, 1);

@@ -53,6 +53,7 @@ struct scan {
     uint64_t verified_end;         /* the limit for store_verified_bytes */
     size_t verified_parts;         /* the first keys of so many were verified in earlier turns */
     bool is_verifying;             /* the other first keys must be verified before the next page */
+    struct bulk_work bulk;         /* of the page that is being made */
 };
 
 /* Its commit time is in max_staleness_ms. */
@@ -86,12 +87,14 @@ static inline uint8_t wanted_flags(const Cairn__V1__ScanRequest *asked)
 /* These return where a page ends. `most` is the node's limit for its kind. */
 static inline size_t scan_entries_max(const struct scan *scan, size_t most)
 {
+    most /= scan->bulk.gives_way ? BULK_PAGE_PARTS : 1;
     return scan->asked->limit > 0 && scan->asked->limit < most ? scan->asked->limit : most;
 }
 
 static inline size_t scan_bytes_max(const struct scan *scan)
 {
     size_t bytes = scan->asked->page_bytes, most = LIMIT_SCAN_PAGE_BYTES;
+    most /= scan->bulk.gives_way ? BULK_PAGE_PARTS : 1;
     return bytes > 0 && bytes < most ? bytes : most;
 }
 

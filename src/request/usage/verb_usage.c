@@ -41,22 +41,29 @@ static void answer_page(struct request *request, struct store_replica *store)
         return;
     }
     struct pacing_work work;
-    if (!pacing_may_scan(request, &work)) {
+    struct bulk_work bulk;
+    if (!pacing_may_scan(request, &work) || !bulk_begin(request, &bulk)) {
         return;
     }
     Cairn__V1__UsageResponse response = CAIRN__V1__USAGE_RESPONSE__INIT;
     struct buf page = { 0 };
     struct err err;
-    struct store_forecast forecast = { .cursors = 1, .records = KEY_WALK_PAGE_COST };
+    struct store_forecast forecast = { .cursors = 1,
+                                       .records = KEY_WALK_PAGE_COST,
+                                       .is_bulk = bulk.is_stream };
     struct arena_mark mark = request_fetch_begin_page(request, &forecast);
     int status = usage_rows_make(request, asked, user, store, &page, &response, &err);
     pacing_end_scan(&work);
+    bulk_end(&bulk);
     if (request_fetch_end_page(request, &mark, status)) {
         buf_fini(&page);
         return;
     }
     if (status == 0) {
         struct conn_piece piece = { buf_span(&page), NULL };
+        if (response.phase != CAIRN__V1__USAGE_REQUEST__PHASE__DONE) {
+            bulk_note_page(request, true); /* the stream goes on with the next partition */
+        }
         request_answer(request, 0, 0, &response.base, &piece, page.size > 0);
     } else {
         request_fail(request, err.code, err.text);

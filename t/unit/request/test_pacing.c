@@ -1,6 +1,6 @@
-/* Tests the queues of share/pacing.h and share/outflow.h, and the table of base/share/share.h, with
- * verbs that stand for a write, a page of a scan and a large answer. The test plays the clients,
- * another node and the clock. */
+/* Tests the queues of share/pacing.h, share/outflow.h and share/bulk_share.h, and the table of
+ * base/share/share.h, with verbs that stand for a write, a page of a scan and a large answer. The
+ * test plays the clients, another node and the clock. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -58,7 +58,8 @@ static const struct env_ops ops = { .now_us = fake_now_us,
 static void pass_ms(uint64_t ms)
 {
     struct env_timer *timers[] = { &fixture->requests.pacing.timer,
-                                   &fixture->requests.outflow.timer };
+                                   &fixture->requests.outflow.timer,
+                                   &fixture->requests.bulk.timer };
     for (uint64_t end_us = fixture->now_us + ms * MS; fixture->now_us < end_us;) {
         fixture->now_us += MS;
         for (size_t i = 0; i < sizeof timers / sizeof *timers; i++) {
@@ -111,6 +112,23 @@ static void start_page(struct request *request, const struct frame *frame)
     try_page(request);
 }
 
+static void try_full_page(struct request *request)
+{
+    struct bulk_work work;
+    if (bulk_begin(request, &work)) {
+        fixture->now_us += PAGE_US;
+        fixture->pages++;
+        bulk_note_page(request, true);
+        request_answer(request, 0, 0, NULL, NULL, 0);
+        bulk_end(&work);
+    }
+}
+
+static void start_full_page(struct request *request, const struct frame *frame)
+{
+    try_full_page(request);
+}
+
 static void try_large(struct request *request)
 {
     if (outflow_may_send_page(request)) {
@@ -144,14 +162,14 @@ static void expire(struct request *request)
 
 static const struct request_verb writing = { start_write, try_write, .expire = expire };
 static const struct request_verb paging = { start_page, try_page, .expire = expire };
+static const struct request_verb streaming = { start_full_page, try_full_page, .expire = expire };
 static const struct request_verb getting = { .start = start_get };
 static const struct request_verb large = { start_large, try_large, .expire = expire };
 static const struct request_verb fetching = { .start = start_fetch, .expire = expire };
-static const struct request_verb *const table[] = { [VERB_MULTI] = &large,
-                                                    [VERB_LOOK] = &fetching,
-                                                    [VERB_GET] = &getting,
-                                                    [VERB_PUT] = &writing,
-                                                    [VERB_SCAN] = &paging };
+static const struct request_verb *const table[] = {
+    [VERB_MULTI] = &large, [VERB_LOOK] = &fetching, [VERB_LOG] = &streaming,
+    [VERB_GET] = &getting, [VERB_PUT] = &writing,   [VERB_SCAN] = &paging
+};
 
 /* --- The senders */
 
@@ -452,6 +470,42 @@ static void the_share_the_total_and_the_reserve(void **state)
     assert_int_equal(judge(NULL, false, 0, 256), ERR_BUSY);
 }
 
+/* Alice keeps so many pages in flight for a second, while `other` gets a key every millisecond.
+ * Returns the percentage of the time that her pages took. */
+static size_t stream_beside(struct sender *other, size_t in_flight)
+{
+    uint64_t began_us = fixture->now_us;
+    fixture->pages = 0;
+    while (fixture->now_us < began_us + 1000ULL * MS) {
+        send_many(other, VERB_GET, 1);
+        send_many(&fixture->alice, VERB_LOG, in_flight - fixture->alice.origin.count);
+        pass_ms(1);
+    }
+    return 100 * fixture->pages * PAGE_US / (fixture->now_us - began_us);
+}
+
+static void a_stream_gives_way_only_to_other_connections(void **state)
+{
+    assert_in_range(stream_beside(&fixture->alice, 1), 60, 100);
+    assert_int_equal(fixture->counters.bulk_waits, 0);
+    assert_in_range(stream_beside(&fixture->bob, 1), 9, 11); /* B2 */
+    assert_in_range(stream_beside(&fixture->alice, 1), 60, 100);
+}
+
+static void a_short_scan_passes_the_streams(void **state)
+{
+    stream_beside(&fixture->bob, 4);
+    assert_true(fixture->alice.origin.count > 0);
+    send_many(&fixture->peer, VERB_LOG, 3);
+    assert_int_equal(fixture->peer.origin.count, 0);
+}
+
+static void many_streams_exceed_their_share(void **state)
+{
+    stream_beside(&fixture->bob, 1);
+    assert_in_range(stream_beside(&fixture->bob, 50), 25, 100); /* B3 */
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -470,6 +524,9 @@ int main(void)
         TEST(unsent_answers_are_bounded_for_a_user),
         TEST(unsent_answers_are_bounded_without_users),
         TEST(fetched_values_are_bounded),
+        TEST(a_stream_gives_way_only_to_other_connections),
+        TEST(a_short_scan_passes_the_streams),
+        TEST(many_streams_exceed_their_share),
         TEST(the_share_the_total_and_the_reserve),
     };
     cmocka_set_message_output(CM_OUTPUT_TAP);
