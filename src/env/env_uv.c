@@ -476,7 +476,8 @@ int env_uv_new(struct env **out, struct err *err)
     memory_keep();
     signal(SIGPIPE, SIG_IGN); /* libuv writes with writev: a peer that left would end the process */
     env->base.ops = &env_uv_ops;
-    env->base.page_cache = env_uv_page_cache();
+    env->page_cache = env_uv_page_cache();
+    env->base.page_cache = &env->page_cache;
     CHECK(uv_prepare_init(&env->loop, &env->prepare) == 0 &&
           uv_prepare_start(&env->prepare, prepare_turn) == 0);
     CHECK(uv_check_init(&env->loop, &env->check) == 0 &&

@@ -6,8 +6,6 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "env/page_cache.h"
-
 enum {
     PIECE_BYTES = 128 << 10, /* the kernel may cut a longer request for read-ahead */
     WINDOW_PIECES = 16,      /* that one thread has under way */
@@ -86,9 +84,7 @@ static uint64_t major_faults(struct page_cache *cache)
     return getrusage(RUSAGE_THREAD, &usage) == 0 ? (uint64_t)usage.ru_majflt : 0;
 }
 
-struct page_cache *env_uv_page_cache(void)
+struct page_cache env_uv_page_cache(void)
 {
-    static struct page_cache cache = { has, load, release, major_faults };
-
-    return &cache;
+    return (struct page_cache){ has, load, release, major_faults };
 }

@@ -9,6 +9,7 @@
 #include <uv.h>
 
 #include "env/env_uv.h"
+#include "env/page_cache.h"
 
 enum {
     ENV_READ_BYTES = 256 << 10, /* one read buffer per env: the bytes are consumed inside on_data */
@@ -63,6 +64,7 @@ struct dir_lock {
 
 struct env_uv {
     struct env base;
+    struct page_cache page_cache;
     uv_loop_t loop;
     uv_prepare_t prepare;
     uv_check_t check;
@@ -173,7 +175,7 @@ int env_uv_file_remove(struct env *env, const char *path, struct err *err);
 int env_uv_file_identify(struct env *env, const char *path, struct env_file_id *out,
                          struct err *err);
 bool env_uv_can_map(uint64_t bytes);
-struct page_cache *env_uv_page_cache(void);
+struct page_cache env_uv_page_cache(void);
 int env_uv_dir_make(struct env *env, const char *path, struct err *err);
 int env_uv_dir_sync(struct env *env, const char *path, struct err *err);
 int env_uv_dir_room(struct env *env, const char *path, uint64_t *out, struct err *err);
