@@ -38,6 +38,10 @@ struct log_config {
     const struct log_expected *expected;
     size_t expected_count;
     bool is_alone;                  /* nobody can give back what is lost: damage is an error of log_open */
+    bool keeps_holes;               /* with is_alone: a damaged payload is only a hole */
+    /* Whether log_open gives up the replica's holes; NULL: no. Its log then begins after the last hole
+     * up to *applied, and ends before the first later one. */
+    bool (*drops_holes)(void *ctx, uint32_t group, uint64_t replica, uint64_t *applied);
     /* Whether a payload gets a file of its own (log_files.c). Asked from LEVEL_0_4 on; NULL: none does. */
     bool (*wants_file)(void *ctx, const struct blob *payload);
     /* A group's batch is durable: entries to `index` (of `term`), and/or the state (state_term, state_vote) when has_state. */

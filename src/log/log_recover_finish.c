@@ -109,7 +109,7 @@ static int finish_hole(struct recovery *recovery, struct log_group *group, uint6
                        const struct log_slot *slot)
 {
     struct log *log = recovery->log;
-    if (log->config.is_alone) {
+    if (log->config.is_alone && !log->config.keeps_holes) {
         return err_set(recovery->err, ERR_CORRUPT,
                        "log damaged: segment %016x offset %llu: the payload of group %u index %llu "
                        "fails its checksum",
@@ -126,7 +126,7 @@ static int finish_hole(struct recovery *recovery, struct log_group *group, uint6
 
 /* Verifies an entry's file, as the scan has verified the payloads in the segments. */
 static int finish_file(struct recovery *recovery, struct log_group *group, uint64_t i,
-                       struct log_slot *slot)
+                       struct log_slot *slot, bool may_be_hole)
 {
     struct log *log = recovery->log;
     struct log_file_name name = { group->number, group->replica, i, slot->term };
@@ -135,11 +135,34 @@ static int finish_file(struct recovery *recovery, struct log_group *group, uint6
     uint8_t *payload = mem_alloc(place.size + 1);
     int rc = log_file_read(log, &name, &place, payload, &why);
     mem_free(payload);
-    slot->is_hole = rc == ERR_CORRUPT && !log->config.is_alone;
-    return rc == 0 || slot->is_hole
-               ? 0
-               : err_set(recovery->err, rc, "%s: %s", rc == ERR_CORRUPT ? "log damaged" : "log",
-                         why.text);
+    slot->is_hole = rc == ERR_CORRUPT && (!log->config.is_alone || may_be_hole);
+    return rc == 0 || slot->is_hole ? 0
+                                    : err_set(recovery->err, rc, "%s: %s",
+                                              rc == ERR_CORRUPT ? "log damaged" : "log", why.text);
+}
+
+/* See log_config.drops_holes. The fresh segment makes the new start and end durable. */
+static int drop_holes(struct recovery *recovery, struct log_group *group)
+{
+    const struct log_config *config = &recovery->log->config;
+    struct log_index *index = &group->index;
+    uint64_t applied;
+    int rc = 0;
+    if (!config->drops_holes ||
+        !config->drops_holes(config->ctx, group->number, group->replica, &applied)) {
+        return 0;
+    }
+    for (uint64_t i = index->log_start; i <= index->last_index && rc == 0; i++) {
+        struct log_slot *slot = log_index_at(index, i);
+        rc = slot->is_filed ? finish_file(recovery, group, i, slot, true) : 0;
+        if (slot->is_hole && i <= applied) {
+            log_index_cut(index, i + 1, slot->term);
+        } else if (slot->is_hole) {
+            log_index_truncate(index, i);
+            recovery->is_ended = true;
+        }
+    }
+    return rc;
 }
 
 static int finish_group(struct recovery *recovery, struct log_group *group)
@@ -158,7 +181,9 @@ static int finish_group(struct recovery *recovery, struct log_group *group)
             break;
         }
         term = slot->term;
-        rc = slot->is_filed ? finish_file(recovery, group, i, slot) : 0;
+        rc = slot->is_filed
+                 ? finish_file(recovery, group, i, slot, recovery->log->config.keeps_holes)
+                 : 0;
         if (slot->is_hole) {
             rc = finish_hole(recovery, group, i, slot);
         }
@@ -202,7 +227,8 @@ int recovery_finish_groups(struct recovery *recovery)
         qsort(log->groups, log->group_count, sizeof *log->groups, compare_groups);
     }
     for (size_t i = 0; i < log->group_count; i++) {
-        int rc = finish_group(recovery, log->groups[i]);
+        int rc = drop_holes(recovery, log->groups[i]);
+        rc = rc < 0 ? rc : finish_group(recovery, log->groups[i]);
         if (rc < 0) {
             return rc;
         }

@@ -31,7 +31,7 @@ struct recovery {
     size_t vote_count, vote_capacity;
     uint64_t missing;
     bool is_lost;      /* record headers were lost, here or there */
-    bool is_ended;     /* the last batch had ENDED records */
+    bool is_ended;     /* the last batch had ENDED records, or a log ends at a hole */
     bool is_lost_late; /* behind everything that is replayed, be it nothing */
 };
 
