@@ -92,9 +92,9 @@ static void directory_close(struct directory *directory)
     config_fini(&directory->config);
 }
 
-/* A node without peers does not start with a damaged log, so a sole survivor is opened once more in
- * that way (V9 in salvage.c). The first opening must stay tolerant: it drops a last batch that a
- * power loss has damaged, and records that the replicas may have lost entries. */
+/* A node without peers does not start if its log has lost whole records, so a sole survivor is opened
+ * once more in that way (V9 in salvage.c). The first opening must stay tolerant: it drops a last
+ * batch that a power loss has damaged, and records that the replicas may have lost entries. */
 static int directory_reopen_alone(struct directory *directory, const char *path, struct err *err)
 {
     directory_close(directory);

@@ -64,7 +64,7 @@ struct node_config {
     bool has_host_accounts;    /* the simulator only: each client's host is paced like a user */
     bool store_no_sync;        /* the simulator only */
     bool is_offline;           /* opens its folder and calls nobody: salvage.h */
-    bool is_sole_survivor;     /* with is_offline: fails on log damage, as a node without peers does */
+    bool is_sole_survivor;     /* with is_offline: fails on lost log records, as a node without peers does */
     const char *local_token;   /* who shows it is an administrator here, whatever the users say; NULL: none */
     struct tls_env *tls;       /* the TLS layer of the node's env; outlives the node; NULL: no TLS */
     const char *join_names;    /* --tls-join-names; NULL: any certificate may join */

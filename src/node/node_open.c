@@ -48,6 +48,8 @@ static int open_log(struct node *node, struct err *err)
         .expected = expected,
         .expected_count = list_expected(node, expected, &is_alone),
         .is_alone = is_alone || node->config.is_sole_survivor,
+        .keeps_holes = node->config.is_offline,
+        .drops_holes = node->recovered ? salvage_drops_holes : NULL,
         .wants_file = wants_file,
     };
     node_hear_log(node, &config);

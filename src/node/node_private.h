@@ -390,6 +390,10 @@ int salvage_load(struct node *node, struct err *err);
 /* A replica is about to be opened with what the log says: members that were decided for it take the place of those there. `members` is the memory
  * for that, and has to last as long as *start. */
 void salvage_fit(const struct node *node, struct log_group_start *start, uint8_t *members);
+/* For log_config.drops_holes. `ctx` is a node that has `recovered`. */
+bool salvage_drops_holes(void *ctx, uint32_t group, uint64_t replica, uint64_t *applied);
+/* Whether the flushed store may still have chunks that the recovery gave up. Asks for their flush. */
+bool salvage_awaits_drops(struct node *node);
 /* Forgets all that once it is durable. */
 void salvage_tick(struct node *node);
 /* A primary of a recovered cluster lifts its versions above all that the lost nodes may have told, unless that was done. To be called before it takes

@@ -361,7 +361,8 @@ void images_want(struct images *images, struct replica *replica, const struct ra
         warn_of_space(images);
         return; /* it is asked again */
     }
-    if (replica_holds_move_to(replica, want->to) || is_taken(images)) {
+    if (replica_holds_move_to(replica, want->to) || is_taken(images) ||
+        salvage_awaits_drops(node)) {
         return; /* it is asked again */
     }
     struct store_image *image;

@@ -27,8 +27,13 @@
  *    partition marks the time since its last surviving entry as a gap in its history.
  * V8 Records that refer to other partitions are not trusted. The new topology asks for a check of
  *    all references (client/repair/references.h), which the started cluster runs.
- * V9 No partition waits for a damaged log entry that only the lost nodes had: the recovery refuses
- *    instead. It also refuses a sole survivor that could not open its log (daemon/recover.c).
+ * V9 No partition waits for a damaged log entry that only the lost nodes had. The log of an only
+ *    member ends before its first damaged entry that is not applied, and replicas with a newer log
+ *    than that are replaced. The recovery refuses a majority that lacks an entry, and a sole
+ *    survivor whose log has lost whole records (daemon/recover.c).
+ * V10 A damaged chunk would keep the only copy of a partition from ever being copied. So that replica
+ *    drops such chunks before it raises its versions, and the check of V8 names their keys.
+ *    Scrubs and replica snapshots read the flushed state, so they wait until the drop is flushed.
  *
  * After a partition was lost, group numbers no longer ascend in the topology. A prepared part of a
  * transaction whose home was lost is discarded. The other parts may have been committed, but
@@ -38,26 +43,32 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "base/date.h"
+#include "base/reference.h"
 #include "cluster/plan.h"
 #include "node/node_private.h"
 #include "store/history/store_history.h"
+#include "store/large/chunk_check.h"
 
 enum {
-    LISTED_MAX = 8, /* the report lists at most this many partitions */
+    LISTED_MAX = 8,            /* the report lists at most this many partitions */
+    DAMAGED_CHUNKS_MAX = 1024, /* of a partition; a further recovery drops as many again */
 };
 #define LOST_VERSIONS_MAX (1ull << 40)
 
 struct copy {
     struct node *node;
-    const struct replica *replica;
+    struct replica *replica;
 };
 
 /* What survives of one partition. The array of these is in the order of the topology. */
 struct inventory {
     struct copy copies[LIMIT_NODES];
     int count, usable;
-    struct copy best;  /* the usable replica with the newest log; .replica NULL: none */
-    bool has_majority; /* a majority of its members survives */
+    struct copy best;          /* the usable replica with the newest log; .replica NULL: none */
+    bool has_majority;         /* a majority of its members survives */
+    uint64_t end;              /* the last entry of the best replica that stays (V9) */
+    struct buf damaged_chunks; /* their keys (V10) */
 };
 
 struct salvage {
@@ -73,6 +84,7 @@ struct salvage {
 struct recovered {
     uint64_t epoch;
     Cairn__Control__Salvage *message;
+    uint64_t *dropped_by; /* for each of its replicas: an entry after the drop of V10, or 0 */
 };
 
 struct salvage *salvage_new(void)
@@ -85,6 +97,9 @@ void salvage_free(struct salvage *salvage)
     if (salvage) {
         topology_unref(salvage->topology);
         buf_fini(&salvage->packed);
+        for (size_t i = 0; salvage->inventories && i < salvage->newest->partition_count; i++) {
+            buf_fini(&salvage->inventories[i].damaged_chunks);
+        }
         mem_free(salvage->inventories);
         mem_free(salvage);
     }
@@ -121,12 +136,18 @@ static bool is_usable(const struct replica *replica)
            raft_members_newest(raft)->count > 0;
 }
 
-/* Whether the log of `one` is newer than that of `other`. */
+/* Whether the log of `one` up to `end` is newer than that of `other` up to `other_end`. */
+static bool is_newer_at(const struct replica *one, uint64_t end, const struct replica *other,
+                        uint64_t other_end)
+{
+    uint64_t term = raft_term_at(replica_raft(one), end);
+    uint64_t other_term = raft_term_at(replica_raft(other), other_end);
+    return term != other_term ? term > other_term : end > other_end;
+}
+
 static bool is_newer(const struct replica *one, const struct replica *other)
 {
-    const struct raft *a = replica_raft(one), *b = replica_raft(other);
-    uint64_t term = raft_term_at(a, a->last_index), other_term = raft_term_at(b, b->last_index);
-    return term != other_term ? term > other_term : a->last_index > b->last_index;
+    return is_newer_at(one, replica_raft(one)->last_index, other, replica_raft(other)->last_index);
 }
 
 /* Returns the first log entry from `from` on whose payload is lost, or 0. This asks the log, because
@@ -148,7 +169,7 @@ static void take_inventory(const struct salvage *salvage, uint32_t group, struct
     *out = (struct inventory){ 0 };
     for (size_t i = 0; i < salvage->count; i++) {
         struct node *node = salvage->nodes[i];
-        const struct replica *replica = groups_find(&node->groups, group);
+        struct replica *replica = groups_find(&node->groups, group);
         if (!replica) {
             continue;
         }
@@ -169,6 +190,50 @@ static void take_inventory(const struct salvage *salvage, uint32_t group, struct
             voters += !raft->is_suspect && raft_members_find(members, raft->config.self);
         }
         out->has_majority = voters * 2 > members->count;
+        out->end = replica_raft(out->best.replica)->last_index;
+    }
+}
+
+/* Returns the last entry that the replica could apply without another's help. */
+static uint64_t find_intact_end(const struct copy *copy)
+{
+    uint64_t hole = find_hole(copy, replica_applied(copy->replica) + 1);
+    return hole != 0 ? hole - 1 : replica_raft(copy->replica)->last_index;
+}
+
+/* Whether the replica continues in the new cluster. */
+static bool is_kept(const struct inventory *inventory, const struct replica *replica)
+{
+    const struct replica *best = inventory->best.replica;
+    return replica == best ||
+           (is_usable(replica) &&
+            !is_newer_at(replica, replica_raft(replica)->last_index, best, inventory->end));
+}
+
+/* Whether the best replica is or becomes its group's only member. */
+static bool is_left_alone(const struct inventory *inventory)
+{
+    return !inventory->has_majority ||
+           raft_members_newest(replica_raft(inventory->best.replica))->count == 1;
+}
+
+/* V9 and V10, for a replica that is left alone. */
+static void give_up_damage(struct inventory *inventory)
+{
+    struct copy *best = &inventory->best;
+    for (int i = 0; i < inventory->count; i++) {
+        const struct copy *copy = &inventory->copies[i];
+        if (is_usable(copy->replica) && is_newer_at(copy->replica, find_intact_end(copy),
+                                                    best->replica, find_intact_end(best))) {
+            *best = *copy;
+            inventory->has_majority = false; /* its own log may name more members */
+        }
+    }
+    inventory->end = find_intact_end(best);
+    CHECK(inventory->end >= replica_applied(best->replica));
+    if (inventory->usable == 1) {
+        chunk_check_replica(replica_store(best->replica), DAMAGED_CHUNKS_MAX,
+                            &inventory->damaged_chunks);
     }
 }
 
@@ -187,27 +252,30 @@ static bool is_entry_left(const struct inventory *inventory, uint64_t index)
     return false;
 }
 
-/* V9. A majority can fill holes, and needs only the entries that are not applied yet. Without a
- * majority the best replica becomes the only member, which stops its node at any hole. */
-static int check_holes(const struct inventory *inventory, struct err *err)
+/* V9. A majority can fill holes, and needs only the entries that are not applied yet. */
+static int judge_damage(struct inventory *inventory, struct err *err)
 {
     const struct copy *best = &inventory->best;
     if (!best->replica) {
         return 0;
     }
-    bool can_fill = inventory->has_majority;
-    uint64_t hole = find_hole(best, can_fill ? replica_applied(best->replica) + 1 : 0);
-    while (hole != 0 && can_fill && is_entry_left(inventory, hole)) {
+    if (is_left_alone(inventory)) {
+        give_up_damage(inventory);
+        return 0;
+    }
+    uint64_t hole = find_hole(best, replica_applied(best->replica) + 1);
+    while (hole != 0 && is_entry_left(inventory, hole)) {
         hole = find_hole(best, hole + 1);
     }
     if (hole == 0) {
         return 0;
     }
-    return err_set(err, ERR_CORRUPT,
-                   "cannot recover: log entry %lu of partition %u is damaged on %s, and nothing was "
-                   "changed: add another node's data directory, leave out this one, or restore a "
-                   "backup",
-                   hole, replica_group(best->replica), best->node->config.name);
+    return err_set(
+        err, ERR_CORRUPT,
+        "cannot recover: log entry %lu of partition %u is damaged on %s, and nothing was "
+        "changed: add another node's data directory, leave out this one, or restore a "
+        "backup",
+        hole, replica_group(best->replica), best->node->config.name);
 }
 
 /* --- The new topology */
@@ -234,7 +302,7 @@ static uint64_t find_versions_above(const struct salvage *salvage)
 {
     uint64_t above = env_wall_us(salvage->nodes[0]->env);
     for (size_t i = 0; i < salvage->newest->partition_count; i++) {
-        struct replica *best = (struct replica *)(uintptr_t)salvage->inventories[i].best.replica;
+        struct replica *best = salvage->inventories[i].best.replica;
         uint64_t known = best ? store_replica_partition(replica_store(best))->version_base +
                                     replica_raft(best)->last_index
                               : 0;
@@ -276,7 +344,7 @@ static void take_copies(const struct inventory *inventory, struct topology *out,
         const struct copy *copy = &inventory->copies[i];
         uint64_t id = replica_raft(copy->replica)->config.self;
         out->next_replica_id = id >= out->next_replica_id ? id + 1 : out->next_replica_id;
-        if (!is_usable(copy->replica)) {
+        if (!is_kept(inventory, copy->replica)) {
             continue; /* its log may be newer than the best one's, so it is replaced */
         }
         int at = copy->replica == inventory->best.replica ? 0 : partition->replica_count;
@@ -293,7 +361,7 @@ static int make_topology(struct salvage *salvage, struct err *err)
     changed.is_paused = false;
     changed.held_below = 0;
     changed.versions_above = find_versions_above(salvage);
-    changed.check_stage = CHECK_COUNTS; /* V8 */
+    changed.check_stage = CHECK_COUNTS;          /* V8 */
     if (old->standby_role == STANDBY_READABLE) { /* it no longer holds a whole layer */
         changed.standby_role = STANDBY_LOADING;
         changed.standby_turn++;
@@ -331,7 +399,7 @@ int salvage_plan(struct salvage *salvage, struct err *err)
     salvage->inventories = mem_zalloc(old->partition_count * sizeof *salvage->inventories);
     for (size_t i = 0; i < old->partition_count; i++) {
         take_inventory(salvage, old->partitions[i].group, &salvage->inventories[i]);
-        int status = check_holes(&salvage->inventories[i], err);
+        int status = judge_damage(&salvage->inventories[i], err);
         if (status != 0) {
             return status;
         }
@@ -385,6 +453,65 @@ static void report_partitions(const struct salvage *salvage, bool is_gone, const
     buf_fini(&names);
 }
 
+/* Returns the date of the partition's last entry that stays, or 0 if it has none. */
+static uint64_t find_last_write_us(const struct inventory *inventory)
+{
+    struct replica *best = (struct replica *)(uintptr_t)inventory->best.replica;
+    uint64_t date_us = 0;
+    for (uint64_t index = inventory->end; date_us == 0 && index > replica_applied(best); index--) {
+        struct blob *payload = NULL;
+        struct command command;
+        uint32_t count;
+        int status = log_read_now(inventory->best.node->log, replica_group(best), index, 1,
+                                  LIMIT_RAFT_APPEND_BYTES, &payload, &count, NULL);
+        if (status == 0 && payload) { /* a no-op has no command */
+            date_us =
+                command_unpack_blob(payload, &command, NULL) == 0 ? command_date_us(&command) : 0;
+            blob_unref(payload);
+        }
+    }
+    return date_us != 0 ? date_us : hlc_to_us(store_replica_time(replica_store(best)));
+}
+
+/* An idle partition has an old last write although it lacks nothing, so the newest one counts. Those
+ * with a majority count only if there are no others, because they would hide a stale survivor. */
+static void report_age(const struct salvage *salvage, struct buf *out)
+{
+    uint64_t newest_us[2] = { 0 }; /* by has_majority */
+    char date[DATE_TEXT_BYTES];
+    for (size_t i = 1; i < salvage->newest->partition_count; i++) {
+        const struct inventory *inventory = &salvage->inventories[i];
+        uint64_t date_us = inventory->best.replica ? find_last_write_us(inventory) : 0;
+        if (date_us > newest_us[inventory->has_majority]) {
+            newest_us[inventory->has_majority] = date_us;
+        }
+    }
+    uint64_t last_us = newest_us[false] != 0 ? newest_us[false] : newest_us[true];
+    buf_printf(out, "last surviving write: %s; a later backup may have newer data\n",
+               last_us != 0 ? date_format(last_us, date) : "none");
+}
+
+static void report_damage(const struct inventory *inventory, struct buf *out)
+{
+    const struct replica *best = inventory->best.replica;
+    size_t chunks = inventory->damaged_chunks.size / CHUNK_KEY_BYTES;
+    char date[DATE_TEXT_BYTES];
+    if (best && inventory->end < replica_raft(best)->last_index) {
+        uint64_t date_us = find_last_write_us(inventory);
+        buf_printf(out,
+                   "partition %u%s has a damaged log entry on %s: its writes after %s are LOST\n",
+                   replica_group(best), replica_group(best) == 0 ? " (the control group)" : "",
+                   inventory->best.node->config.name,
+                   date_us != 0 ? date_format(date_us, date) : "its creation");
+    }
+    if (best && chunks > 0) {
+        buf_printf(out,
+                   "partition %u has %zu damaged chunk%s: parts of large values are LOST, and "
+                   "`cairn check` will name their keys\n",
+                   replica_group(best), chunks, chunks == 1 ? "" : "s");
+    }
+}
+
 static bool has_history(const struct salvage *salvage)
 {
     for (size_t i = 1; i < salvage->newest->partition_count; i++) {
@@ -405,6 +532,10 @@ void salvage_report(const struct salvage *salvage, struct buf *out)
         salvage, false,
         "have lost their majority: their last writes may be lost, including acknowledged ones",
         out);
+    report_age(salvage, out);
+    for (size_t i = 0; i < salvage->newest->partition_count; i++) {
+        report_damage(&salvage->inventories[i], out);
+    }
     if (!has_control) {
         buf_printf(out, "the control group has no replica here: all quotas, indexes (also unique "
                         "ones) and snapshot schedules are LOST, so create them again\n");
@@ -438,6 +569,13 @@ static void pack_replica(Cairn__Control__Salvaged *out, const struct inventory *
     out->group = raft->config.group;
     out->replica = raft->config.self;
     out->is_sole = !inventory->has_majority && copy->replica == inventory->best.replica;
+    if (copy->replica == inventory->best.replica && is_left_alone(inventory)) {
+        out->has_holes = find_hole(copy, 0) != 0;
+        out->applied = out->has_holes ? replica_applied(copy->replica) : 0;
+        out->is_sole |= out->has_holes; /* the entry that names its members may go */
+        out->damaged_chunks =
+            (ProtobufCBinaryData){ inventory->damaged_chunks.size, inventory->damaged_chunks.data };
+    }
     out->members.data = members;
     out->members.len = raft_members_pack(raft_members_newest(raft), members);
 }
@@ -452,7 +590,8 @@ static int save_salvage(const struct salvage *salvage, const struct node *node, 
     for (size_t i = 0; i < count; i++) {
         const struct inventory *inventory = &salvage->inventories[i];
         for (int j = 0; j < inventory->count && inventory->best.replica; j++) {
-            if (inventory->copies[j].node == node && is_usable(inventory->copies[j].replica)) {
+            if (inventory->copies[j].node == node &&
+                is_kept(inventory, inventory->copies[j].replica)) {
                 Cairn__Control__Salvaged *replica = arena_alloc(&arena, sizeof *replica);
                 pack_replica(replica, inventory, &inventory->copies[j], &arena);
                 message.replicas[message.n_replicas++] = replica;
@@ -552,7 +691,8 @@ static int take_salvage(struct node *node, struct span packed, struct err *err)
                    memcmp(topology->cluster_id, node->genesis->cluster_id.data, 16) == 0; /* V4 */
     if (is_ours) {
         node->recovered = MEM_NEW(struct recovered);
-        *node->recovered = (struct recovered){ topology->epoch, message };
+        *node->recovered = (struct recovered){ .epoch = topology->epoch, .message = message };
+        node->recovered->dropped_by = mem_zalloc((message->n_replicas + 1) * sizeof(uint64_t));
         if (!node->groups.topology) {
             status = node_take_topology(node, of, err);
             status = status == 0 ? identity_keep_topology(node, of, err) : status;
@@ -575,15 +715,29 @@ int salvage_load(struct node *node, struct err *err)
     return status == ERR_NOT_FOUND ? 0 : status;
 }
 
+static const Cairn__Control__Salvaged *find_salvaged(const struct node *node, uint32_t group,
+                                                     uint64_t replica)
+{
+    for (size_t i = 0; node->recovered && i < node->recovered->message->n_replicas; i++) {
+        const Cairn__Control__Salvaged *of = node->recovered->message->replicas[i];
+        if (of->group == group && of->replica == replica) {
+            return of;
+        }
+    }
+    return NULL;
+}
+
+bool salvage_drops_holes(void *ctx, uint32_t group, uint64_t replica, uint64_t *applied)
+{
+    const Cairn__Control__Salvaged *found = find_salvaged(ctx, group, replica);
+    *applied = found ? found->applied : 0;
+    return found && found->has_holes;
+}
+
 void salvage_fit(const struct node *node, struct log_group_start *start, uint8_t *members)
 {
-    const Cairn__Control__Salvage *message = node->recovered->message;
-    const Cairn__Control__Salvaged *found = NULL;
+    const Cairn__Control__Salvaged *found = find_salvaged(node, start->group, start->replica);
     struct raft_members known;
-    for (size_t i = 0; i < message->n_replicas && !found; i++) {
-        const Cairn__Control__Salvaged *of = message->replicas[i];
-        found = of->group == start->group && of->replica == start->replica ? of : NULL;
-    }
     bool is_known = raft_members_unpack(start->members, &known) == 0 && known.count > 0;
     if (!found || (is_known && (!found->is_sole || known.epoch >= node->recovered->epoch))) {
         return; /* V5 */
@@ -610,6 +764,7 @@ void salvage_fini(struct node *node)
 {
     if (node->recovered) {
         cairn__control__salvage__free_unpacked(node->recovered->message, NULL);
+        mem_free(node->recovered->dropped_by);
         mem_free(node->recovered);
         node->recovered = NULL;
     }
@@ -637,7 +792,8 @@ static void lift_done(struct replica_write *write, int status, const struct stor
     mem_free(lift);
 }
 
-static void lift_propose(struct node *node, struct replica *replica, uint8_t type, struct span value)
+static void lift_propose(struct node *node, struct replica *replica, uint8_t type,
+                         struct span value)
 {
     struct command command = { .type = type,
                                .feature_level = (uint16_t)node->groups.topology->feature_level,
@@ -650,14 +806,25 @@ static void lift_propose(struct node *node, struct replica *replica, uint8_t typ
     replica_write(replica, &lift->write);
 }
 
+static bool is_lifted(const struct node *node, struct replica *replica)
+{
+    uint64_t version =
+        store_replica_partition(replica_store(replica))->version_base + replica_applied(replica);
+    return version >= node->groups.topology->versions_above;
+}
+
 void salvage_lift(struct node *node, struct replica *replica)
 {
     const struct topology *topology = node->groups.topology;
-    uint64_t version =
-        store_replica_partition(replica_store(replica))->version_base + replica_applied(replica);
-    if (version >= topology->versions_above || topology->feature_level < LEVEL_RAISE ||
+    if (is_lifted(node, replica) || topology->feature_level < LEVEL_RAISE ||
         replica_group(replica) == 0 || !replica_is_primary(replica)) {
         return;
+    }
+    const Cairn__Control__Salvaged *found =
+        find_salvaged(node, replica_group(replica), replica_raft(replica)->config.self);
+    if (found && found->damaged_chunks.len > 0) { /* V10 */
+        lift_propose(node, replica, COMMAND_DROP,
+                     span_of(found->damaged_chunks.data, found->damaged_chunks.len));
     }
     if (topology->feature_level >= LEVEL_0_2) { /* V7 */
         uint8_t room[HISTORY_STEP_BYTES_MAX];
@@ -680,11 +847,35 @@ static void lift_all(struct node *node)
     }
 }
 
+bool salvage_awaits_drops(struct node *node)
+{
+    for (size_t i = 0; node->recovered && i < node->recovered->message->n_replicas; i++) {
+        const Cairn__Control__Salvaged *salvaged = node->recovered->message->replicas[i];
+        struct replica *replica = groups_find(&node->groups, salvaged->group);
+        uint64_t *index = &node->recovered->dropped_by[i];
+        if (salvaged->damaged_chunks.len == 0 || !replica ||
+            store_replica_is_stopped(replica_store(replica))) {
+            continue;
+        }
+        if (!is_lifted(node, replica)) {
+            return true;
+        }
+        *index = *index != 0 ? *index : replica_applied(replica);
+        /* A no-op alone causes no flush. */
+        bool is_dirty = store_active_operations(node->store) > 0 || store_is_flushing(node->store);
+        if (is_dirty && store_replica_flushed(replica_store(replica)) < *index) {
+            node->flush_is_wanted = true;
+            return true;
+        }
+    }
+    return false;
+}
+
 void salvage_tick(struct node *node)
 {
     struct err err;
     lift_all(node);
-    if (!node->recovered || log_is_busy(node->log)) {
+    if (!node->recovered || salvage_awaits_drops(node) || log_is_busy(node->log)) {
         return;
     }
     LOG_WARN(node->logger,

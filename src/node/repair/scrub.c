@@ -163,7 +163,8 @@ void scrub_tick(struct scrub *scrub)
         scrub->sweep_us = now_us + scrub->node->config.scrub_interval_ms * 1000;
         store_sweep_chunk_files(scrub->node->store);
     }
-    if (!scrub->open && (now_us >= scrub->next_us || scrub->hurried != UINT32_MAX)) {
+    if (!scrub->open && (now_us >= scrub->next_us || scrub->hurried != UINT32_MAX) &&
+        !salvage_awaits_drops(scrub->node)) {
         begin(scrub);
     }
     if (scrub->open && !scrub->is_stepping && now_us >= scrub->step_us) {
