@@ -185,15 +185,26 @@ static int write_key(struct pass *pass)
 
 /* --- Broken keys */
 
-/* Finds what a recovery has broken, for --missing. Other restores see that the key differs. */
+/* Finds what a recovery has broken, or a chunk that is damaged on its only replica, for --missing.
+ * Other restores see that the key differs. */
 static int probe(struct restore *restore, struct span key, const struct cairn_meta *meta,
                  enum reference_fault *fault)
 {
     struct cairn *cairn = ctl_open(restore->ctl);
     *fault = FAULT_NONE;
-    int status = restore->is_missing_only && references_are_suspect(cairn)
-                     ? references_probe_record(cairn, key, meta, NULL, fault)
-                     : 0;
+    if (!restore->is_missing_only ||
+        (meta->attributes.form == 0 && !references_are_suspect(cairn))) {
+        return 0;
+    }
+    int status = references_probe_record(cairn, key, meta, NULL, fault);
+    if (status == CAIRN_CORRUPT) { /* with another replica, the node would have redirected */
+        *fault = FAULT_CHUNKS;
+        return 0;
+    }
+    if (status == CAIRN_SNAPSHOT_LOST || !references_are_suspect(cairn)) {
+        *fault = FAULT_NONE; /* a part is missing only because the key has changed meanwhile */
+        status = status == CAIRN_SNAPSHOT_LOST ? 0 : status;
+    }
     return status ? ctl_fail_key(restore->ctl, status, key.data, key.size) : 0;
 }
 
@@ -441,6 +452,7 @@ static int restore_key(struct pass *pass)
                    : sequence_is_key(pass->record->key) ? advance_sequence(pass)
                                                         : 0;
         }
+        restore_report_unreadable(restore, pass->record->key);
     }
     if (restore->into.size == 0 && restore_has_expired(&pass->record->meta.attributes)) {
         restore->expired++;

@@ -214,6 +214,8 @@ void restore_report_change(struct restore *restore, const char *action, struct s
 /* Call it before a write that does not count as a key's. */
 void restore_report_write(struct restore *restore);
 void restore_report_conflict(struct restore *restore, struct span key, const char *remark);
+/* Names a key that --missing replaces although it exists. */
+void restore_report_unreadable(struct restore *restore, struct span key);
 /* Says how many keys a finished merge has changed and left. */
 void restore_report_merge(const struct restore *restore);
 

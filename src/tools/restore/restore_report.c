@@ -53,6 +53,15 @@ void restore_report_conflict(struct restore *restore, struct span key, const cha
     }
 }
 
+void restore_report_unreadable(struct restore *restore, struct span key)
+{
+    char text[PAST_KEY_TEXT_BYTES + 8];
+    progress_end(&restore->progress);
+    (void)fprintf(stderr,
+                  "cairn: unreadable: %s: its value is damaged, so the backup's replaces it\n",
+                  ctl_escape(key.data, key.size, text, sizeof text));
+}
+
 void restore_report_merge(const struct restore *restore)
 {
     uint64_t left = restore->is_exact || restore->is_missing_only ? 0 : restore->surplus;
