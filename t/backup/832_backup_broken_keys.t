@@ -45,6 +45,8 @@ sub restored {
 
 must($source, 'backup', $directory);
 is(restored(), 'old=good -new -old', 'the older value stays, and both links are named');
+like(join(' ', $source->cairn(qw(restore --exact --force), $directory, '')), qr/\A1 .*lacks keys that a recovery/s,
+    'an exact restore, which would delete one, refuses the backup');
 
 must($source, 'backup', $directory, qw(--keep 1));
 is(restored(), 'old=good -new -old', 'also after older backups were removed');

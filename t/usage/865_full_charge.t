@@ -104,6 +104,7 @@ subtest 'refusals' => sub {
     refused('a value whose predecessor a snapshot may keep', qw(put snap/f x));
     refused('the same in a linked file', qw(put link/f x));
     refused('a snapshot', qw(snapshot create late snap/));
+    like(said(qw(undo --to snap3 snap/early)), qr/\A0 .*cannot be undone.*nearly full/s, 'without which an undo goes on');
     refused('an index', qw(index create index/ u --name late));
     wait_until('the mount to know', sub { set_xattr('xattr/1', 60_001) eq 'Disk quota exceeded' or set_xattr('xattr/1', 60_000) && 0 });
     is(set_xattr('xattr/1', 59_000), 'done', 'an attribute may only shrink');
