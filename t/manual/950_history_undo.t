@@ -107,7 +107,12 @@ $undo->run('cairn log', check => sub {
 $replace{'10m'} = put('app/color', 'blue');
 my $before = files('app/');
 put("app/$_", 'wrong') for qw(color new);
-$undo->run('--dry-run', check => sub { is_deeply(files('app/'), $before, 'app/ is as it was') });
+$undo->run('--dry-run', check => sub {
+    is_deeply(files('app/'), $before, 'app/ is as it was');
+    run_printed_undo($_[0] =~ /(to undo this.*)/);
+    is_deeply(files('app/'), { %$before, color => 'wrong', new => 'wrong' }, 'which takes that back');
+});
+put('app/color', 'blue');
 
 $replace{'6629c1a04e7d3000-17'} = put('app/color', 'wrong');
 put('app/new', 'right');
@@ -120,8 +125,7 @@ cairn(qw(snapshot create before-upgrade uploads/));
 cairn(qw(put uploads/new 2));
 $undo->run('--to before-upgrade', check => sub {
     is_deeply(files('uploads/'), { old => 1 }, 'the newer upload is gone');
-});
-$undo->run('--to before-undo', check => sub {
+    run_printed_undo(@_);
     is_deeply(files('uploads/'), { old => 1, new => 2 }, 'and returns without a rule');
 });
 

@@ -15,6 +15,7 @@ my ($cluster, $empty) = map { Cairn::Cluster->new(standalone => 1, args => [qw(-
 my $shell   = Cairn::Shell->new(CAIRN_ENDPOINTS => $cluster->endpoints);
 my $top     = $shell->directory;
 my %replace = ('/backup/' => "$top/", '--follow' => '--follow --every 1s');
+@replace{ 'sudo cairn restore', '10m' } = ('cairn restore', 2);    # no backup is that old here
 my ($backup, $restore) =
     map { Cairn::Examples->new($_, shell => $shell, replace => \%replace) }
     qw(docs/guides/backup.md docs/guides/restore.md);
@@ -39,6 +40,14 @@ for my $number (1 .. 3) {
 }
 cairn(qw(put app/mode 4));
 cairn(qw(del app/motd));
+
+cairn(qw(put app/new 4));
+$restore->run('--exact', check => sub {
+    holds($cluster, 'app/', { mode => 2, motd => 2 }, 'the deploy is taken back');
+    $shell->run($_[0] =~ /^to undo this: (.*)/m);
+    holds($cluster, 'app/', { mode => 4, new => 4 }, 'and the printed command returns to it');
+});
+cairn(qw(del app/new));
 
 $restore->run('--into', check => sub { holds($cluster, 'app-old/', { mode => 2, motd => 2 }, 'a copy') });
 $restore->run('--merge --dry-run', check => sub { holds($cluster, 'app/', { mode => 4 }, 'no change') });
