@@ -20,9 +20,6 @@
 #include "tools/transfer/retry.h"
 #include "tools/watch/ctl_follow.h"
 
-/* The nodes measure a quota about once a second, so they notice the deletions late. */
-enum { QUOTA_DELAY_S = 15 };
-
 struct deletion {
     struct cairn_snapshot *before; /* X1; NULL: the present */
     struct restore_scan present;
@@ -233,6 +230,8 @@ int restore_exact_delete(struct restore *restore)
     restore_scan_close(&deletion.present);
     cairn_snapshot_close(deletion.before);
     batch_fini(&deletion.batch);
-    restore->load.awaits_quota_until = restore->deleted > 0 ? time(NULL) + QUOTA_DELAY_S : 0;
+    if (restore->deleted > 0) {
+        load_expect_room(&restore->load);
+    }
     return exit_code;
 }

@@ -160,6 +160,12 @@ static int for_retry(const struct load *load, int status)
     return status == CAIRN_QUOTA && time(NULL) < load->awaits_quota_until ? CAIRN_BUSY : status;
 }
 
+void load_expect_room(struct load *load)
+{
+    enum { QUOTA_DELAY_S = 15 }; /* the nodes measure a quota only about once a second */
+    load->awaits_quota_until = time(NULL) + QUOTA_DELAY_S;
+}
+
 /* Frees and removes the first `count` requests. */
 static void drop(struct batch *batch, size_t count)
 {

@@ -31,11 +31,12 @@ struct load {
     bool removes_rights;    /* and those are removed instead; it needs feature level 14 */
     bool spares_existing;   /* the next puts leave a key alone if it exists when they arrive */
     bool rewinds_sequences; /* see client/history/sequence_key.h */
-    /* Until then, ERR_QUOTA is a temporary error, because the caller has just made room. */
-    time_t awaits_quota_until;
+    time_t awaits_quota_until; /* see load_expect_room */
 };
 
 void load_begin(struct load *load, struct ctl *ctl);
+/* The caller has just deleted keys, so the loader retries ERR_QUOTA for some seconds. */
+void load_expect_room(struct load *load);
 /* Whether the key holds a mount's file locks or its session. An old copy of such a record would
  * take a lock from its present holder, or bring back one that nobody will release. */
 bool load_is_mount_lock(struct span key);
