@@ -54,6 +54,7 @@
 #include "client/history/undo_private.h"
 
 enum { PATIENT_ATTEMPTS = 16, PATIENT_US = 2 * 1000 * 1000 };
+enum { STAGE_STEPS_MAX = 12 };
 
 static void on_snapshot(void *arg, struct cairn_result *result)
 {
@@ -84,24 +85,62 @@ static int close_snapshot(struct undo *undo)
     return 0;
 }
 
-static int (*const steps[])(struct undo *undo) = {
-    open_snapshot,      undo_read_journal,    undo_read_receipts,
-    undo_read_records,  undo_trace_inodes,    undo_trace_directories,
-    undo_compare,       undo_find_new_links,  undo_trace_implicit,
-    undo_judge,         undo_check_databases, undo_apply_conflicts,
-    undo_keep_markers,  undo_find_obstacles,  close_snapshot,
-    undo_complete_plan, undo_check_digest,    undo_guard_directories,
-    undo_measure,       undo_check_locks,     undo_check_grants,
-    undo_copy_values,   undo_commit,          undo_drop_copies,
+/* The steps of each stage, in order. NULL ends a list. */
+static int (*const steps[][STAGE_STEPS_MAX + 1])(struct undo *undo) = {
+    [UNDO_GATHERING] = { open_snapshot, undo_read_journal, undo_read_receipts, undo_read_records,
+                         undo_trace_inodes, undo_trace_directories, undo_compare,
+                         undo_find_new_links, undo_trace_implicit },
+    [UNDO_JUDGING] = { undo_judge, undo_check_databases },
+    [UNDO_RESOLVING] = { undo_apply_conflicts, undo_keep_markers, undo_find_obstacles },
+    [UNDO_PREPARING] = { close_snapshot, undo_complete_plan, undo_check_digest,
+                         undo_guard_directories, undo_measure, undo_check_locks,
+                         undo_check_grants },
+    [UNDO_COMMITTING] = { undo_copy_values, undo_commit },
+    [UNDO_CLEANING] = { undo_drop_copies },
 };
-enum { STEP_APPLY_CONFLICTS = 11, STEP_CLEANUP = sizeof steps / sizeof *steps - 1 };
 
-static void go_to(struct undo *undo, size_t step)
+/* Returns the stage that follows a completed one. */
+static enum undo_stage next_stage(const struct undo *undo)
 {
-    undo->step = step;
+    switch (undo->stage) {
+    case UNDO_GATHERING:
+        return UNDO_JUDGING;
+    case UNDO_JUDGING:
+        return UNDO_RESOLVING;
+    case UNDO_RESOLVING:
+        return undo->plan.has_new_conflicts ? UNDO_RESOLVING : UNDO_PREPARING;
+    case UNDO_PREPARING:
+        return undo->options.is_dry_run ? UNDO_CLEANING : UNDO_COMMITTING;
+    default:
+        return UNDO_CLEANING;
+    }
+}
+
+static void begin_step(struct undo *undo)
+{
     undo->phase = 0;
     undo->at = 0;
     undo->batch_count = undo->batch_at = 0;
+}
+
+static void begin_stage(struct undo *undo, enum undo_stage stage)
+{
+    undo->stage = stage;
+    undo->step = 0;
+    begin_step(undo);
+}
+
+/* Runs the stage's remaining steps, and returns as a step does. */
+static int run_stage(struct undo *undo)
+{
+    for (; steps[undo->stage][undo->step]; undo->step++) {
+        int status = undo->error ? undo->error : steps[undo->stage][undo->step](undo);
+        if (status != 0) {
+            return status;
+        }
+        begin_step(undo);
+    }
+    return 0;
 }
 
 /* Ends whatever the current step has in flight or open. */
@@ -199,7 +238,7 @@ static int plan_again(struct undo *undo)
     if (status == 0) {
         undo_plan_fini(&undo->plan);
         undo->is_planned = false;
-        go_to(undo, 0);
+        begin_stage(undo, UNDO_GATHERING);
     }
     return status;
 }
@@ -212,32 +251,25 @@ static void begin_cleanup(struct undo *undo, int status)
     }
     undo->ending = status;
     memcpy(undo->ending_text, undo->core->last_error, sizeof undo->ending_text);
-    go_to(undo, STEP_CLEANUP);
+    begin_stage(undo, UNDO_CLEANING);
 }
 
 void undo_resume(void *arg)
 {
     struct undo *undo = arg;
     for (;;) {
-        int status = undo->error ? undo->error : steps[undo->step](undo);
+        int status = run_stage(undo);
         if (status == UNDO_WAITS) {
             return;
         }
-        if (status == UNDO_OBSTRUCTED) {
-            CHECK(steps[STEP_APPLY_CONFLICTS] == undo_apply_conflicts);
-            go_to(undo, STEP_APPLY_CONFLICTS);
-            continue;
-        }
-        if (undo->step == STEP_CLEANUP) {
+        if (undo->stage == UNDO_CLEANING) {
             stop_step(undo);
             memcpy(undo->core->last_error, undo->ending_text, sizeof undo->ending_text);
             finish(undo, undo->ending);
             return;
         }
-        bool is_over = steps[undo->step] == undo_commit ||
-                       (steps[undo->step] == undo_check_grants && undo->options.is_dry_run);
-        if (status == 0 && !is_over) {
-            go_to(undo, undo->step + 1);
+        if (status == 0 && next_stage(undo) != UNDO_CLEANING) {
+            begin_stage(undo, next_stage(undo));
             continue;
         }
         bool is_stale = status == UNDO_STALE || (status == ERR_SNAPSHOT_LOST && undo->snapshot);

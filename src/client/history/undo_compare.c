@@ -58,8 +58,8 @@ static bool needs_values(const struct undo *undo, struct undo_record *record)
 static bool needs_origin_value(struct undo_record *record)
 {
     const struct undo_record *origin = record->origin;
-    bool may_return = record->is_outside ||
-                      (record->current.attributes.form == CAIRN_LARGE && origin != record);
+    bool may_return =
+        record->is_outside || (record->current.attributes.form == CAIRN_LARGE && origin != record);
     bool may_be_same = may_return && record->has_current && origin && !origin->is_outside &&
                        origin->has_old && origin->old.size == record->current.size &&
                        undo_is_link(&origin->old) == undo_is_link(&record->current);

@@ -192,9 +192,8 @@ static bool is_below_rival(const struct undo *undo, struct span key)
     return false;
 }
 
-static int add_conflicts(struct undo *undo)
+static void add_conflicts(struct undo *undo)
 {
-    int status = 0;
     for (size_t i = 0; i < undo->plan.count; i++) {
         struct undo_record *record = undo->plan.records[i];
         if (returns(record) && record->chosen == UNDO_PUT && !record->has_conflict &&
@@ -202,10 +201,9 @@ static int add_conflicts(struct undo *undo)
             record->has_conflict = true;
             record->cause = CAIRN_CAUSE_OBSTRUCTED;
             record->other = (struct undo_change){ .user = "", .claim = "" };
-            status = UNDO_OBSTRUCTED;
+            undo->plan.has_new_conflicts = true;
         }
     }
-    return status;
 }
 
 int undo_find_obstacles(struct undo *undo)
@@ -237,5 +235,6 @@ int undo_find_obstacles(struct undo *undo)
             return status;
         }
     }
-    return add_conflicts(undo);
+    add_conflicts(undo);
+    return 0;
 }

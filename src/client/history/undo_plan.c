@@ -167,6 +167,7 @@ int undo_judge(struct undo *undo)
 int undo_apply_conflicts(struct undo *undo)
 {
     struct undo_plan *plan = &undo->plan;
+    plan->has_new_conflicts = false;
     for (size_t i = 0; i < plan->count; i++) {
         struct undo_record *record = plan->records[i], *root = undo_root(record);
         record->write = record->chosen;

@@ -10,9 +10,8 @@
 #include "client/large/value_compare.h"
 
 enum {
-    UNDO_WAITS = 1,      /* a step has started a request, whose callback calls undo_resume */
-    UNDO_STALE = 2,      /* a record is no longer as it was read, so the plan must be made again */
-    UNDO_OBSTRUCTED = 3, /* there are new conflicts, so on_conflict must be applied again */
+    UNDO_WAITS = 1, /* a step has started a request, whose callback calls undo_resume */
+    UNDO_STALE = 2, /* a record is no longer as it was read, so the plan must be made again */
     UNDO_ATTEMPTS_MAX = 24,
     UNDO_BATCH_RECORDS = 256,
     UNDO_BATCH_BYTES = 8 << 20,
@@ -189,12 +188,22 @@ struct undo_plan {
     size_t count, capacity;
     bool has_searched_links;
     bool has_busy_record;
-    bool may_skip_keys; /* excluded keys may keep a directory, or be in the way of a file */
+    bool has_new_conflicts; /* on_conflict must be applied again */
+    bool may_skip_keys;     /* excluded keys may keep a directory, or be in the way of a file */
     struct undo_receipt *receipts;  /* those that are still to be read */
     struct span anchor;             /* a key with history, from which receipts take their names */
     struct span empty_directory;    /* undo_obstacle.c has found no key with this prefix */
     struct undo_sample *sample;     /* of undo_implicit.c */
     struct undo_database *database; /* the one that undo_databases.c is judging */
+};
+
+enum undo_stage {
+    UNDO_GATHERING,
+    UNDO_JUDGING,
+    UNDO_RESOLVING,
+    UNDO_PREPARING,
+    UNDO_COMMITTING,
+    UNDO_CLEANING,
 };
 
 struct undo {
@@ -210,11 +219,12 @@ struct undo {
     uint64_t attempt_times[UNDO_ATTEMPTS_MAX]; /* the commit time at which each attempt began */
     bool is_impatient;                         /* busy records count as conflicts */
 
-    size_t step;
-    int phase;  /* within the step; 0 at its start */
-    size_t at;  /* the step's position in plan.records; 0 at its start */
-    int error;  /* what a callback has found; an error or UNDO_STALE */
-    int ending; /* the status to report after the cleanup */
+    enum undo_stage stage;
+    size_t step; /* within the stage */
+    int phase;   /* within the step; 0 at its start */
+    size_t at;   /* the step's position in plan.records; 0 at its start */
+    int error;   /* what a callback has found; an error or UNDO_STALE */
+    int ending;  /* the status to report after the cleanup */
     char ending_text[sizeof((struct core *)0)->last_error];
     struct undo_plan plan;
     bool is_planned; /* the records' actions are final */
