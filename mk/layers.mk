@@ -74,7 +74,7 @@ SIBLINGS_node/repair      :=
 
 SIBLINGS_client/cache     :=
 SIBLINGS_client/files     :=
-SIBLINGS_client/history   := files large lock transport/wall_clock.h
+SIBLINGS_client/history   := files large lock undo_plan transport/wall_clock.h
 SIBLINGS_client/index     :=
 SIBLINGS_client/large     := files
 SIBLINGS_client/lock      :=
@@ -83,6 +83,7 @@ SIBLINGS_client/scan      := files large snapshot/tentative.h
 SIBLINGS_client/snapshot  := files/ticket_cache.h
 SIBLINGS_client/transport := files/ticket_cache.h snapshot/tentative.h
 SIBLINGS_client/txn       := files large
+SIBLINGS_client/undo_plan := files/names.h
 SIBLINGS_client/watch     :=
 
 SIBLINGS_door/http        :=

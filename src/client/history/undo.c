@@ -1,25 +1,28 @@
 /* Undo: writes old records as new versions, in one transaction. The nodes have no code for it, so
- * permissions, history and cache leases apply as to any other write. An undo runs these steps in
- * order:
+ * permissions, history and cache leases apply as to any other write. An undo gathers facts, lets
+ * the planner decide (undo_plan/undo_plan.h), and commits. These are its stages:
  *
- *   open a read snapshot   the *current* state of all records comes from it
- *   undo_journal.c         read the log: which records changed, and who changed them afterwards
- *   undo_receipt.c         if an undo is undone, add the keys without history that it wrote
- *   undo_read.c            read the old and current metadata of the records
- *   undo_compare.c         compare their values
- *   undo_plan.c            decide the writes: conflicts, directory markers, link counts
- *   undo_outside.c         cancel the writes that would lose a file outside the undone keys
- *   undo_only_copy.c       find the writes that would lose a file that came from outside
- *   undo_directories.c     find the keys that would return into a directory that was renamed
- *   undo_implicit.c        the same for directories without a marker
- *   undo_databases.c       find the writes that would damage an SQLite database
- *   undo_obstacle.c        find the names that would be both a file and a directory
- *   undo_report.c          stop if the caller has seen other writes in a dry run
- *   undo_locks.c           refuse to give a locked file another number
- *   undo_copy.c            copy old large values to temporary keys
- *   undo_commit.c          stream the writes into a load, and commit it
+ *   GATHERING    opens a read snapshot, from which the *current* state of all records comes
+ *     undo_journal.c       the log: which records changed, and who changed them afterwards
+ *     undo_receipt.c       if an undo is undone, the keys without history that it wrote
+ *     undo_read.c          the old and current metadata of the records
+ *     undo_compare.c       whether their values are equal
+ *     undo_internal.c      to whom the inodes and attribute lists belong
+ *     undo_directories.c   which directories were renamed; undo_implicit.c, if they have no marker
+ *   JUDGING      chooses each record's write, and finds its own conflict
+ *     undo_databases.c     which of the written files belong to an SQLite database
+ *   RESOLVING    applies on_conflict, and repeats until that causes no further conflict
+ *     undo_decide.c        which of the removed directories still have keys
+ *     undo_obstacle.c      which names would be both a file and a directory
+ *   PREPARING    completes the plan; a dry run ends after this stage
+ *     undo_report.c        stops if the caller has seen other writes in a dry run
+ *     undo_locks.c         refuses to give a locked file another number
+ *   COMMITTING
+ *     undo_copy.c          copies old large values to temporary keys
+ *     undo_commit.c        streams the writes into a load, and commits it
+ *   CLEANING     discards the unused copies, also after a failure
  *
- * If a condition of the transaction fails, the undo starts again at the first step. Once it has
+ * If a condition of the transaction fails, the undo starts again at the first stage. Once it has
  * done so for long enough, it becomes *impatient*: a record that has changed during two attempts is
  * then *busy*, and counts as a conflict.
  *
@@ -50,6 +53,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/level.h"
 #include "client/history/history_admin.h"
 #include "client/history/undo_private.h"
 
@@ -89,9 +93,11 @@ static int close_snapshot(struct undo *undo)
 static int (*const steps[][STAGE_STEPS_MAX + 1])(struct undo *undo) = {
     [UNDO_GATHERING] = { open_snapshot, undo_read_journal, undo_read_receipts, undo_read_records,
                          undo_trace_inodes, undo_trace_directories, undo_compare,
-                         undo_find_new_links, undo_trace_implicit },
-    [UNDO_JUDGING] = { undo_judge, undo_check_databases },
-    [UNDO_RESOLVING] = { undo_apply_conflicts, undo_keep_markers, undo_find_obstacles },
+                         undo_find_new_links, undo_trace_implicit, undo_trust_restored_lists,
+                         undo_check_snapshot },
+    [UNDO_JUDGING] = { undo_judge_plan, undo_check_databases },
+    [UNDO_RESOLVING] = { undo_resolve_conflicts, undo_find_exclusions, undo_keep_markers,
+                         undo_find_obstacles },
     [UNDO_PREPARING] = { close_snapshot, undo_complete_plan, undo_check_digest,
                          undo_guard_directories, undo_measure, undo_check_locks,
                          undo_check_grants },
@@ -227,6 +233,16 @@ static int give_up(struct undo *undo)
     return ERR_ABORTED;
 }
 
+static void begin_attempt(struct undo *undo)
+{
+    undo->plan = (struct undo_plan){ .arena.gate = undo->core->gate,
+                                     .options = &undo->options,
+                                     .is_retry = undo->attempts > 0 };
+    undo->scratch = (struct undo_scratch){ 0 };
+    undo->is_planned = false;
+    begin_stage(undo, UNDO_GATHERING);
+}
+
 static int plan_again(struct undo *undo)
 {
     if (++undo->attempts >= UNDO_ATTEMPTS_MAX) {
@@ -237,8 +253,7 @@ static int plan_again(struct undo *undo)
     int status = undo_keep_committed(undo);
     if (status == 0) {
         undo_plan_fini(&undo->plan);
-        undo->is_planned = false;
-        begin_stage(undo, UNDO_GATHERING);
+        begin_attempt(undo);
     }
     return status;
 }
@@ -310,6 +325,21 @@ int undo_fetch_scan(struct undo *undo)
 }
 
 /* --- Helpers of the steps */
+
+int undo_refuse_size(struct undo *undo)
+{
+    core_set_error(undo->core, ERR_LIMIT,
+                   "an undo handles at most 2,097,152 keys; undo narrower prefixes");
+    return ERR_LIMIT;
+}
+
+int undo_add(struct undo *undo, struct span key, struct undo_record **out)
+{
+    const struct topology *topology = core_topology(undo->core);
+    undo->plan.can_replace = topology && topology->feature_level >= LEVEL_0_3;
+    int status = undo_plan_add(&undo->plan, key, out);
+    return status == ERR_LIMIT ? undo_refuse_size(undo) : status;
+}
 
 static void on_answers(void *arg, struct cairn_result *results, size_t count)
 {
@@ -452,6 +482,7 @@ int core_undo(struct core *core, const struct cairn_undo_options *options, cairn
     undo->done = done;
     undo->arg = arg;
     undo->arena.gate = core->gate;
+    begin_attempt(undo);
     int status = copy_options(undo, options) ? open_snapshot(undo) : ERR_NO_MEMORY;
     if (status != UNDO_WAITS) {
         core_set_error(core, status, NULL);

@@ -72,7 +72,7 @@ static bool needs_origin_value(struct undo_record *record)
 static bool needs_left_value(const struct undo *undo, struct undo_record *record)
 {
     bool is_doubtful = record->has_conflict || (record->is_touched && !record->is_deleted);
-    if (!undo_is_selective(undo) || !is_doubtful || record->has_lasting_conflict ||
+    if (!undo_is_selective(&undo->options) || !is_doubtful || record->has_lasting_conflict ||
         record->left_time == 0 || record->lacks_history || record->is_hidden) {
         return false;
     }

@@ -88,7 +88,7 @@ static int ask_for_files(struct undo *undo, const struct undo_record *record)
     struct cairn_snapshot snapshots[STATES];
     for (size_t i = 0; i < STATES; i++) {
         requests[i] = undo_get(undo, CAIRN_GET_META, key_of(record, i / 2, keys[i / 2]),
-                               i % 2 == 0 ? 0 : undo_start(undo), &snapshots[i]);
+                               i % 2 == 0 ? 0 : undo_start(&undo->options), &snapshots[i]);
         requests[i].attributes.form = 0; /* follows a hard link */
     }
     for (size_t file = 0; file < SQLITE_SHM; file++) {
@@ -108,7 +108,7 @@ static uint64_t size_of(const struct cairn_result *result)
  * gone since one transaction does: that transaction is then the end of a commit or a checkpoint. */
 static bool is_misfit(const struct undo *undo, enum sqlite_file file)
 {
-    const struct cairn_result *now = &undo->plan.database->states[2 * file], *then = now + 1;
+    const struct cairn_result *now = &undo->scratch.database->states[2 * file], *then = now + 1;
     if (file == SQLITE_SHM ||
         (size_of(now) == 0 && (size_of(then) == 0 || undo->options.commit.time != 0))) {
         return false;
@@ -145,7 +145,7 @@ static int ask_for_table(struct undo *undo, const struct cairn_result *database)
         internal_key_format((struct internal_id){ INTERNAL_XATTR_LIST, number }, list);
     core_note_lock_place(undo->core, place, undo->core->now_us);
     struct span key = internal_key_of_place(place, table);
-    key = undo->plan.database->table = span_of(undo_dup(&undo->plan.arena, key), key.size);
+    key = undo->scratch.database->table = span_of(undo_dup(&undo->plan.arena, key), key.size);
     return key.data ? ask_for_key(undo, CAIRN_GET, key, TABLE) : ERR_NO_MEMORY;
 }
 
@@ -196,14 +196,14 @@ static void judge_files(const struct undo *undo, struct undo_record *record)
 /* Reads the next value that may have a header, or else the lock table. */
 static int ask_for_value(struct undo *undo, const struct undo_record *record)
 {
-    struct undo_database *database = undo->plan.database;
+    struct undo_database *database = undo->scratch.database;
     for (; database->state < 2 * SQLITE_SHM; database->state++) {
         if (size_of(&database->states[database->state]) >= SQLITE_HEAD_BYTES) {
             uint8_t room[LIMIT_KEY_BYTES];
             struct cairn_snapshot snapshot;
             struct cairn_request get =
                 undo_get(undo, CAIRN_GET, key_of(record, database->state / 2, room),
-                         database->state % 2 == 0 ? 0 : undo_start(undo), &snapshot);
+                         database->state % 2 == 0 ? 0 : undo_start(&undo->options), &snapshot);
             get.attributes.form = CAIRN_LARGE; /* follows a hard link */
             undo->phase = VALUE;
             return undo_ask(undo, &get, 1);
@@ -241,7 +241,7 @@ static int find_header(struct undo *undo, enum sqlite_file file, bool *has_heade
 
 static int take_value(struct undo *undo, struct undo_record *record)
 {
-    struct undo_database *database = undo->plan.database;
+    struct undo_database *database = undo->scratch.database;
     bool has_header = false;
     int status = find_header(undo, database->state / 2, &has_header);
     if (status != 0) {
@@ -263,8 +263,9 @@ static bool has_database_size(const struct undo_database *database)
 static int take_files(struct undo *undo, struct undo_record *record)
 {
     struct undo_plan *plan = &undo->plan;
-    struct undo_database *database = plan->database =
-        plan->database ? plan->database : arena_try_alloc(&plan->arena, sizeof *database);
+    struct undo_database *database = undo->scratch.database =
+        undo->scratch.database ? undo->scratch.database
+                               : arena_try_alloc(&plan->arena, sizeof *database);
     if (!database) {
         return ERR_NO_MEMORY;
     }
@@ -283,7 +284,7 @@ static int ask_for_session(struct undo *undo)
 {
     char key[INTERNAL_KEY_BYTES];
     struct internal_id id = { INTERNAL_SESSION,
-                              sqlite_take_session(&undo->plan.database->unchecked_locks) };
+                              sqlite_take_session(&undo->scratch.database->unchecked_locks) };
     return id.number == 0
                ? 0
                : ask_for_key(undo, CAIRN_GET_META, internal_key_format(id, key), SESSION);
@@ -293,7 +294,7 @@ static int take_table(struct undo *undo)
 {
     const struct cairn_result *table = &undo->results[0];
     struct span lines = span_of(table->value, table->status == 0 ? table->value_size : 0);
-    struct undo_database *database = undo->plan.database;
+    struct undo_database *database = undo->scratch.database;
     database->table.size = table->status == ERR_DENIED ? 0 : database->table.size;
     database->table_version = table->status == 0 ? table->meta.version : 0;
     database->unchecked_locks = span_of(undo_dup(&undo->plan.arena, lines), lines.size);
@@ -342,7 +343,7 @@ static void add_check(struct undo *undo, struct undo_guard *guard, struct span k
 static int add_guard(struct undo *undo, struct undo_record *record)
 {
     struct undo_plan *plan = &undo->plan;
-    const struct undo_database *database = plan->database;
+    const struct undo_database *database = undo->scratch.database;
     if (!has_database_size(database) || undo->options.on_conflict == CAIRN_CONFLICT_OVERWRITE) {
         return 0;
     }

@@ -47,11 +47,11 @@ static int note_move(struct undo *undo, const struct cairn_log_entry *entry)
 
 int undo_trace_directories(struct undo *undo)
 {
-    for (; undo_is_selective(undo) && undo->at < undo->plan.count; undo->at++) {
+    for (; undo_is_selective(&undo->options) && undo->at < undo->plan.count; undo->at++) {
         const struct undo_record *marker = undo->plan.records[undo->at];
         struct cairn_log_options options = { .key = marker->key.data,
                                              .key_size = marker->key.size,
-                                             .since = undo_start(undo),
+                                             .since = undo_start(&undo->options),
                                              .allows_gaps = true };
         int status = is_doubtful(marker) ? undo_read_raw_journal(undo, options, note_move) : 0;
         if (status != 0 && status != ERR_NO_HISTORY && status != ERR_DENIED) {
@@ -59,22 +59,6 @@ int undo_trace_directories(struct undo *undo)
         }
     }
     return 0;
-}
-
-void undo_judge_directories(const struct undo *undo, struct undo_record *record)
-{
-    if (record->role != UNDO_KEY || record->write != UNDO_PUT || record->has_current) {
-        return;
-    }
-    for (struct span key = undo_parent(record->key); key.size > 0 && !record->has_conflict;
-         key = undo_parent(key)) {
-        const struct undo_record *marker = undo_find(undo, key);
-        if (marker && marker->moved.commit.time > record->time) {
-            record->has_conflict = true;
-            record->cause = CAIRN_CAUSE_DIRECTORY_MOVED;
-            record->other = marker->moved;
-        }
-    }
 }
 
 /* Makes the record's write depend on a key that a rename of the directory would move. */
@@ -104,15 +88,14 @@ static int add_guard(struct undo *undo, struct undo_record *record,
 int undo_guard_directories(struct undo *undo)
 {
     int status = 0;
-    if (!undo_is_selective(undo) || undo->options.on_conflict == CAIRN_CONFLICT_OVERWRITE) {
+    if (!undo_is_selective(&undo->options) ||
+        undo->options.on_conflict == CAIRN_CONFLICT_OVERWRITE) {
         return 0;
     }
     for (size_t i = 0; i < undo->plan.count; i++) {
         struct undo_record *record = undo->plan.records[i];
-        bool returns =
-            record->role == UNDO_KEY && record->write == UNDO_PUT && !record->has_current;
-        for (struct span key = undo_parent(record->key); returns && key.size > 0 && status == 0;
-             key = undo_parent(key)) {
+        for (struct span key = undo_parent(record->key);
+             undo_returns(record) && key.size > 0 && status == 0; key = undo_parent(key)) {
             struct undo_record *marker = undo_find(undo, key);
             if (!marker || marker->is_guarded) {
                 break;

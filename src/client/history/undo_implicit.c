@@ -62,11 +62,11 @@ static bool needs_log(const struct undo_record *marker)
 static int begin(struct undo *undo)
 {
     struct undo_plan *plan = &undo->plan;
-    plan->sample = arena_try_alloc(&plan->arena, sizeof *plan->sample);
-    if (!plan->sample) {
+    undo->scratch.sample = arena_try_alloc(&plan->arena, sizeof *undo->scratch.sample);
+    if (!undo->scratch.sample) {
         return ERR_NO_MEMORY;
     }
-    *plan->sample = (struct undo_sample){ 0 };
+    *undo->scratch.sample = (struct undo_sample){ 0 };
     undo_sort_by_key(plan);
     for (size_t i = 0; i < plan->count; i++) {
         struct undo_record *marker = plan->records[i];
@@ -110,7 +110,7 @@ static int scan_sample(struct undo *undo, struct span prefix, struct undo_sample
 
 static int take_sample(struct undo *undo, struct undo_record *marker)
 {
-    struct undo_sample *sample = undo->plan.sample;
+    struct undo_sample *sample = undo->scratch.sample;
     if (sample->directories == FEW_DIRECTORIES) {
         return 0;
     }
@@ -122,7 +122,8 @@ static int take_sample(struct undo *undo, struct undo_record *marker)
         struct cairn_request gets[SAMPLE_KEYS];
         struct cairn_snapshot past;
         for (size_t i = 0; i < sample->count; i++) {
-            gets[i] = undo_get(undo, CAIRN_GET_META, sample->keys[i], undo_start(undo), &past);
+            gets[i] =
+                undo_get(undo, CAIRN_GET_META, sample->keys[i], undo_start(&undo->options), &past);
         }
         sample->is_asked = true;
         return undo_ask(undo, gets, sample->count);
@@ -247,7 +248,7 @@ static int read_log(struct undo *undo, struct span prefix, size_t first)
     struct undo_plan *plan = &undo->plan;
     struct cairn_log_options options = { .prefix = prefix.data,
                                          .prefix_size = prefix.size,
-                                         .since = undo_start(undo),
+                                         .since = undo_start(&undo->options),
                                          .allows_gaps = true };
     int status = undo_read_raw_journal(undo, options, note_entry);
     for (size_t i = first;
@@ -329,7 +330,8 @@ static int visit_directories(struct undo *undo)
 
 int undo_trace_implicit(struct undo *undo)
 {
-    for (; undo_is_selective(undo) && undo->phase <= VERIFY; undo->phase++, undo->at = 0) {
+    for (; undo_is_selective(&undo->options) && undo->phase <= VERIFY;
+         undo->phase++, undo->at = 0) {
         int status = undo->phase == BEGIN    ? begin(undo)
                      : undo->phase == SHARED ? read_shared_log(undo)
                                              : visit_directories(undo);

@@ -49,7 +49,8 @@ static void note_selected(const struct undo *undo, struct undo_record *record,
                           const struct cairn_log_entry *entry)
 {
     if (!record->is_selected || record->is_outside) {
-        uint64_t before = undo_is_selective(undo) ? entry->commit.time - 1 : undo->options.to;
+        uint64_t before =
+            undo_is_selective(&undo->options) ? entry->commit.time - 1 : undo->options.to;
         /* A rename's entry at its other key may have come first. */
         record->time = record->is_outside && record->time < before ? record->time : before;
         record->is_selected = true;
@@ -185,10 +186,10 @@ static int note_rename(struct undo *undo, struct undo_record *record,
         other->is_selected = other->is_outside = true;
         other->is_excluded = core_log_excluded_key(undo->log).size > 0;
         undo->plan.may_skip_keys |= other->is_excluded;
-        bool is_inside = undo_is_in_scope(undo, key) && !other->is_excluded;
+        bool is_inside = undo_is_in_scope(&undo->options, key) && !other->is_excluded;
         other->may_be_temporary =
-            !undo_is_selective(undo) && !is_inside && is_saved_from(entry, key);
-        other->time = other->may_be_temporary || (is_inside && !undo_is_selective(undo))
+            !undo_is_selective(&undo->options) && !is_inside && is_saved_from(entry, key);
+        other->time = other->may_be_temporary || (is_inside && !undo_is_selective(&undo->options))
                           ? undo->options.to
                           : entry->commit.time - 1;
         other->moved_time = entry->commit.time;
@@ -245,7 +246,7 @@ static int note_entry(struct undo *undo, const struct cairn_log_entry *entry)
     if (!is_own) {
         if (record && entry->kind == CAIRN_LOG_DELETE && entry->other_key_size > 0) {
             record->is_moved_out |=
-                !undo_is_in_scope(undo, span_of(entry->other_key, entry->other_key_size));
+                !undo_is_in_scope(&undo->options, span_of(entry->other_key, entry->other_key_size));
         }
         return record ? note_other(undo, record, entry) : 0;
     }
@@ -294,7 +295,7 @@ static int drain(struct undo *undo, undo_note_fn *note)
             entry.other_key = excluded.data;
             entry.other_key_size = excluded.size;
         }
-        if (entry.kind == CAIRN_LOG_CREATE && undo_is_selective(undo)) {
+        if (entry.kind == CAIRN_LOG_CREATE && undo_is_selective(&undo->options)) {
             undo_note_directories(undo, span_of(entry.key, entry.key_size));
         }
         status = note(undo, &entry);
@@ -340,7 +341,7 @@ int undo_read_journal(struct undo *undo)
                                      .key_size = options->key_size,
                                      .since = options->to,
                                      .commit = options->commit,
-                                     .allows_gaps = !undo_is_selective(undo),
+                                     .allows_gaps = !undo_is_selective(&undo->options),
                                      .timeout_ms = options->timeout_ms };
     if (options->commit.time == 0) {
         int status =
@@ -451,6 +452,31 @@ int undo_read_own_journals(struct undo *undo)
         }
         record->may_be_reused &= status != 0 || record->is_recreated;
         record->needs_journal = false;
+    }
+    return 0;
+}
+
+/* --- Changes after the read snapshot */
+
+/* Whether the log shows a key that the read snapshot lacks. The condition that the key is absent
+ * would hold again if another user deleted it, and that conflict would go unnoticed. */
+static bool is_behind_journal(const struct undo *undo, const struct undo_record *record)
+{
+    return undo->options.by && record->role == UNDO_KEY && record->is_selected &&
+           !record->is_outside && !record->has_conflict && !record->is_hidden &&
+           record->own_version != 0 && !record->has_current;
+}
+
+int undo_check_snapshot(struct undo *undo)
+{
+    for (size_t i = 0; i < undo->plan.count; i++) {
+        struct undo_record *record = undo->plan.records[i];
+        if (is_behind_journal(undo, record)) {
+            if (!undo->is_impatient) {
+                return UNDO_STALE;
+            }
+            record->is_busy = true;
+        }
     }
     return 0;
 }

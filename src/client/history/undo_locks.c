@@ -16,42 +16,6 @@
 #include "base/internal_key.h"
 #include "client/history/undo_private.h"
 
-static bool loses_number(const struct undo_record *record)
-{
-    const struct undo_record *list = record->current_target;
-    return list && list->role == UNDO_XATTRS && !record->keeps_number &&
-           undo_final_target(record) != list;
-}
-
-/* Sets moves_lock where a record loses its number, and its file returns without it. */
-static int find_moved_files(struct undo *undo)
-{
-    struct undo_record *const *records = undo->plan.records;
-    struct hashtab by_id = { 0 };
-    for (size_t i = 0; i < undo->write_count; i++) {
-        if (!loses_number(records[i])) {
-            continue;
-        }
-        if (!hashtab_try_reserve(&by_id, undo->core->gate)) {
-            hashtab_fini(&by_id);
-            return ERR_NO_MEMORY;
-        }
-        hashtab_put(&by_id, meta_file_id(records[i]->key, &records[i]->current), records[i]);
-    }
-    for (size_t i = 0; i < undo->write_count && by_id.count > 0; i++) {
-        const struct undo_record *to = records[i];
-        bool returns = to->write != UNDO_DELETE && to->has_old && !undo_is_link(&to->old) &&
-                       (to->role == UNDO_KEY || to->role == UNDO_INODE);
-        struct undo_record *from =
-            returns ? hashtab_find(&by_id, meta_file_id(to->source, &to->old)) : NULL;
-        if (from && to->old_target != from->current_target) {
-            from->moves_lock = true;
-        }
-    }
-    hashtab_fini(&by_id);
-    return 0;
-}
-
 static int ask_for_table(struct undo *undo, const struct undo_record *record)
 {
     char room[INTERNAL_KEY_BYTES];
@@ -80,7 +44,7 @@ static int refuse(struct undo *undo, const struct undo_record *record)
 /* undo->phase is 1 while undo->results has the answer for the record at undo->at. */
 int undo_check_locks(struct undo *undo)
 {
-    if (undo->at == 0 && undo->phase == 0 && find_moved_files(undo) != 0) {
+    if (undo->at == 0 && undo->phase == 0 && undo_find_moved_locks(&undo->plan) != 0) {
         return ERR_NO_MEMORY;
     }
     for (; undo->at < undo->write_count; undo->at++, undo->phase = 0) {

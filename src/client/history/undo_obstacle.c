@@ -61,11 +61,6 @@ static bool is_unreadable(int status)
     return status == ERR_NO_HISTORY || status == ERR_DENIED;
 }
 
-static bool returns(const struct undo_record *record)
-{
-    return record->role == UNDO_KEY && record->write == UNDO_PUT && !record->has_current;
-}
-
 static struct span name_of(const struct undo_record *marker)
 {
     return span_of(marker->key.data, marker->key.size - 1);
@@ -76,7 +71,7 @@ static struct span name_of(const struct undo_record *marker)
 static bool may_have_rival(const struct undo_record *record)
 {
     return undo_is_marker(record) && !record->has_current && record->key.size > 1 &&
-           (record->has_keys || returns(record)) && !key_is_directory(name_of(record));
+           (record->has_keys || undo_returns(record)) && !key_is_directory(name_of(record));
 }
 
 static int take_rivals(struct undo *undo)
@@ -132,17 +127,18 @@ static int find_rivals(struct undo *undo)
 /* Whether the logs have shown all keys that were created below the record's name. */
 static bool is_watched(const struct undo *undo, const struct undo_record *record)
 {
-    return record->is_watched || (undo->options.commit.time == 0 && undo->options.key_size == 0 &&
-                                  undo_is_in_scope(undo, record->key) && !record->is_excluded);
+    return record->is_watched ||
+           (undo->options.commit.time == 0 && undo->options.key_size == 0 &&
+            undo_is_in_scope(&undo->options, record->key) && !record->is_excluded);
 }
 
 static bool needs_scan(const struct undo *undo, const struct undo_record *record)
 {
-    struct span empty = undo->plan.empty_directory;
+    struct span empty = undo->scratch.empty_directory;
     if (record->has_rival_file) {
         return true;
     }
-    return returns(record) && record->key.size < LIMIT_KEY_BYTES &&
+    return undo_returns(record) && record->key.size < LIMIT_KEY_BYTES &&
            (record->may_be_directory || !is_watched(undo, record)) &&
            !(empty.size > 0 && span_has_prefix(record->key, empty));
 }
@@ -152,7 +148,7 @@ static int scan_directory(struct undo *undo, struct undo_record *marker)
     bool is_found = false;
     int status = undo_find_key(undo, marker->key, 0, false, &is_found);
     if (status == 0 && !is_found) {
-        undo->plan.empty_directory = marker->key;
+        undo->scratch.empty_directory = marker->key;
     }
     marker->has_rival_file &= !is_found;
     return is_unreadable(status) ? 0 : status;
@@ -181,35 +177,10 @@ static int scan_below_file(struct undo *undo, struct undo_record *file)
     return 0;
 }
 
-static bool is_below_rival(const struct undo *undo, struct span key)
-{
-    for (; key.size > 0; key = undo_parent(key)) {
-        const struct undo_record *marker = undo_find(undo, key);
-        if (marker && marker->has_rival_file) {
-            return true;
-        }
-    }
-    return false;
-}
-
-static void add_conflicts(struct undo *undo)
-{
-    for (size_t i = 0; i < undo->plan.count; i++) {
-        struct undo_record *record = undo->plan.records[i];
-        if (returns(record) && record->chosen == UNDO_PUT && !record->has_conflict &&
-            (record->is_obstructed || is_below_rival(undo, record->key))) {
-            record->has_conflict = true;
-            record->cause = CAIRN_CAUSE_OBSTRUCTED;
-            record->other = (struct undo_change){ .user = "", .claim = "" };
-            undo->plan.has_new_conflicts = true;
-        }
-    }
-}
-
 int undo_find_obstacles(struct undo *undo)
 {
     struct undo_plan *plan = &undo->plan;
-    if (!undo_is_selective(undo) && !plan->may_skip_keys) {
+    if (!undo_is_selective(&undo->options) && !plan->may_skip_keys) {
         return 0;
     }
     for (size_t i = 0; undo->phase == BEGIN && i < plan->count; i++) {
@@ -235,6 +206,6 @@ int undo_find_obstacles(struct undo *undo)
             return status;
         }
     }
-    add_conflicts(undo);
+    undo_judge_obstacles(plan);
     return 0;
 }

@@ -10,20 +10,6 @@
 
 enum { CHOOSE_ROLE, LOGS_BEFORE, READ, SEARCH, SHARED_LOG, LOGS_AFTER };
 
-bool undo_is_as_left(const struct undo_record *record)
-{
-    if (!record->has_current) {
-        return record->is_deleted;
-    }
-    if (!record->is_outside) {
-        return !record->is_deleted &&
-               (record->current.version & ~NAME_VERSION) == record->own_version;
-    }
-    /* All keys of a transaction have its time. After an exchange, the key is not deleted. */
-    return record->current.time_us == record->own_us ||
-           record->current.time_us == hlc_to_us(record->own_until);
-}
-
 /* --- Adding the records that a record needs */
 
 /* Makes `record` restorable in the state that it had at `time`, if it is gone. */
@@ -87,7 +73,8 @@ static void need_target(const struct undo *undo, const struct undo_record *recor
 {
     struct undo_record *target = record->old_target;
     if (!target->is_selected && !target->is_read) {
-        if (!undo_is_selective(undo) && record->is_selected && record->time == undo->options.to) {
+        if (!undo_is_selective(&undo->options) && record->is_selected &&
+            record->time == undo->options.to) {
             target->is_selected = true;
             target->time = record->time;
         }
@@ -219,7 +206,8 @@ static int take_old(struct undo *undo, struct undo_record *record,
     }
     /* An internal record has no old state for the user unless a key referred to it at that time. */
     bool is_nameless = result->status == ERR_DENIED && record->role != UNDO_KEY;
-    if (is_nameless && undo_is_selective(undo) && !record->is_created && !record->is_searched) {
+    if (is_nameless && undo_is_selective(&undo->options) && !record->is_created &&
+        !record->is_searched) {
         record->lacks_past_name = true;
         return 0;
     }
@@ -316,7 +304,8 @@ static void find_doubts(struct undo *undo)
 {
     for (size_t i = 0; i < undo->plan.count; i++) {
         struct undo_record *record = undo->plan.records[i];
-        bool is_sure = record->has_current ? undo_is_as_left(record) : !undo_is_selective(undo);
+        bool is_sure =
+            record->has_current ? undo_is_as_left(record) : !undo_is_selective(&undo->options);
         record->needs_journal =
             record->own_until != 0 && !is_sure && !record->is_hidden && !record->is_excluded;
     }

@@ -42,11 +42,6 @@ enum { BELOW_MARKER = '.', RECEIPT_TTL_US = 1000 * 1000 };
 
 /* --- Writing */
 
-bool undo_fits_receipt(struct span key)
-{
-    return key.size + key_is_directory(key) <= LIMIT_KEY_BYTES;
-}
-
 /* Whether a rename note will say that the created key got the present record of an inside key. */
 static bool is_moved_unchanged(const struct undo *undo, const struct undo_record *record)
 {
@@ -57,7 +52,7 @@ static bool is_moved_unchanged(const struct undo *undo, const struct undo_record
 
 bool undo_needs_receipt(const struct undo *undo, const struct undo_record *record)
 {
-    if (!record->is_outside || !record->lacks_history || undo->plan.anchor.size == 0 ||
+    if (!record->is_outside || !record->lacks_history || undo->scratch.anchor.size == 0 ||
         !undo_fits_receipt(record->key)) {
         return false;
     }
@@ -92,7 +87,7 @@ void undo_make_receipt(const struct undo *undo, size_t at, struct undo_receipt_i
     const struct undo_record *record = undo->plan.records[at];
     uint64_t number = undo->receipt_base + 2 * at; /* odd, so not 0 */
     CHECK(undo_needs_receipt(undo, record));
-    struct span anchor = undo->plan.anchor;
+    struct span anchor = undo->scratch.anchor;
     size_t most = LIMIT_KEY_BYTES - UNDO_COPY_SUFFIX_BYTES;
     size_t size = anchor.size < most ? anchor.size : most, other_size = record->key.size;
     char suffix[UNDO_COPY_SUFFIX_BYTES + 1];
@@ -165,19 +160,18 @@ int undo_note_receipt(struct undo *undo, const struct cairn_log_entry *entry)
         entry->size > UNDO_RECEIPT_HEAD_BYTES + LIMIT_KEY_BYTES) {
         return 0;
     }
-    undo->plan.arena.gate = undo->core->gate;
     struct undo_receipt *receipt = arena_try_alloc(&undo->plan.arena, sizeof *receipt);
     if (!receipt) {
         return ERR_NO_MEMORY;
     }
     *receipt = (struct undo_receipt){
-        .next = undo->plan.receipts,
+        .next = undo->scratch.receipts,
         .key = keep(undo, key),
         .other_key = keep(undo, span_of(entry->other_key, entry->other_key_size)),
         .date_us = entry->time_us,
     };
-    undo->plan.receipts = receipt;
-    undo->plan.anchor = span_of(receipt->key.data, key.size - UNDO_COPY_SUFFIX_BYTES);
+    undo->scratch.receipts = receipt;
+    undo->scratch.anchor = span_of(receipt->key.data, key.size - UNDO_COPY_SUFFIX_BYTES);
     return receipt->key.data && receipt->other_key.data ? 0 : ERR_NO_MEMORY;
 }
 
@@ -246,8 +240,8 @@ static int take_receipts(struct undo *undo)
 {
     for (size_t i = 0; i < undo->result_count; i++) {
         const struct cairn_result *result = &undo->results[i];
-        const struct undo_receipt *receipt = undo->plan.receipts;
-        undo->plan.receipts = receipt->next;
+        const struct undo_receipt *receipt = undo->scratch.receipts;
+        undo->scratch.receipts = receipt->next;
         int status = result->status == 0
                          ? take_receipt(undo, receipt, span_of(result->value, result->value_size))
                          : result->status;
@@ -268,7 +262,7 @@ static int ask_receipts(struct undo *undo)
         return ERR_NO_MEMORY;
     }
     size_t count = 0;
-    for (const struct undo_receipt *receipt = undo->plan.receipts;
+    for (const struct undo_receipt *receipt = undo->scratch.receipts;
          receipt && count < UNDO_BATCH_RECORDS; receipt = receipt->next) {
         room->requests[count++] =
             undo_get(undo, CAIRN_GET, receipt->key, undo->options.commit.time, &room->snapshot);
@@ -340,13 +334,14 @@ void undo_apply_receipt(const struct undo *undo, struct undo_record *record)
 }
 
 /* The shortest key leaves the most room for the suffix. */
-static void choose_anchor(struct undo_plan *plan)
+static void choose_anchor(struct undo *undo)
 {
+    const struct undo_plan *plan = &undo->plan;
     for (size_t i = 0; i < plan->count; i++) {
         const struct undo_record *record = plan->records[i];
         if (record->role == UNDO_KEY && record->is_selected && !record->is_outside &&
-            (plan->anchor.size == 0 || record->key.size < plan->anchor.size)) {
-            plan->anchor = record->key;
+            (undo->scratch.anchor.size == 0 || record->key.size < undo->scratch.anchor.size)) {
+            undo->scratch.anchor = record->key;
         }
     }
 }
@@ -354,14 +349,14 @@ static void choose_anchor(struct undo_plan *plan)
 int undo_read_receipts(struct undo *undo)
 {
     int status = undo->phase == TAKE ? take_receipts(undo) : 0;
-    if (status == 0 && undo->plan.receipts) {
+    if (status == 0 && undo->scratch.receipts) {
         undo->phase = TAKE;
         return ask_receipts(undo);
     }
     undo->phase = PROVE;
     status = status ? status : prove_twins(undo);
     if (status == 0) {
-        choose_anchor(&undo->plan);
+        choose_anchor(undo);
     }
     return status;
 }

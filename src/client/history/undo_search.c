@@ -9,7 +9,7 @@
 static bool needs_present_name(const struct undo *undo, const struct undo_record *record)
 {
     return record->role == UNDO_INODE && record->is_detached && record->is_needed &&
-           !undo->plan.has_searched_links;
+           !undo->scratch.has_searched_links;
 }
 
 static bool needs_past_name(const struct undo_record *record)
@@ -60,7 +60,7 @@ static int search_present(struct undo *undo)
             record->is_read = record->counter->is_read = false;
         }
     }
-    undo->plan.has_searched_links = true;
+    undo->scratch.has_searched_links = true;
     return 0;
 }
 

@@ -1,5 +1,5 @@
 /* Reads what the cluster has now, and compares it with the backup. The rules are those of an undo
- * (client/history/undo_record.c): a file's id and the number of its lock are not data, and a plain
+ * (undo_plan/undo_record.c): a file's id and the number of its lock are not data, and a plain
  * key that was written again with the same value is as it was. */
 #include "tools/restore/restore_private.h"
 

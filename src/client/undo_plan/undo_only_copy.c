@@ -18,65 +18,7 @@
  * the undone changes, or if a first link created it from a key that is not inside. That log is read
  * only for inodes that the main log and the old records do not explain. */
 #include "base/hlc.h"
-#include "client/history/journal_merge.h"
-#include "client/history/undo_private.h"
-
-/* --- Hard links */
-
-static void find_native_inodes(struct undo *undo)
-{
-    for (size_t i = 0; i < undo->plan.count; i++) {
-        const struct undo_record *record = undo->plan.records[i];
-        struct undo_record *linked =
-            record->linked_inode.size > 0 ? undo_find(undo, record->linked_inode) : NULL;
-        if (linked) {
-            linked->is_native = true;
-        }
-        if (record->old_target && !record->is_outside) {
-            record->old_target->is_native = true;
-        }
-    }
-}
-
-/* The entry is of the inode at undo->at. A first hard link creates the inode as if by a rename. An
- * undo creates it without one, from the history. */
-static int note_creation(struct undo *undo, const struct cairn_log_entry *entry)
-{
-    if (entry->kind == CAIRN_LOG_CREATE) {
-        struct span key = span_of(entry->other_key, entry->other_key_size);
-        const struct undo_record *first = key.size > 0 ? undo_find(undo, key) : NULL;
-        undo->plan.records[undo->at]->is_native |=
-            key.size == 0 ? !core_log_hides_other_key(undo->log)
-                          : first && first->is_selected && !first->is_outside;
-    }
-    return 0;
-}
-
-int undo_trace_inodes(struct undo *undo)
-{
-    if (undo->phase == 0) {
-        find_native_inodes(undo);
-        undo->phase = 1;
-    }
-    for (; undo->at < undo->plan.count; undo->at++) {
-        struct undo_record *inode = undo->plan.records[undo->at];
-        bool is_doubtful = inode->role == UNDO_INODE && inode->is_current_target &&
-                           inode->has_current && !inode->is_native;
-        if (!is_doubtful && !undo->log) {
-            continue;
-        }
-        struct cairn_log_options options = { .key = inode->key.data,
-                                             .key_size = inode->key.size,
-                                             .since = undo_start(undo),
-                                             .allows_gaps = true };
-        int status = undo_read_raw_journal(undo, options, note_creation);
-        if (status != 0 && status != ERR_NO_HISTORY && status != ERR_DENIED) {
-            return status;
-        }
-        inode->is_foreign = status == 0 && !inode->is_native;
-    }
-    return 0;
-}
+#include "client/undo_plan/undo_plan.h"
 
 static bool loses_last_link(const struct undo_record *record)
 {
@@ -84,8 +26,6 @@ static bool loses_last_link(const struct undo_record *record)
     return inode && inode->is_foreign && !inode->keeps_link &&
            inode->counter->links <= inode->leaving_links;
 }
-
-/* --- Renames */
 
 static uint64_t old_mtime_us(const struct undo_record *record)
 {
@@ -105,7 +45,7 @@ static bool gets_old_value(const struct undo_record *record)
     return record->write == UNDO_PUT || record->is_same_value;
 }
 
-static bool loses_arrival(const struct undo *undo, const struct undo_record *record)
+static bool loses_arrival(const struct undo_plan *plan, const struct undo_record *record)
 {
     const struct undo_record *from = record->arrival.from, *origin = record->origin;
     if (!from) {
@@ -120,15 +60,15 @@ static bool loses_arrival(const struct undo *undo, const struct undo_record *rec
         return from->has_old && (returns_other || !gets_old_value(from));
     }
     uint64_t mtime_us = current_mtime_us(record);
-    return mtime_us < hlc_to_us(undo_start(undo)) &&
+    return mtime_us < hlc_to_us(undo_start(plan->options)) &&
            !(origin->has_old && gets_old_value(origin) && old_mtime_us(origin) == mtime_us);
 }
 
-bool undo_loses_only_copy(const struct undo *undo, const struct undo_record *record)
+bool undo_loses_only_copy(const struct undo_plan *plan, const struct undo_record *record)
 {
     if (record->role != UNDO_KEY || record->is_outside || !record->has_current ||
         undo_is_marker(record) || (record->write != UNDO_DELETE && record->write != UNDO_PUT)) {
         return false;
     }
-    return loses_last_link(record) || (!record->is_same_value && loses_arrival(undo, record));
+    return loses_last_link(record) || (!record->is_same_value && loses_arrival(plan, record));
 }

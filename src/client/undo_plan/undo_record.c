@@ -15,10 +15,11 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
+#include "base/hlc.h"
 #include "base/internal_key.h"
-#include "base/level.h"
+#include "client/core_private.h"
 #include "client/files/names.h"
-#include "client/history/undo_private.h"
+#include "client/undo_plan/undo_plan.h"
 
 enum {
     OWNER = CAIRN_ATTR_UID | CAIRN_ATTR_GID,
@@ -46,9 +47,9 @@ char *undo_dup(struct arena *arena, struct span bytes)
     return copy;
 }
 
-struct undo_record *undo_find(const struct undo *undo, struct span key)
+struct undo_record *undo_plan_find(const struct undo_plan *plan, struct span key)
 {
-    struct undo_record *record = hashtab_find(&undo->plan.by_key, hash_bytes(key.data, key.size));
+    struct undo_record *record = hashtab_find(&plan->by_key, hash_bytes(key.data, key.size));
     while (record && !span_equal(record->key, key)) {
         record = record->same_hash;
     }
@@ -67,20 +68,16 @@ static enum undo_role role_of(struct span key)
     }
 }
 
-int undo_add(struct undo *undo, struct span key, struct undo_record **out)
+int undo_plan_add(struct undo_plan *plan, struct span key, struct undo_record **out)
 {
-    struct undo_plan *plan = &undo->plan;
-    struct mem_gate *gate = undo->core->gate;
-    *out = undo_find(undo, key);
+    struct mem_gate *gate = plan->arena.gate;
+    *out = undo_plan_find(plan, key);
     if (*out) {
         return 0;
     }
     if (plan->count == UNDO_RECORDS_MAX) {
-        core_set_error(undo->core, ERR_LIMIT,
-                       "an undo handles at most 2,097,152 keys; undo narrower prefixes");
         return ERR_LIMIT;
     }
-    plan->arena.gate = gate;
     size_t capacity = mem_try_grow(gate, &plan->records, plan->capacity, plan->count + 1,
                                    sizeof(struct undo_record *));
     plan->capacity = capacity ? capacity : plan->capacity;
@@ -89,12 +86,11 @@ int undo_add(struct undo *undo, struct span key, struct undo_record **out)
     if (!capacity || !record || !copy || !hashtab_try_reserve(&plan->by_key, gate)) {
         return ERR_NO_MEMORY;
     }
-    const struct topology *topology = core_topology(undo->core);
     *record = (struct undo_record){ .key = span_of(copy, key.size),
                                     .source = span_of(copy, key.size),
                                     .role = role_of(key),
                                     .group = record,
-                                    .can_replace = topology && topology->feature_level >= LEVEL_0_3,
+                                    .can_replace = plan->can_replace,
                                     .other = { .user = "", .claim = "" } };
     record->same_hash = hashtab_put(&plan->by_key, hash_bytes(key.data, key.size), record);
     plan->records[plan->count++] = record;
@@ -141,6 +137,20 @@ void undo_sort_by_key(struct undo_plan *plan)
 bool undo_is_marker(const struct undo_record *record)
 {
     return record->role == UNDO_KEY && key_is_directory(record->key);
+}
+
+bool undo_is_as_left(const struct undo_record *record)
+{
+    if (!record->has_current) {
+        return record->is_deleted;
+    }
+    if (!record->is_outside) {
+        return !record->is_deleted &&
+               (record->current.version & ~NAME_VERSION) == record->own_version;
+    }
+    /* All keys of a transaction have its time. After an exchange, the key is not deleted. */
+    return record->current.time_us == record->own_us ||
+           record->current.time_us == hlc_to_us(record->own_until);
 }
 
 /* --- Attributes */

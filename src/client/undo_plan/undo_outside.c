@@ -36,69 +36,7 @@
  * leaves the outside key deleted if it replaced a file in its own directory, and is known to have
  * been absent at the undo's time. That is never known of an excluded key. Its modification time is
  * no proof, because an old file may have been edited just before the rename. */
-#include "base/hlc.h"
-#include "client/history/undo_private.h"
-
-/* --- Files that were saved by a hard link */
-
-static void count_gained_links(struct undo_plan *plan)
-{
-    for (size_t i = 0; i < plan->count; i++) {
-        const struct undo_record *record = plan->records[i];
-        if (record->role != UNDO_KEY || !record->is_selected) {
-            continue;
-        }
-        if (record->current_target) {
-            record->current_target->links_gained++;
-        }
-        if (record->old_target) {
-            record->old_target->links_gained--;
-        }
-    }
-}
-
-static bool may_have_new_link(const struct undo *undo, const struct undo_record *inode)
-{
-    return inode->role == UNDO_INODE && inode->is_selected && inode->is_current_target &&
-           inode->has_old && inode->has_current && !inode->is_same_value &&
-           (inode->links_gained < 0 ||
-            inode->counter->current.time_us >= hlc_to_us(undo->options.to));
-}
-
-/* Nothing leads from an inode to its names, so this compares link counts. With `by`, a link
- * that others have made inside counts too. undo->phase is 2 while undo->results has the old count of
- * the record at undo->at. */
-int undo_find_new_links(struct undo *undo)
-{
-    if (undo->phase == 0) {
-        count_gained_links(&undo->plan);
-        undo->phase = 1;
-    }
-    for (; undo->options.to != 0 && undo->at < undo->plan.count; undo->at++, undo->phase = 1) {
-        struct undo_record *inode = undo->plan.records[undo->at];
-        if (!may_have_new_link(undo, inode)) {
-            continue;
-        }
-        if (undo->phase++ == 1) {
-            struct cairn_snapshot past;
-            struct cairn_request get =
-                undo_get(undo, CAIRN_GET, inode->counter->key, undo->options.to, &past);
-            return undo_ask(undo, &get, 1);
-        }
-        int status = undo->results[0].status;
-        if (!err_is_answer(status) && status != ERR_NO_HISTORY && status != ERR_PURGED &&
-            status != ERR_DENIED) {
-            return status;
-        }
-        /* An unknown count is 0, so the outside names keep their contents. */
-        inode->has_new_outside_link =
-            (int64_t)(inode->counter->links - cairn_link_count(&undo->results[0])) >
-            inode->links_gained;
-    }
-    return 0;
-}
-
-/* --- The outside keys of renames */
+#include "client/undo_plan/undo_plan.h"
 
 static bool is_outside_key(const struct undo_record *record)
 {
@@ -106,14 +44,14 @@ static bool is_outside_key(const struct undo_record *record)
 }
 
 /* A change of a linked inode is among the changes of a transaction, so its undo may write that. */
-static bool has_changed_target(const struct undo *undo, const struct undo_record *record)
+static bool has_changed_target(const struct undo_plan *plan, const struct undo_record *record)
 {
     const struct undo_record *target = record->current_target;
-    return target && (target->role != UNDO_INODE || undo->options.commit.time == 0) &&
+    return target && (target->role != UNDO_INODE || plan->options->commit.time == 0) &&
            undo_would_change(target);
 }
 
-static bool is_restored_at_origin(const struct undo *undo, const struct undo_record *record)
+static bool is_restored_at_origin(const struct undo_plan *plan, const struct undo_record *record)
 {
     const struct undo_record *origin = record->origin;
     if (!record->has_origin_value || origin->write != UNDO_PUT || origin->is_returned_to) {
@@ -124,7 +62,7 @@ static bool is_restored_at_origin(const struct undo *undo, const struct undo_rec
     pair.current = record->current;
     pair.current_target = record->current_target;
     return !undo_attributes_differ(&pair, !undo_is_marker(record)) &&
-           !has_changed_target(undo, record);
+           !has_changed_target(plan, record);
 }
 
 /* Whether the record and its origin have swapped their files, and the inside one is unchanged. */
@@ -162,20 +100,20 @@ static bool may_discard(const struct undo_record *record)
     return true;
 }
 
-static void judge_outside(struct undo *undo, struct undo_record *record)
+static void judge_outside(struct undo_plan *plan, struct undo_record *record)
 {
-    if (record->write != UNDO_NOTHING && is_restored_at_origin(undo, record) &&
+    if (record->write != UNDO_NOTHING && is_restored_at_origin(plan, record) &&
         is_reversible(record)) {
         record->origin->is_returned_to = true;
         /* It is as the transaction left it, whatever has happened to it in between. */
-        record->has_conflict &= undo->options.commit.time == 0 || !record->lacks_history;
+        record->has_conflict &= plan->options->commit.time == 0 || !record->lacks_history;
         return;
     }
     if (may_discard(record)) {
         record->is_discarded = true;
         return;
     }
-    bool preserves_target = has_changed_target(undo, record);
+    bool preserves_target = has_changed_target(plan, record);
     record->is_kept = record->write != UNDO_NOTHING || preserves_target;
     record->write = UNDO_NOTHING;
     if (preserves_target) {
@@ -183,11 +121,11 @@ static void judge_outside(struct undo *undo, struct undo_record *record)
     }
 }
 
-void undo_keep_outside(struct undo *undo)
+void undo_keep_outside(struct undo_plan *plan)
 {
-    for (size_t i = 0; i < undo->plan.count; i++) {
-        if (is_outside_key(undo->plan.records[i])) {
-            judge_outside(undo, undo->plan.records[i]);
+    for (size_t i = 0; i < plan->count; i++) {
+        if (is_outside_key(plan->records[i])) {
+            judge_outside(plan, plan->records[i]);
         }
     }
 }

@@ -28,58 +28,7 @@
  * the exception is a file that another author has renamed within the prefix, or unlinked. The undo
  * also detaches a changed inode that has gained links by changes that it does not undo. */
 #include "base/internal_key.h"
-#include "client/history/undo_private.h"
-
-static void extend_period(struct undo_record *internal, uint64_t time)
-{
-    if (time != 0 && (internal->same_since == 0 || time < internal->same_since)) {
-        internal->same_since = time;
-    }
-}
-
-static bool is_unchanged_since(const struct undo *undo, const struct undo_record *record,
-                               uint64_t since)
-{
-    uint64_t time = undo_old_time(undo, record);
-    return time != 0 && time <= since && record->has_old && record->has_current &&
-           record->old.version == record->current.version &&
-           span_equal(record->source, record->key);
-}
-
-/* An inode is suspect even if it is absent, because its creator can delete it and keep the ticket.
- * A ticket does not allow deleting an attribute list. */
-static bool is_suspect(const struct undo *undo, const struct undo_record *record)
-{
-    bool may_have_owner = record->has_current || (record->role == UNDO_INODE && record->is_needed);
-    return record->same_since != 0 && may_have_owner && !record->is_detached &&
-           !record->is_hidden && !is_unchanged_since(undo, record, record->same_since);
-}
-
-void undo_suspect_reuse(struct undo *undo)
-{
-    struct undo_plan *plan = &undo->plan;
-    for (size_t i = 0; i < plan->count; i++) {
-        struct undo_record *record = plan->records[i];
-        if (!undo_is_restorable(record) || !record->has_old) {
-            continue;
-        }
-        if (record->role != UNDO_KEY) {
-            extend_period(record, record->time);
-        }
-        if (record->old_target) {
-            extend_period(record->old_target, record->time);
-        }
-    }
-    for (size_t i = 0; i < plan->count; i++) {
-        plan->records[i]->may_be_reused = is_suspect(undo, plan->records[i]);
-    }
-    for (size_t i = 0; i < plan->count; i++) {
-        struct undo_record *record = plan->records[i], *target = record->current_target;
-        if (target && is_unchanged_since(undo, record, target->same_since)) {
-            target->may_be_reused = false;
-        }
-    }
-}
+#include "client/undo_plan/undo_plan.h"
 
 /* Such a list has no write yet. It gets one if a file refers to it (plan_xattrs). */
 static bool is_refilled(const struct undo_record *record)
@@ -188,52 +137,38 @@ static bool is_left_to_others(const struct undo_record *internal)
 }
 
 /* Whether the undo is of a transaction, or of a key or prefix among the internal records. */
-static bool selects_directly(const struct undo *undo, const struct undo_record *internal)
+static bool selects_directly(const struct undo_plan *plan, const struct undo_record *internal)
 {
-    return undo->options.commit.time != 0 ||
-           (undo_is_in_scope(undo, internal->key) &&
-            undo->options.prefix_size + undo->options.key_size >= strlen(INTERNAL_PREFIX));
+    return plan->options->commit.time != 0 ||
+           (undo_is_in_scope(plan->options, internal->key) &&
+            plan->options->prefix_size + plan->options->key_size >= strlen(INTERNAL_PREFIX));
 }
 
 /* Whether only keys outside the plan refer to an inode or attribute list, now or after the undo, so
  * that it no longer belongs to the undone keys. A rule may exclude those keys, so they can have the
  * undo's prefix. With `by`, the plan lacks the keys to which others have renamed a file, and those
  * may be inside. A file that was saved by a new link outside counts too. */
-static bool belongs_outside(const struct undo *undo, const struct undo_record *internal)
+static bool belongs_outside(const struct undo_plan *plan, const struct undo_record *internal)
 {
     const struct undo_record *name = internal->referrer;
     return (internal->role == UNDO_INODE || internal->role == UNDO_XATTRS) &&
            !undo_is_gone(internal) &&
            (!internal->is_current_target || is_left_to_others(internal) ||
             internal->has_new_outside_link) &&
-           !selects_directly(undo, internal) &&
-           (!undo->options.by || internal->has_new_outside_link ||
+           !selects_directly(plan, internal) &&
+           (!plan->options->by || internal->has_new_outside_link ||
             (name && (name->is_selected || name->is_moved_out)));
 }
 
-/* The undo of a later transaction may have created such a list again. With a new number, the file
- * would no longer be as the transactions before this one left it. */
-static void trust_restored_lists(struct undo *undo)
+void undo_avoid_reused(struct undo_plan *plan)
 {
-    for (size_t i = 0; undo->options.commit.time != 0 && i < undo->plan.count; i++) {
-        struct undo_record *record = undo->plan.records[i], *list = record->current_target;
-        if (record->role == UNDO_KEY && record->is_left_again && list &&
-            list->role == UNDO_XATTRS && !list->is_selected) {
-            list->may_be_reused = false;
-        }
-    }
-}
-
-void undo_avoid_reused(struct undo *undo)
-{
-    trust_restored_lists(undo);
-    count_links(&undo->plan);
-    for (size_t i = 0; i < undo->plan.count; i++) {
-        struct undo_record *record = undo->plan.records[i];
-        if (belongs_outside(undo, record) && undo_would_change(record)) {
+    count_links(plan);
+    for (size_t i = 0; i < plan->count; i++) {
+        struct undo_record *record = plan->records[i];
+        if (belongs_outside(plan, record) && undo_would_change(record)) {
             undo_preserve(record);
         }
     }
-    avoid_role(&undo->plan, UNDO_XATTRS); /* first, because an inode may need a new list */
-    avoid_role(&undo->plan, UNDO_INODE);
+    avoid_role(plan, UNDO_XATTRS); /* first, because an inode may need a new list */
+    avoid_role(plan, UNDO_INODE);
 }
