@@ -223,7 +223,7 @@ static int give_up(struct undo *undo)
     char key[KEY_TEXT_BYTES] = "", text[2 * KEY_TEXT_BYTES];
     for (size_t i = 0; i < undo->plan.count && !key[0]; i++) {
         const struct undo_record *record = undo->plan.records[i];
-        if (record->changed_attempt != 0 && record->write != UNDO_NOTHING) {
+        if (record->others.changed_attempt != 0 && record->plan->write != UNDO_NOTHING) {
             undo_key_text(record->key, key);
         }
     }

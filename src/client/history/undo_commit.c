@@ -33,15 +33,16 @@ enum { ITEM_WRITE, ITEM_RELEASE, ITEM_MOVE, ITEM_RECEIPT, ITEM_RECEIPT_NOTE, ITE
 
 static bool needs_value(const struct undo_record *record)
 {
-    return record->write == UNDO_PUT && record->role != UNDO_COUNT && record->old.size > 0;
+    return record->plan->write == UNDO_PUT && record->role != UNDO_COUNT &&
+           record->plan->restored->meta.size > 0;
 }
 
 /* Returns an upper bound. The reference of a copy is sent twice, in the put and in the delete. */
 static uint64_t value_bytes(const struct undo *undo, const struct undo_record *record)
 {
-    uint64_t size = needs_value(record) ? record->old.size : 0;
+    uint64_t size = needs_value(record) ? record->plan->restored->meta.size : 0;
     if (!undo_is_copied(undo, record)) {
-        return record->donor ? 2 * record->donor->reference_size : size;
+        return record->commit.donor ? 2 * record->commit.donor->value.reference_size : size;
     }
     uint64_t pieces = size / undo->core->chunk_bytes + 1, tail = size % undo->core->chunk_bytes;
     return 2 * (REFERENCE_HEAD_BYTES + pieces * REFERENCE_PIECE_BYTES +
@@ -65,15 +66,16 @@ static uint64_t work_of(const struct undo *undo, const struct undo_record *recor
     return record->key.size + ITEM_BYTES + value_bytes(undo, record) +
            (undo_is_copied(undo, record) ? LIMIT_KEY_BYTES + ITEM_BYTES : 0) +
            (to ? 2 * (record->key.size + to->key.size) + ITEM_BYTES : 0) +
-           guard_bytes(record->guard) + (undo_needs_receipt(undo, record) ? RECEIPT_BYTES : 0);
+           guard_bytes(record->commit.guard) +
+           (undo_needs_receipt(undo, record) ? RECEIPT_BYTES : 0);
 }
 
 /* Orders the written records first, and those of a group next to each other. */
 static int compare_for_writing(const void *left, const void *right)
 {
-    struct undo_record *a = *(struct undo_record *const *)left;
-    struct undo_record *b = *(struct undo_record *const *)right;
-    int order = (a->write == UNDO_NOTHING) - (b->write == UNDO_NOTHING);
+    const struct undo_record *a = *(const struct undo_record *const *)left;
+    const struct undo_record *b = *(const struct undo_record *const *)right;
+    int order = (a->plan->write == UNDO_NOTHING) - (b->plan->write == UNDO_NOTHING);
     order = order ? order : span_compare(undo_root(a)->key, undo_root(b)->key);
     return order ? order : span_compare(a->key, b->key);
 }
@@ -83,18 +85,18 @@ static void find_donors(struct undo *undo)
 {
     const struct topology *topology = undo->core->topology;
     for (size_t i = 0; i < undo->plan.count && topology->feature_level >= LEVEL_0_4; i++) {
-        struct undo_record *record = undo->plan.records[i], *origin = record->origin;
-        if (record->has_origin_value && record->reference_size > 0 && !record->is_busy &&
-            record->write == UNDO_DELETE && needs_value(origin) &&
+        struct undo_record *record = undo_at(undo, i), *origin = undo_edit(record->rename.origin);
+        if (record->value.is_from_origin && record->value.reference_size > 0 &&
+            !record->others.is_busy && record->plan->write == UNDO_DELETE && needs_value(origin) &&
             undo_root(record) == undo_root(origin)) {
-            origin->donor = record;
+            origin->commit.donor = record;
         }
     }
 }
 
 static bool is_donor(const struct undo_record *record)
 {
-    return record->origin && record->origin->donor == record;
+    return record->rename.origin && record->rename.origin->commit.donor == record;
 }
 
 int undo_measure(struct undo *undo)
@@ -106,15 +108,15 @@ int undo_measure(struct undo *undo)
     for (size_t i = 0; i < plan->count; i++) {
         const struct undo_record *record = plan->records[i];
         /* A dry run does not read the value, but must fail like the real one. */
-        if (undo->options.is_dry_run && needs_value(record) && record->is_purged &&
-            !record->is_as_needed) {
+        if (undo->options.is_dry_run && needs_value(record) && record->log.is_purged &&
+            !record->source.is_as_needed) {
             return undo_fail(undo, ERR_PURGED, record->key);
         }
-        if (record->write != UNDO_NOTHING) {
+        if (record->plan->write != UNDO_NOTHING) {
             undo->write_count++;
             values += value_bytes(undo, record);
             bytes += work_of(undo, record);
-            copied += undo_is_copied(undo, record) ? record->old.size : 0;
+            copied += undo_is_copied(undo, record) ? record->plan->restored->meta.size : 0;
         }
     }
     undo->is_split =
@@ -140,10 +142,12 @@ int undo_check_source(struct undo *undo, const struct undo_record *record,
                       const struct cairn_result *result)
 {
     if (!err_is_answer(result->status)) {
-        return undo_fail(undo, result->status, record->donor ? record->donor->key : record->source);
+        return undo_fail(undo, result->status,
+                         record->commit.donor ? record->commit.donor->key : record->source.key);
     }
     /* Only a source in the present can change. */
-    uint64_t version = record->donor ? record->donor->current.version : record->old.version;
+    uint64_t version = record->commit.donor ? record->commit.donor->current.meta.version
+                                            : record->plan->restored->meta.version;
     return result->status == 0 && result->meta.version == version ? 0 : UNDO_STALE;
 }
 
@@ -154,12 +158,14 @@ int undo_check_source(struct undo *undo, const struct undo_record *record,
 static uint64_t id_to_keep(const struct undo_record *record)
 {
     /* A first lock stores the id that was derived until then. */
-    uint64_t old_id =
-        record->keeps_number ? meta_file_id(record->key, &record->old) : record->old.id;
-    bool is_same_file = record->has_current && !undo_is_link(&record->current) &&
-                        !undo_is_link(&record->old) && record->role != UNDO_XATTRS &&
-                        (old_id == record->current.id || undo_is_marker(record));
-    return is_same_file ? record->current.id : 0;
+    uint64_t old_id = record->plan->keeps_number
+                          ? meta_file_id(record->key, &record->plan->restored->meta)
+                          : record->plan->restored->meta.id;
+    bool is_same_file = record->current.exists && !undo_is_link(&record->current.meta) &&
+                        !undo_is_link(&record->plan->restored->meta) &&
+                        record->role != UNDO_XATTRS &&
+                        (old_id == record->current.meta.id || undo_is_marker(record));
+    return is_same_file ? record->current.meta.id : 0;
 }
 
 static struct cairn_request write_of(const struct undo_record *record,
@@ -169,27 +175,27 @@ static struct cairn_request write_of(const struct undo_record *record,
         .verb = CAIRN_DELETE,
         .key = record->key.data,
         .key_size = record->key.size,
-        .condition = record->has_current ? CAIRN_IF_VERSION : CAIRN_IF_ABSENT,
-        .version = record->current.version,
+        .condition = record->current.exists ? CAIRN_IF_VERSION : CAIRN_IF_ABSENT,
+        .version = record->current.meta.version,
     };
     /* An attribute list is emptied, because a ticket does not allow deleting it. */
-    if (record->write == UNDO_DELETE && record->role != UNDO_XATTRS) {
+    if (record->plan->write == UNDO_DELETE && record->role != UNDO_XATTRS) {
         return write;
     }
-    write.verb = record->write == UNDO_SETATTR ? CAIRN_SETATTR : CAIRN_PUT;
-    write.attributes = undo_attributes(record);
+    write.verb = record->plan->write == UNDO_SETATTR ? CAIRN_SETATTR : CAIRN_PUT;
+    write.attributes = undo_attributes(record, &record->plan->restored->meta);
     write.id = id_to_keep(record);
-    if (record->write == UNDO_SETATTR && !(write.attributes.mask & CAIRN_ATTR_EXPIRES) &&
-        (record->current.attributes.mask & CAIRN_ATTR_EXPIRES)) {
+    if (record->plan->write == UNDO_SETATTR && !(write.attributes.mask & CAIRN_ATTR_EXPIRES) &&
+        (record->current.meta.attributes.mask & CAIRN_ATTR_EXPIRES)) {
         write.attributes.mask |= CAIRN_ATTR_EXPIRES; /* 0 removes the expiry */
         write.attributes.expires_at_us = 0;
     }
     if (source) {
         write.value = source->value;
         write.value_size = source->value_size;
-        write.attributes.form = record->donor ? CAIRN_LARGE : 0;
-    } else if (record->copy) {
-        struct span reference = upload_reference(record->copy->upload);
+        write.attributes.form = record->commit.donor ? CAIRN_LARGE : 0;
+    } else if (record->commit.copy) {
+        struct span reference = upload_reference(record->commit.copy->upload);
         write.value = reference.data;
         write.value_size = reference.size;
         write.attributes.form = CAIRN_LARGE;
@@ -201,8 +207,8 @@ static struct cairn_request write_of(const struct undo_record *record,
  * nodes still refuse the write if the key has become a hard link. */
 static bool is_forced(const struct undo *undo, const struct undo_record *record)
 {
-    return record->is_busy && undo->options.on_conflict == CAIRN_CONFLICT_OVERWRITE &&
-           record->role == UNDO_KEY && !record->is_outside && !record->current_target &&
+    return record->others.is_busy && undo->options.on_conflict == CAIRN_CONFLICT_OVERWRITE &&
+           record->role == UNDO_KEY && !record->log.is_outside && !record->current.target &&
            !undo_destination(record);
 }
 
@@ -250,7 +256,7 @@ static int add_move(struct undo *undo, const struct undo_record *from, const str
 {
     struct cairn_entry record = { .key = from->key.data,
                                   .key_size = from->key.size,
-                                  .meta = from->current };
+                                  .meta = from->current.meta };
     struct cairn_move move = record_move_note(&record, to->key.data, to->key.size);
     return judge_added(undo, core_load_move(undo->txn, &move));
 }
@@ -259,9 +265,9 @@ static int add_move(struct undo *undo, const struct undo_record *from, const str
 static int add_count(struct undo *undo, const struct undo_record *counter)
 {
     struct cairn_meta link = { 0 };
-    undo_set_inode(&link, name_read_number(counter->referrer->key));
+    undo_set_inode(&link, name_read_number(counter->internal.referrer->key));
     struct cairn_link_writes count;
-    cairn_link_writes(&link, counter->links, counter->current.version, &count);
+    cairn_link_writes(&link, counter->plan->links, counter->current.meta.version, &count);
     return add(undo, &count.writes[0]);
 }
 
@@ -269,12 +275,15 @@ static int add_count(struct undo *undo, const struct undo_record *counter)
 static int add_release(struct undo *undo, const struct undo_record *taker,
                        const struct cairn_request *put)
 {
-    struct span key = taker->donor ? taker->donor->key : upload_key(taker->copy->upload);
+    struct span key =
+        taker->commit.donor ? taker->commit.donor->key : upload_key(taker->commit.copy->upload);
     struct cairn_entry record = { .key = key.data,
                                   .key_size = key.size,
                                   .value = put->value,
                                   .value_size = put->value_size,
-                                  .meta.version = taker->donor ? taker->donor->current.version : 0,
+                                  .meta.version = taker->commit.donor
+                                                      ? taker->commit.donor->current.meta.version
+                                                      : 0,
                                   .meta.attributes.form = put->attributes.form };
     struct cairn_request release = record_move_delete(&record);
     return add(undo, &release);
@@ -283,7 +292,8 @@ static int add_release(struct undo *undo, const struct undo_record *taker,
 static int add_write(struct undo *undo, const struct undo_record *record,
                      const struct cairn_request *write)
 {
-    bool replaces = undo_removes_rights(record) || (record->can_replace && is_forced(undo, record));
+    bool replaces = undo_removes_rights(record, &record->plan->restored->meta) ||
+                    (record->can_replace && is_forced(undo, record));
     return write->verb == CAIRN_PUT && replaces
                ? judge_added(undo, core_load_replace(undo->txn, write, undo->core->now_us))
                : add(undo, write);
@@ -308,8 +318,8 @@ static int add_record(struct undo *undo, const struct undo_record *record,
         return add_count(undo, record);
     }
     struct cairn_request write = write_of(record, source);
-    CHECK(write.condition != CAIRN_ALWAYS); /* U1 */
-    CHECK(record->write != UNDO_NOTHING);   /* U4 */
+    CHECK(write.condition != CAIRN_ALWAYS);     /* U1 */
+    CHECK(record->plan->write != UNDO_NOTHING); /* U4 */
     if (is_forced(undo, record)) {
         write.condition = CAIRN_ALWAYS;
         write.id = 0;
@@ -319,7 +329,8 @@ static int add_record(struct undo *undo, const struct undo_record *record,
         int status = 0;
         if (undo->items_added == ITEM_WRITE && !is_donor(record)) {
             status = add_write(undo, record, &write);
-        } else if (undo->items_added == ITEM_RELEASE && (record->copy || record->donor)) {
+        } else if (undo->items_added == ITEM_RELEASE &&
+                   (record->commit.copy || record->commit.donor)) {
             status = add_release(undo, record, &write);
         } else if (undo->items_added == ITEM_MOVE && to) {
             status = add_move(undo, record, to);
@@ -340,7 +351,7 @@ static int add_guard(struct undo *undo, struct undo_guard *guard)
         const struct cairn_check *check = &guard->checks[guard->sent];
         const struct undo_record *file = undo_find(undo, span_of(check->key, check->key_size));
         int status =
-            file && file->write != UNDO_NOTHING
+            file && file->plan->write != UNDO_NOTHING
                 ? 0
                 : judge_added(undo, core_load_add(undo->txn, NULL, check, undo->core->now_us));
         if (status != 0) {
@@ -356,9 +367,10 @@ static int add_batch(struct undo *undo)
     for (; undo->at < undo->batch_end; undo->at++) {
         const struct undo_record *record = undo->plan.records[undo->at];
         const struct cairn_result *source =
-            needs_value(record) && !record->copy ? &undo->results[undo->batch_at] : NULL;
+            needs_value(record) && !record->commit.copy ? &undo->results[undo->batch_at] : NULL;
         int status = source ? undo_check_source(undo, record, source) : 0;
-        for (struct undo_guard *guard = record->guard; guard && status == 0; guard = guard->next) {
+        for (struct undo_guard *guard = record->commit.guard; guard && status == 0;
+             guard = guard->next) {
             status = add_guard(undo, guard);
         }
         status = status ? status : add_record(undo, record, source);
@@ -384,11 +396,12 @@ static int ask_values(struct undo *undo)
     for (uint64_t bytes = 0;
          at < undo->part_end && count < UNDO_BATCH_RECORDS && bytes < UNDO_BATCH_BYTES; at++) {
         const struct undo_record *record = undo->plan.records[at];
-        if (needs_value(record) && !record->copy) {
-            const struct undo_record *donor = record->donor;
-            room->requests[count] = undo_get(undo, CAIRN_GET, donor ? donor->key : record->source,
-                                             donor ? 0 : record->time, &room->snapshots[count]);
-            if (record->old.attributes.form == CAIRN_LARGE && !donor) {
+        if (needs_value(record) && !record->commit.copy) {
+            const struct undo_record *donor = record->commit.donor;
+            room->requests[count] =
+                undo_get(undo, CAIRN_GET, donor ? donor->key : record->source.key,
+                         donor ? 0 : record->source.time, &room->snapshots[count]);
+            if (record->plan->restored->meta.attributes.form == CAIRN_LARGE && !donor) {
                 room->requests[count].attributes.form = 0; /* its bytes, not its reference */
             }
             count++;
@@ -409,14 +422,15 @@ static int ask_values(struct undo *undo)
  * sent in one frame. */
 static bool choose_part(struct undo *undo)
 {
-    struct undo_record *const *records = undo->plan.records;
+    const struct undo_record *const *records = undo->plan.records;
     uint64_t most = undo->has_small_parts ? LIMIT_VALUE_BYTES : PART_BYTES;
     uint64_t bytes = 0, part_bytes = 0;
     bool needs_frame = false, part_needs_frame = false;
     undo->part_end = undo->part_begin;
     for (size_t end = undo->part_begin + 1; end <= undo->write_count; end++) {
         bytes += work_of(undo, records[end - 1]);
-        needs_frame |= undo_is_copied(undo, records[end - 1]) || records[end - 1]->is_renumbered;
+        needs_frame |=
+            undo_is_copied(undo, records[end - 1]) || records[end - 1]->plan->is_renumbered;
         if (undo->is_split && undo->part_end > undo->part_begin &&
             (bytes > most || end - undo->part_begin > PART_WRITES)) {
             break;
@@ -481,10 +495,10 @@ static void on_committed(void *arg, struct cairn_outcome *outcome)
         undo->commits[undo->commit_count++] = outcome->commit;
     }
     for (; status == 0 && undo->part_begin < undo->part_end; undo->part_begin++) {
-        struct undo_record *record = undo->plan.records[undo->part_begin];
-        undo_root(record)->is_committed = true;
-        if (record->copy) {
-            upload_mark_moved(record->copy->upload);
+        struct undo_record *record = undo_at(undo, undo->part_begin);
+        undo_edit(undo_root(record))->commit.is_done = true;
+        if (record->commit.copy) {
+            upload_mark_moved(record->commit.copy->upload);
         }
     }
     undo->phase = REMOVE;

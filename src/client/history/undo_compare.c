@@ -33,74 +33,77 @@ static bool may_be_lock(const struct cairn_meta *meta)
 /* A sequence is set back only by an undo of just its key. One that was renamed moves back. */
 static bool may_stay_ahead(const struct undo *undo, const struct undo_record *record)
 {
-    return record->has_current && undo->options.key_size == 0 && !record->origin &&
-           !record->is_outside && sequence_is_key(record->key);
+    return record->current.exists && undo->options.key_size == 0 && !record->rename.origin &&
+           !record->log.is_outside && sequence_is_key(record->key);
 }
 
 /* Returns whether the values must be read to tell if they are equal, or if the key is now a
  * lock or a sequence. The past has no locks. */
 static bool needs_values(const struct undo *undo, struct undo_record *record)
 {
-    if (!record->is_selected) {
+    if (!record->log.is_selected) {
         return false;
     }
-    bool may_be_same = record->has_old && record->has_current &&
-                       record->old.size == record->current.size &&
-                       undo_is_link(&record->old) == undo_is_link(&record->current);
-    bool is_unchanged =
-        record->old.version == record->current.version && span_equal(record->source, record->key);
-    record->is_same_value = may_be_same && (record->old.size == 0 || is_unchanged);
-    return (may_be_same && !record->is_same_value) || may_be_lock(&record->current) ||
+    bool may_be_same = record->old.exists && record->current.exists &&
+                       record->old.meta.size == record->current.meta.size &&
+                       undo_is_link(&record->old.meta) == undo_is_link(&record->current.meta);
+    bool is_unchanged = record->old.meta.version == record->current.meta.version &&
+                        span_equal(record->source.key, record->key);
+    record->value.is_old = may_be_same && (record->old.meta.size == 0 || is_unchanged);
+    return (may_be_same && !record->value.is_old) || may_be_lock(&record->current.meta) ||
            may_stay_ahead(undo, record);
 }
 
 /* Returns whether the values must be read to tell if a key has its origin's old one. */
 static bool needs_origin_value(struct undo_record *record)
 {
-    const struct undo_record *origin = record->origin;
-    bool may_return =
-        record->is_outside || (record->current.attributes.form == CAIRN_LARGE && origin != record);
-    bool may_be_same = may_return && record->has_current && origin && !origin->is_outside &&
-                       origin->has_old && origin->old.size == record->current.size &&
-                       undo_is_link(&origin->old) == undo_is_link(&record->current);
-    record->has_origin_value = may_be_same && record->current.size == 0;
-    return may_be_same && !record->has_origin_value;
+    const struct undo_record *origin = record->rename.origin;
+    bool may_return = record->log.is_outside ||
+                      (record->current.meta.attributes.form == CAIRN_LARGE && origin != record);
+    bool may_be_same = may_return && record->current.exists && origin && !origin->log.is_outside &&
+                       origin->old.exists && origin->old.meta.size == record->current.meta.size &&
+                       undo_is_link(&origin->old.meta) == undo_is_link(&record->current.meta);
+    record->value.is_from_origin = may_be_same && record->current.meta.size == 0;
+    return may_be_same && !record->value.is_from_origin;
 }
 
 /* Returns whether the values must be read to tell if the record is as it was left. A key that
  * another author has created and deleted again is not, because that author wants it gone. */
 static bool needs_left_value(const struct undo *undo, struct undo_record *record)
 {
-    bool is_doubtful = record->has_conflict || (record->is_touched && !record->is_deleted);
-    if (!undo_is_selective(&undo->options) || !is_doubtful || record->has_lasting_conflict ||
-        record->left_time == 0 || record->lacks_history || record->is_hidden) {
+    bool is_doubtful =
+        record->others.has_changed || (record->others.is_touched && !record->log.is_deleted);
+    if (!undo_is_selective(&undo->options) || !is_doubtful || record->others.has_lasting_conflict ||
+        record->log.left_time == 0 || record->source.lacks_history || record->is_hidden) {
         return false;
     }
-    if (!record->has_current) {
-        record->is_left_again = record->is_deleted && record->other.commit.time != 0 &&
-                                strcmp(record->other.claim, undo->options.claim) == 0;
+    if (!record->current.exists) {
+        record->value.is_left_again = record->log.is_deleted &&
+                                      record->others.latest.commit.time != 0 &&
+                                      strcmp(record->others.latest.claim, undo->options.claim) == 0;
         return false;
     }
-    return record->left_size == record->current.size || record->left_size == UINT64_MAX;
+    return record->log.left_size == record->current.meta.size ||
+           record->log.left_size == UINT64_MAX;
 }
 
 static struct span origin_source(const struct undo *undo, const struct undo_record *record,
                                  uint64_t *time)
 {
-    return undo_old_source(undo, record->origin, time);
+    return undo_old_source(undo, record->rename.origin, time);
 }
 
 static struct span left_source(const struct undo *undo, const struct undo_record *record,
                                uint64_t *time)
 {
-    *time = record->left_time;
+    *time = record->log.left_time;
     return record->key;
 }
 
 static struct span lock_source(const struct undo *undo, const struct undo_record *record,
                                uint64_t *time)
 {
-    *time = record->lock_time - (undo->phase == BEFORE_LOCK);
+    *time = record->others.lock_time - (undo->phase == BEFORE_LOCK);
     return record->key;
 }
 
@@ -120,13 +123,13 @@ static uint64_t hash_unlocked(const struct cairn_meta *meta)
 static void compare_with_lock(const struct undo *undo, struct undo_record *record,
                               const struct cairn_result *past)
 {
-    uint32_t number = undo->phase == BEFORE_LOCK ? 0 : undo_number(&record->current);
+    uint32_t number = undo->phase == BEFORE_LOCK ? 0 : undo_number(&record->current.meta);
     if (undo->phase == BEFORE_LOCK) {
-        record->before_lock = hash_unlocked(&past->meta);
+        record->others.before_lock = hash_unlocked(&past->meta);
     }
-    record->has_lasting_conflict |= past->status != 0 || undo_number(&past->meta) != number ||
-                                    hash_unlocked(&past->meta) != record->before_lock ||
-                                    !undo_has_bare_number(record);
+    record->others.has_lasting_conflict |=
+        past->status != 0 || undo_number(&past->meta) != number ||
+        hash_unlocked(&past->meta) != record->others.before_lock || !undo_has_bare_number(record);
 }
 
 static int compare_bytes(struct undo *undo, const struct cairn_result *current,
@@ -145,19 +148,19 @@ static int compare_with_old(struct undo *undo, struct undo_record *record,
 {
     const struct cairn_result *current = &results[0], *old = &results[1];
     /* A purged value counts as different. The undo fails only if it has to write it. */
-    if (past->has_old && !err_is_answer(old->status) && old->status != ERR_PURGED) {
-        return undo_fail(undo, old->status, past->source);
+    if (past->old.exists && !err_is_answer(old->status) && old->status != ERR_PURGED) {
+        return undo_fail(undo, old->status, past->source.key);
     }
-    record->is_lock = current->status == 0 && may_be_lock(&record->current) &&
-                      lock_is_value(current->value, current->value_size);
+    record->value.is_lock = current->status == 0 && may_be_lock(&record->current.meta) &&
+                            lock_is_value(current->value, current->value_size);
     if (past == record && current->status == 0 && may_stay_ahead(undo, record)) {
-        bool has_old = record->has_old && !record->is_as_needed && old->status == 0;
-        record->is_ahead =
+        bool has_old = record->old.exists && !record->source.is_as_needed && old->status == 0;
+        record->value.is_ahead =
             sequence_is_ahead(span_of(current->value, current->value_size),
                               has_old ? span_of(old->value, old->value_size) : span_of_string("0"));
     }
-    if (current->status != 0 || old->status != 0 || past->old.size != record->current.size ||
-        !past->has_old) {
+    if (current->status != 0 || old->status != 0 ||
+        past->old.meta.size != record->current.meta.size || !past->old.exists) {
         return 0;
     }
     return compare_bytes(undo, current, old, is_same);
@@ -172,15 +175,12 @@ static int compare_with_left(struct undo *undo, struct undo_record *record,
         left->status != ERR_NO_HISTORY && left->status != ERR_DENIED) {
         return left->status;
     }
-    if (current->status != 0 || left->status != 0 || left->meta.size != record->current.size) {
+    if (current->status != 0 || left->status != 0 || left->meta.size != record->current.meta.size) {
         return 0;
     }
-    struct undo_record pair = *record;
-    pair.has_old = true;
-    pair.old = left->meta;
-    return undo_attributes_differ(&pair, false)
+    return undo_attributes_differ(record, &left->meta, false)
                ? 0
-               : compare_bytes(undo, current, left, &record->is_left_again);
+               : compare_bytes(undo, current, left, &record->value.is_left_again);
 }
 
 static int compare_record(struct undo *undo, struct undo_record *record,
@@ -191,11 +191,12 @@ static int compare_record(struct undo *undo, struct undo_record *record,
     }
     switch (undo->phase) {
     case OLD:
-        return compare_with_old(undo, record, record, results, &record->is_same_value);
+        return compare_with_old(undo, record, record, results, &record->value.is_old);
     case ORIGIN:
-        record->reference_size =
-            record->current.attributes.form == CAIRN_LARGE ? results[0].value_size : 0;
-        return compare_with_old(undo, record, record->origin, results, &record->has_origin_value);
+        record->value.reference_size =
+            record->current.meta.attributes.form == CAIRN_LARGE ? results[0].value_size : 0;
+        return compare_with_old(undo, record, record->rename.origin, results,
+                                &record->value.is_from_origin);
     case BEFORE_LOCK:
     case AFTER_LOCK:
         compare_with_lock(undo, record, &results[1]);
@@ -210,17 +211,19 @@ static bool is_compared(const struct undo *undo, struct undo_record *record, uin
 {
     switch (undo->phase) {
     case OLD:
-        *size = record->old.size;
+        *size = record->old.meta.size;
         return needs_values(undo, record);
     case ORIGIN:
-        *size = record->current.size;
+        *size = record->current.meta.size;
         return needs_origin_value(record);
     case BEFORE_LOCK:
     case AFTER_LOCK:
         *size = 0;
-        return record->lock_time != 0 && !record->has_lasting_conflict && !record->is_hidden;
+        return record->others.lock_time != 0 && !record->others.has_lasting_conflict &&
+               !record->is_hidden;
     default:
-        *size = record->left_size < LIMIT_VALUE_BYTES ? record->left_size : LIMIT_VALUE_BYTES;
+        *size =
+            record->log.left_size < LIMIT_VALUE_BYTES ? record->log.left_size : LIMIT_VALUE_BYTES;
         return needs_left_value(undo, record);
     }
 }
@@ -241,10 +244,10 @@ static int compare_phase(struct undo *undo)
     for (; undo->at < undo->plan.count && undo->batch_count < UNDO_BATCH_RECORDS &&
            bytes < UNDO_BATCH_BYTES;
          undo->at++) {
-        struct undo_record *record = undo->plan.records[undo->at];
+        struct undo_record *record = undo_at(undo, undo->at);
         if (is_compared(undo, record, &size)) {
             undo->batch[undo->batch_count++] = record;
-            bytes += size + record->current.size;
+            bytes += size + record->current.meta.size;
         }
     }
     enum cairn_verb verb = sources[undo->phase] == lock_source ? CAIRN_GET_META : CAIRN_GET;

@@ -15,10 +15,12 @@ static uint64_t hash_source(struct span source, uint64_t version)
 /* Returns a copy that an earlier plan has made and not used, or NULL. */
 static struct undo_copy *find_copy(const struct undo *undo, const struct undo_record *record)
 {
-    struct undo_copy *copy =
-        hashtab_find(&undo->copies_by_source, hash_source(record->key, record->old.version));
-    return copy && upload_is_ready(copy->upload) && copy->version == record->old.version &&
-                   span_equal(copy->source, record->source) && span_equal(copy->owner, record->key)
+    struct undo_copy *copy = hashtab_find(
+        &undo->copies_by_source, hash_source(record->key, record->plan->restored->meta.version));
+    return copy && upload_is_ready(copy->upload) &&
+                   copy->version == record->plan->restored->meta.version &&
+                   span_equal(copy->source, record->source.key) &&
+                   span_equal(copy->owner, record->key)
                ? copy
                : NULL;
 }
@@ -38,16 +40,16 @@ static void on_uploaded(void *arg, int status)
 static int start_copy(struct undo *undo, struct undo_record *record, const struct cairn_result *old)
 {
     struct undo_copy *copy = arena_try_alloc(&undo->arena, sizeof *copy);
-    const char *source = undo_dup(&undo->arena, record->source);
+    const char *source = undo_dup(&undo->arena, record->source.key);
     const char *owner = undo_dup(&undo->arena, record->key);
     if (!copy || !source || !owner ||
         !hashtab_try_reserve(&undo->copies_by_source, undo->core->gate)) {
         return ERR_NO_MEMORY;
     }
     *copy = (struct undo_copy){ .next = undo->copies,
-                                .source = span_of(source, record->source.size),
+                                .source = span_of(source, record->source.key.size),
                                 .owner = span_of(owner, record->key.size),
-                                .version = record->old.version };
+                                .version = record->plan->restored->meta.version };
     struct upload_options options = { .key = copy->owner,
                                       .value = span_of(old->value, old->value_size),
                                       .is_reference = true,
@@ -60,14 +62,14 @@ static int start_copy(struct undo *undo, struct undo_record *record, const struc
         return status;
     }
     hashtab_put(&undo->copies_by_source, hash_source(record->key, copy->version), copy);
-    undo->copies = record->copy = copy;
+    undo->copies = record->commit.copy = copy;
     return UNDO_WAITS;
 }
 
 int undo_copy_values(struct undo *undo)
 {
     for (; undo->at < undo->plan.count; undo->at++, undo->phase = ASK) {
-        struct undo_record *record = undo->plan.records[undo->at];
+        struct undo_record *record = undo_at(undo, undo->at);
         if (!undo_is_copied(undo, record) || undo->phase == UPLOADED) {
             continue;
         }
@@ -76,15 +78,15 @@ int undo_copy_values(struct undo *undo)
             int status = undo_check_source(undo, record, &undo->results[0]);
             return status ? status : start_copy(undo, record, &undo->results[0]);
         }
-        record->copy = find_copy(undo, record);
-        if (!record->copy) {
+        record->commit.copy = find_copy(undo, record);
+        if (!record->commit.copy) {
             struct cairn_snapshot snapshot;
             struct cairn_request get =
-                undo_get(undo, CAIRN_GET, record->source, record->time, &snapshot);
+                undo_get(undo, CAIRN_GET, record->source.key, record->source.time, &snapshot);
             undo->phase = UPLOAD;
             return undo_ask(undo, &get, 1);
         }
-        undo_advance(undo, record->old.size);
+        undo_advance(undo, record->plan->restored->meta.size);
     }
     return 0;
 }

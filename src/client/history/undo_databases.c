@@ -39,15 +39,15 @@ struct undo_database {
 
 static bool changes_contents(const struct undo_record *record)
 {
-    return record && (record->chosen == UNDO_DELETE ||
-                      (record->chosen == UNDO_PUT && !record->is_same_value));
+    return record && (record->plan->chosen == UNDO_DELETE ||
+                      (record->plan->chosen == UNDO_PUT && !record->value.is_old));
 }
 
 static const struct undo_record *inode_of(const struct undo_record *record)
 {
-    return record->role == UNDO_INODE                              ? record
-           : record->has_current && undo_is_link(&record->current) ? record->current_target
-                                                                   : NULL;
+    return record->role == UNDO_INODE                                      ? record
+           : record->current.exists && undo_is_link(&record->current.meta) ? record->current.target
+                                                                           : NULL;
 }
 
 /* A key that is no file and was never locked is left out, because each one costs a request. */
@@ -63,8 +63,8 @@ static bool may_change_database(const struct undo *undo, const struct undo_recor
     const struct undo_record *inode = inode_of(record), *file = inode ? inode : record;
     return (record->role == UNDO_KEY || (record == inode && undo->options.commit.time != 0)) &&
            (changes_contents(record) || changes_contents(inode)) &&
-           (sqlite_file_of(record->key) != SQLITE_DATABASE || may_be_database(&file->current) ||
-            may_be_database(&file->old));
+           (sqlite_file_of(record->key) != SQLITE_DATABASE ||
+            may_be_database(&file->current.meta) || may_be_database(&file->plan->restored->meta));
 }
 
 /* Returns the key of a file of the record's database, or the record's own if that is too long. */
@@ -116,12 +116,12 @@ static bool is_misfit(const struct undo *undo, enum sqlite_file file)
     return size_of(now) != size_of(then) || undo_mtime_us(&now->meta) != undo_mtime_us(&then->meta);
 }
 
-static void add_conflict(struct undo_record *record, enum cairn_conflict_cause cause)
+static void add_conflict(const struct undo_record *record, enum cairn_conflict_cause cause)
 {
-    if (!record->has_conflict) {
-        record->has_conflict = true;
-        record->cause = cause;
-        record->other = (struct undo_change){ .user = "", .claim = "" };
+    if (!record->plan->conflict.exists) {
+        record->plan->conflict.exists = true;
+        record->plan->conflict.cause = cause;
+        record->plan->conflict.change = (struct undo_change){ .user = "", .claim = "" };
     }
 }
 
@@ -154,34 +154,35 @@ static bool changes_other_name(const struct undo *undo, const struct undo_record
 {
     const struct undo_record *inode = inode_of(record);
     uint64_t names = 0;
-    if (!changes_contents(inode) || inode->chosen != UNDO_PUT || inode->is_detached ||
-        !may_be_database(&inode->current)) {
+    if (!changes_contents(inode) || inode->plan->chosen != UNDO_PUT || undo_is_detached(inode) ||
+        !may_be_database(&inode->current.meta)) {
         return false;
     }
-    if (!inode->counter) {
+    if (!inode->internal.counter) {
         return true; /* the plan has none of its names */
     }
     for (size_t i = 0; i < undo->plan.count; i++) {
         const struct undo_record *name = undo->plan.records[i];
         names += name->role == UNDO_KEY && inode_of(name) == inode;
     }
-    return inode->counter->links > names;
+    return inode->internal.counter->internal.links > names;
 }
 
 /* Returns the record of a file of the same database if the undo covers it. */
-static struct undo_record *find_member(const struct undo *undo, const struct undo_record *record,
-                                       enum sqlite_file file)
+static const struct undo_record *
+find_member(const struct undo *undo, const struct undo_record *record, enum sqlite_file file)
 {
     uint8_t room[LIMIT_KEY_BYTES];
-    struct undo_record *member = undo_find(undo, key_of(record, file, room));
-    return member && (member->is_selected || changes_contents(inode_of(member))) ? member : NULL;
+    const struct undo_record *member = undo_find(undo, key_of(record, file, room));
+    return member && (member->log.is_selected || changes_contents(inode_of(member))) ? member
+                                                                                     : NULL;
 }
 
 /* The record is known to belong to a database. */
-static void judge_files(const struct undo *undo, struct undo_record *record)
+static void judge_files(const struct undo *undo, const struct undo_record *record)
 {
     for (enum sqlite_file file = 0; file < SQLITE_FILES; file++) {
-        struct undo_record *member = find_member(undo, record, file);
+        const struct undo_record *member = find_member(undo, record, file);
         if (member) {
             undo_join(member, record);
         } else if (is_misfit(undo, file)) {
@@ -239,7 +240,7 @@ static int find_header(struct undo *undo, enum sqlite_file file, bool *has_heade
     return 0;
 }
 
-static int take_value(struct undo *undo, struct undo_record *record)
+static int take_value(struct undo *undo, const struct undo_record *record)
 {
     struct undo_database *database = undo->scratch.database;
     bool has_header = false;
@@ -260,7 +261,7 @@ static bool has_database_size(const struct undo_database *database)
            sqlite_is_database_size(size_of(&database->states[1]));
 }
 
-static int take_files(struct undo *undo, struct undo_record *record)
+static int take_files(struct undo *undo, const struct undo_record *record)
 {
     struct undo_plan *plan = &undo->plan;
     struct undo_database *database = undo->scratch.database =
@@ -301,7 +302,7 @@ static int take_table(struct undo *undo)
     return database->unchecked_locks.data ? ask_for_session(undo) : ERR_NO_MEMORY;
 }
 
-static int take_session(struct undo *undo, struct undo_record *record)
+static int take_session(struct undo *undo, const struct undo_record *record)
 {
     const struct cairn_result *session = &undo->results[0];
     if (session->status != 0 ||
@@ -313,7 +314,7 @@ static int take_session(struct undo *undo, struct undo_record *record)
     return 0;
 }
 
-static int take_answers(struct undo *undo, struct undo_record *record)
+static int take_answers(struct undo *undo, const struct undo_record *record)
 {
     for (size_t i = 0; i < undo->result_count; i++) {
         int status = undo->results[i].status;
@@ -340,7 +341,7 @@ static void add_check(struct undo *undo, struct undo_guard *guard, struct span k
 }
 
 /* Below LEVEL_0_4, a user's transaction cannot check every lock table. */
-static int add_guard(struct undo *undo, struct undo_record *record)
+static int add_guard(struct undo *undo, const struct undo_record *record)
 {
     struct undo_plan *plan = &undo->plan;
     const struct undo_database *database = undo->scratch.database;
@@ -363,16 +364,17 @@ static int add_guard(struct undo *undo, struct undo_record *record)
     if (database->table.size > 0 && undo->core->topology->feature_level >= LEVEL_0_4) {
         add_check(undo, guard, database->table, database->table_version);
     }
-    struct undo_record *written = changes_contents(record) ? record : record->current_target;
-    guard->next = written->guard;
-    written->guard = guard;
+    struct undo_record *written =
+        undo_edit(changes_contents(record) ? record : record->current.target);
+    guard->next = written->commit.guard;
+    written->commit.guard = guard;
     return plan->arena.has_refused ? ERR_NO_MEMORY : 0;
 }
 
 int undo_check_databases(struct undo *undo)
 {
     for (; undo->at < undo->plan.count; undo->at++, undo->phase = NEXT) {
-        struct undo_record *record = undo->plan.records[undo->at];
+        const struct undo_record *record = undo->plan.records[undo->at];
         int status = undo->phase != NEXT                 ? take_answers(undo, record)
                      : may_change_database(undo, record) ? ask_for_files(undo, record)
                                                          : 0;

@@ -23,7 +23,7 @@ int undo_find_exclusions(struct undo *undo)
     bool deletes_marker = false;
     for (size_t i = 0; i < plan->count; i++) {
         deletes_marker |=
-            undo_is_marker(plan->records[i]) && plan->records[i]->write == UNDO_DELETE;
+            undo_is_marker(plan->records[i]) && plan->records[i]->plan->write == UNDO_DELETE;
     }
     if (!deletes_marker || undo_is_selective(&undo->options)) {
         return 0;
@@ -45,11 +45,11 @@ int undo_keep_markers(struct undo *undo)
 {
     const struct undo_plan *plan = &undo->plan;
     for (; undo->at < plan->count; undo->at++) {
-        struct undo_record *marker = plan->records[plan->count - 1 - undo->at];
+        const struct undo_record *marker = plan->records[plan->count - 1 - undo->at];
         if (!undo_may_hold_others(plan, marker)) {
             continue;
         }
-        bool has_keys = marker->has_keys;
+        bool has_keys = marker->plan->has_keys;
         int status = has_keys ? 0 : undo_find_key(undo, marker->key, 0, true, &has_keys);
         if (status != 0) {
             return status;

@@ -15,22 +15,23 @@
 
 static bool is_doubtful(const struct undo_record *marker)
 {
-    if (!undo_is_marker(marker) || !marker->is_needed || marker->is_hidden ||
-        (marker->is_selected && marker->is_deleted && !marker->has_conflict)) {
+    if (!undo_is_marker(marker) || !marker->source.is_needed || marker->is_hidden ||
+        (marker->log.is_selected && marker->log.is_deleted && !marker->others.has_changed)) {
         return false;
     }
-    return !marker->has_old || !marker->has_current ||
-           meta_file_id(marker->key, &marker->old) != meta_file_id(marker->key, &marker->current);
+    return !marker->old.exists || !marker->current.exists ||
+           meta_file_id(marker->key, &marker->old.meta) !=
+               meta_file_id(marker->key, &marker->current.meta);
 }
 
 /* The entry is of the marker at undo->at. */
 static int note_move(struct undo *undo, const struct cairn_log_entry *entry)
 {
-    struct undo_record *marker = undo->plan.records[undo->at];
+    struct undo_record *marker = undo_at(undo, undo->at);
     bool is_renamed = entry->other_key_size > 0 || core_log_hides_other_key(undo->log);
     if (entry->kind == CAIRN_LOG_CREATE && strcmp(entry->claim, undo->options.claim) == 0 &&
         !is_renamed) {
-        marker->moved = (struct undo_change){ 0 };
+        marker->tree.moved = (struct undo_change){ 0 };
     }
     /* A mount replaces a marker when it exchanges two directories. */
     bool has_left = entry->kind == CAIRN_LOG_UPDATE ? undo_is_by_mount(entry)
@@ -39,10 +40,10 @@ static int note_move(struct undo *undo, const struct cairn_log_entry *entry)
         return 0;
     }
     struct arena *arena = &undo->plan.arena;
-    marker->moved =
+    marker->tree.moved =
         (struct undo_change){ entry->commit, undo_dup(arena, span_of_string(entry->user)),
                               undo_dup(arena, span_of_string(entry->claim)) };
-    return marker->moved.user && marker->moved.claim ? 0 : ERR_NO_MEMORY;
+    return marker->tree.moved.user && marker->tree.moved.claim ? 0 : ERR_NO_MEMORY;
 }
 
 int undo_trace_directories(struct undo *undo)
@@ -65,21 +66,21 @@ int undo_trace_directories(struct undo *undo)
 static int add_guard(struct undo *undo, struct undo_record *record,
                      const struct undo_record *marker)
 {
-    struct span key = marker->has_current ? marker->key : marker->witness;
-    uint64_t id = marker->has_current ? marker->current.id : 0;
-    if (key.size == 0 || undo_is_link(&marker->current)) {
+    struct span key = marker->current.exists ? marker->key : marker->tree.witness;
+    uint64_t id = marker->current.exists ? marker->current.meta.id : 0;
+    if (key.size == 0 || undo_is_link(&marker->current.meta)) {
         return 0;
     }
     struct undo_guard *guard = arena_try_alloc(&undo->plan.arena, sizeof *guard);
     if (!guard) {
         return ERR_NO_MEMORY;
     }
-    *guard = (struct undo_guard){ .count = 1, .next = record->guard };
+    *guard = (struct undo_guard){ .count = 1, .next = record->commit.guard };
     guard->checks[0] = (struct cairn_check){ .key = key.data,
                                              .key_size = key.size,
                                              .condition = id ? CAIRN_IF_ID : CAIRN_IF_PRESENT,
                                              .id = id };
-    record->guard = guard;
+    record->commit.guard = guard;
     return 0;
 }
 
@@ -93,16 +94,16 @@ int undo_guard_directories(struct undo *undo)
         return 0;
     }
     for (size_t i = 0; i < undo->plan.count; i++) {
-        struct undo_record *record = undo->plan.records[i];
+        struct undo_record *record = undo_at(undo, i);
         for (struct span key = undo_parent(record->key);
              undo_returns(record) && key.size > 0 && status == 0; key = undo_parent(key)) {
             struct undo_record *marker = undo_find(undo, key);
-            if (!marker || marker->is_guarded) {
+            if (!marker || marker->commit.is_guarded) {
                 break;
             }
-            marker->is_guarded = true;
+            marker->commit.is_guarded = true;
             status =
-                marker->has_current || !undo->is_impatient ? add_guard(undo, record, marker) : 0;
+                marker->current.exists || !undo->is_impatient ? add_guard(undo, record, marker) : 0;
         }
     }
     return status;

@@ -13,7 +13,7 @@ static bool may_write(const struct undo *undo, const struct rights_user *user,
         return true;
     }
     /* Any writer may create an internal record, and the key that gets it is checked. */
-    return record->role != UNDO_KEY && (!record->has_current || record->is_detached ||
+    return record->role != UNDO_KEY && (!record->current.exists || undo_is_detached(record) ||
                                         tickets_have_write(undo->core, record->key) ||
                                         tickets_may_write(undo->core, user, record->key));
 }
@@ -22,10 +22,11 @@ static int find_denied(struct undo *undo, const struct rights_user *user)
 {
     for (size_t i = 0; i < undo->write_count; i++) {
         const struct undo_record *record = undo->plan.records[i];
-        const struct undo_record *target = record->write == UNDO_PUT ? record->old_target : NULL;
+        const struct undo_record *target =
+            record->plan->write == UNDO_PUT ? record->plan->restored->target : NULL;
         if (!may_write(undo, user, record) || (target && !may_write(undo, user, target))) {
-            while (record->role != UNDO_KEY && record->referrer) {
-                record = record->referrer;
+            while (record->role != UNDO_KEY && record->internal.referrer) {
+                record = record->internal.referrer;
             }
             return undo_fail(undo, ERR_DENIED, record->key);
         }

@@ -56,7 +56,7 @@ static bool is_unreadable(int status)
 
 static bool needs_log(const struct undo_record *marker)
 {
-    return marker && marker->directory && marker->directory->needs_log;
+    return marker && marker->tree.implicit && marker->tree.implicit->needs_log;
 }
 
 static int begin(struct undo *undo)
@@ -69,14 +69,14 @@ static int begin(struct undo *undo)
     *undo->scratch.sample = (struct undo_sample){ 0 };
     undo_sort_by_key(plan);
     for (size_t i = 0; i < plan->count; i++) {
-        struct undo_record *marker = plan->records[i];
-        if (undo_is_marker(marker) && marker->is_needed && !marker->has_old &&
-            !marker->lacks_history) {
-            marker->directory = arena_try_alloc(&plan->arena, sizeof *marker->directory);
-            if (!marker->directory) {
+        struct undo_record *marker = undo_at(undo, i);
+        if (undo_is_marker(marker) && marker->source.is_needed && !marker->old.exists &&
+            !marker->source.lacks_history) {
+            marker->tree.implicit = arena_try_alloc(&plan->arena, sizeof *marker->tree.implicit);
+            if (!marker->tree.implicit) {
                 return ERR_NO_MEMORY;
             }
-            *marker->directory = (struct undo_directory){ .needs_log = true };
+            *marker->tree.implicit = (struct undo_directory){ .needs_log = true };
         }
     }
     return 0;
@@ -132,10 +132,10 @@ static int take_sample(struct undo *undo, struct undo_record *marker)
         const struct cairn_result *old = &undo->results[i];
         const struct undo_record *record = undo_find(undo, sample->keys[i]);
         if (!(sample->versions[i] & NAME_VERSION) && !undo_key_is_copy(sample->keys[i]) &&
-            (!record || marker->witness.size == 0)) {
-            marker->witness = sample->keys[i];
+            (!record || marker->tree.witness.size == 0)) {
+            marker->tree.witness = sample->keys[i];
         }
-        marker->directory->needs_log &=
+        marker->tree.implicit->needs_log &=
             old->status != 0 || old->meta.version != sample->versions[i];
     }
     *sample = (struct undo_sample){ .directories = sample->directories + 1 };
@@ -194,7 +194,7 @@ static struct span other_directory(struct span directory, const struct cairn_log
 static int note_below(struct undo *undo, const struct undo_record *marker,
                       const struct cairn_log_entry *entry)
 {
-    struct undo_directory *directory = marker->directory;
+    struct undo_directory *directory = marker->tree.implicit;
     struct event *event = &directory->latest;
     struct arena *arena = &undo->plan.arena;
     struct span other = other_directory(marker->key, entry);
@@ -254,8 +254,8 @@ static int read_log(struct undo *undo, struct span prefix, size_t first)
     for (size_t i = first;
          status == 0 && i < plan->count && span_has_prefix(plan->records[i]->key, prefix); i++) {
         if (needs_log(plan->records[i])) {
-            plan->records[i]->directory->needs_log = false;
-            status = end_event(undo, plan->records[i]->directory);
+            plan->records[i]->tree.implicit->needs_log = false;
+            status = end_event(undo, plan->records[i]->tree.implicit);
         }
     }
     return is_unreadable(status) ? 0 : status;
@@ -281,18 +281,18 @@ static int read_shared_log(struct undo *undo)
 static int read_own_log(struct undo *undo, const struct undo_record *marker)
 {
     int status = needs_log(marker) ? read_log(undo, marker->key, undo->at) : 0;
-    marker->directory->needs_log = status != 0;
+    marker->tree.implicit->needs_log = status != 0;
     return status;
 }
 
 /* --- Verdicts */
 
-/* Sets marker->moved to the last rename that was not reversed. */
+/* Sets marker->tree.moved to the last rename that was not reversed. */
 static int verify(struct undo *undo, struct undo_record *marker)
 {
-    for (struct event *suspect; (suspect = marker->directory->suspects) &&
-                                suspect->change.commit.time > marker->moved.commit.time;
-         marker->directory->suspects = suspect->earlier) {
+    for (struct event *suspect; (suspect = marker->tree.implicit->suspects) &&
+                                suspect->change.commit.time > marker->tree.moved.commit.time;
+         marker->tree.implicit->suspects = suspect->earlier) {
         bool has_keys = false, is_away = suspect->return_time == 0;
         int status = 0;
         if (!suspect->is_verified) {
@@ -307,7 +307,7 @@ static int verify(struct undo *undo, struct undo_record *marker)
             return status;
         }
         if (suspect->is_verified && is_away) {
-            marker->moved = suspect->change;
+            marker->tree.moved = suspect->change;
         }
     }
     return 0;
@@ -316,8 +316,8 @@ static int verify(struct undo *undo, struct undo_record *marker)
 static int visit_directories(struct undo *undo)
 {
     for (; undo->at < undo->plan.count; undo->at++) {
-        struct undo_record *marker = undo->plan.records[undo->at];
-        int status = !marker->directory      ? 0
+        struct undo_record *marker = undo_at(undo, undo->at);
+        int status = !marker->tree.implicit  ? 0
                      : undo->phase == SAMPLE ? take_sample(undo, marker)
                      : undo->phase == OWN    ? read_own_log(undo, marker)
                                              : verify(undo, marker);

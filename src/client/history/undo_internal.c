@@ -9,10 +9,10 @@
 
 /* --- Reused numbers */
 
-static void extend_period(struct undo_record *internal, uint64_t time)
+static void extend_period(struct undo_record *record, uint64_t time)
 {
-    if (time != 0 && (internal->same_since == 0 || time < internal->same_since)) {
-        internal->same_since = time;
+    if (time != 0 && (record->internal.same_since == 0 || time < record->internal.same_since)) {
+        record->internal.same_since = time;
     }
 }
 
@@ -20,42 +20,43 @@ static bool is_unchanged_since(const struct undo *undo, const struct undo_record
                                uint64_t since)
 {
     uint64_t time = undo_old_time(undo, record);
-    return time != 0 && time <= since && record->has_old && record->has_current &&
-           record->old.version == record->current.version &&
-           span_equal(record->source, record->key);
+    return time != 0 && time <= since && record->old.exists && record->current.exists &&
+           record->old.meta.version == record->current.meta.version &&
+           span_equal(record->source.key, record->key);
 }
 
 /* An inode is suspect even if it is absent, because its creator can delete it and keep the ticket.
  * A ticket does not allow deleting an attribute list. */
 static bool is_suspect(const struct undo *undo, const struct undo_record *record)
 {
-    bool may_have_owner = record->has_current || (record->role == UNDO_INODE && record->is_needed);
-    return record->same_since != 0 && may_have_owner && !record->is_detached &&
-           !record->is_hidden && !is_unchanged_since(undo, record, record->same_since);
+    bool may_have_owner =
+        record->current.exists || (record->role == UNDO_INODE && record->source.is_needed);
+    return record->internal.same_since != 0 && may_have_owner && !record->internal.is_unreachable &&
+           !record->is_hidden && !is_unchanged_since(undo, record, record->internal.same_since);
 }
 
 void undo_suspect_reuse(struct undo *undo)
 {
     struct undo_plan *plan = &undo->plan;
     for (size_t i = 0; i < plan->count; i++) {
-        struct undo_record *record = plan->records[i];
-        if (!undo_is_restorable(record) || !record->has_old) {
+        struct undo_record *record = undo_at(undo, i);
+        if (!undo_is_restorable(record) || !record->old.exists) {
             continue;
         }
         if (record->role != UNDO_KEY) {
-            extend_period(record, record->time);
+            extend_period(record, record->source.time);
         }
-        if (record->old_target) {
-            extend_period(record->old_target, record->time);
+        if (record->old.target) {
+            extend_period(undo_edit(record->old.target), record->source.time);
         }
     }
     for (size_t i = 0; i < plan->count; i++) {
-        plan->records[i]->may_be_reused = is_suspect(undo, plan->records[i]);
+        undo_at(undo, i)->internal.may_be_reused = is_suspect(undo, plan->records[i]);
     }
     for (size_t i = 0; i < plan->count; i++) {
-        struct undo_record *record = plan->records[i], *target = record->current_target;
-        if (target && is_unchanged_since(undo, record, target->same_since)) {
-            target->may_be_reused = false;
+        struct undo_record *record = undo_at(undo, i), *target = undo_edit(record->current.target);
+        if (target && is_unchanged_since(undo, record, target->internal.same_since)) {
+            target->internal.may_be_reused = false;
         }
     }
 }
@@ -65,10 +66,10 @@ void undo_suspect_reuse(struct undo *undo)
 int undo_trust_restored_lists(struct undo *undo)
 {
     for (size_t i = 0; undo->options.commit.time != 0 && i < undo->plan.count; i++) {
-        struct undo_record *record = undo->plan.records[i], *list = record->current_target;
-        if (record->role == UNDO_KEY && record->is_left_again && list &&
-            list->role == UNDO_XATTRS && !list->is_selected) {
-            list->may_be_reused = false;
+        struct undo_record *record = undo_at(undo, i), *list = undo_edit(record->current.target);
+        if (record->role == UNDO_KEY && record->value.is_left_again && list &&
+            list->role == UNDO_XATTRS && !list->log.is_selected) {
+            list->internal.may_be_reused = false;
         }
     }
     return 0;
@@ -81,12 +82,12 @@ static void find_native_inodes(struct undo *undo)
     for (size_t i = 0; i < undo->plan.count; i++) {
         const struct undo_record *record = undo->plan.records[i];
         struct undo_record *linked =
-            record->linked_inode.size > 0 ? undo_find(undo, record->linked_inode) : NULL;
+            record->log.linked_inode.size > 0 ? undo_find(undo, record->log.linked_inode) : NULL;
         if (linked) {
-            linked->is_native = true;
+            linked->internal.is_native = true;
         }
-        if (record->old_target && !record->is_outside) {
-            record->old_target->is_native = true;
+        if (record->old.target && !record->log.is_outside) {
+            undo_edit(record->old.target)->internal.is_native = true;
         }
     }
 }
@@ -98,9 +99,9 @@ static int note_creation(struct undo *undo, const struct cairn_log_entry *entry)
     if (entry->kind == CAIRN_LOG_CREATE) {
         struct span key = span_of(entry->other_key, entry->other_key_size);
         const struct undo_record *first = key.size > 0 ? undo_find(undo, key) : NULL;
-        undo->plan.records[undo->at]->is_native |=
+        undo_at(undo, undo->at)->internal.is_native |=
             key.size == 0 ? !core_log_hides_other_key(undo->log)
-                          : first && first->is_selected && !first->is_outside;
+                          : first && first->log.is_selected && !first->log.is_outside;
     }
     return 0;
 }
@@ -112,9 +113,9 @@ int undo_trace_inodes(struct undo *undo)
         undo->phase = 1;
     }
     for (; undo->at < undo->plan.count; undo->at++) {
-        struct undo_record *inode = undo->plan.records[undo->at];
-        bool is_doubtful = inode->role == UNDO_INODE && inode->is_current_target &&
-                           inode->has_current && !inode->is_native;
+        struct undo_record *inode = undo_at(undo, undo->at);
+        bool is_doubtful = inode->role == UNDO_INODE && inode->internal.is_current_target &&
+                           inode->current.exists && !inode->internal.is_native;
         if (!is_doubtful && !undo->log) {
             continue;
         }
@@ -126,7 +127,7 @@ int undo_trace_inodes(struct undo *undo)
         if (status != 0 && status != ERR_NO_HISTORY && status != ERR_DENIED) {
             return status;
         }
-        inode->is_foreign = status == 0 && !inode->is_native;
+        inode->internal.is_foreign = status == 0 && !inode->internal.is_native;
     }
     return 0;
 }
@@ -137,24 +138,25 @@ static void count_gained_links(struct undo_plan *plan)
 {
     for (size_t i = 0; i < plan->count; i++) {
         const struct undo_record *record = plan->records[i];
-        if (record->role != UNDO_KEY || !record->is_selected) {
+        if (record->role != UNDO_KEY || !record->log.is_selected) {
             continue;
         }
-        if (record->current_target) {
-            record->current_target->links_gained++;
+        if (record->current.target) {
+            undo_edit(record->current.target)->internal.links_gained++;
         }
-        if (record->old_target) {
-            record->old_target->links_gained--;
+        if (record->old.target) {
+            undo_edit(record->old.target)->internal.links_gained--;
         }
     }
 }
 
 static bool may_have_new_link(const struct undo *undo, const struct undo_record *inode)
 {
-    return inode->role == UNDO_INODE && inode->is_selected && inode->is_current_target &&
-           inode->has_old && inode->has_current && !inode->is_same_value &&
-           (inode->links_gained < 0 ||
-            inode->counter->current.time_us >= hlc_to_us(undo->options.to));
+    return inode->role == UNDO_INODE && inode->log.is_selected &&
+           inode->internal.is_current_target && inode->old.exists && inode->current.exists &&
+           !inode->value.is_old &&
+           (inode->internal.links_gained < 0 ||
+            inode->internal.counter->current.meta.time_us >= hlc_to_us(undo->options.to));
 }
 
 /* Nothing leads from an inode to its names, so this compares link counts. With `by`, a link
@@ -167,14 +169,14 @@ int undo_find_new_links(struct undo *undo)
         undo->phase = 1;
     }
     for (; undo->options.to != 0 && undo->at < undo->plan.count; undo->at++, undo->phase = 1) {
-        struct undo_record *inode = undo->plan.records[undo->at];
+        struct undo_record *inode = undo_at(undo, undo->at);
         if (!may_have_new_link(undo, inode)) {
             continue;
         }
         if (undo->phase++ == 1) {
             struct cairn_snapshot past;
             struct cairn_request get =
-                undo_get(undo, CAIRN_GET, inode->counter->key, undo->options.to, &past);
+                undo_get(undo, CAIRN_GET, inode->internal.counter->key, undo->options.to, &past);
             return undo_ask(undo, &get, 1);
         }
         int status = undo->results[0].status;
@@ -183,9 +185,9 @@ int undo_find_new_links(struct undo *undo)
             return status;
         }
         /* An unknown count is 0, so the outside names keep their contents. */
-        inode->has_new_outside_link =
-            (int64_t)(inode->counter->links - cairn_link_count(&undo->results[0])) >
-            inode->links_gained;
+        inode->internal.has_new_outside_link =
+            (int64_t)(inode->internal.counter->internal.links -
+                      cairn_link_count(&undo->results[0])) > inode->internal.links_gained;
     }
     return 0;
 }

@@ -38,29 +38,30 @@ static bool is_ignored(struct span key)
 
 static void note_left(struct undo_record *record, uint64_t time, uint64_t size)
 {
-    record->lock_time = record->attributes_time;
-    record->has_lasting_conflict |=
-        (record->has_conflict && record->lock_time == 0) || record->is_touched;
-    record->left_time = time;
-    record->left_size = size;
+    record->others.lock_time = record->others.attributes_time;
+    record->others.has_lasting_conflict |=
+        (record->others.has_changed && record->others.lock_time == 0) || record->others.is_touched;
+    record->log.left_time = time;
+    record->log.left_size = size;
 }
 
 static void note_selected(const struct undo *undo, struct undo_record *record,
                           const struct cairn_log_entry *entry)
 {
-    if (!record->is_selected || record->is_outside) {
+    if (!record->log.is_selected || record->log.is_outside) {
         uint64_t before =
             undo_is_selective(&undo->options) ? entry->commit.time - 1 : undo->options.to;
         /* A rename's entry at its other key may have come first. */
-        record->time = record->is_outside && record->time < before ? record->time : before;
-        record->is_selected = true;
-        record->is_purged = entry->is_purged;
-        record->is_created = entry->kind == CAIRN_LOG_CREATE;
-        record->is_outside = false;
+        record->source.time =
+            record->log.is_outside && record->source.time < before ? record->source.time : before;
+        record->log.is_selected = true;
+        record->log.is_purged = entry->is_purged;
+        record->log.is_created = entry->kind == CAIRN_LOG_CREATE;
+        record->log.is_outside = false;
     }
-    record->is_deleted = entry->kind == CAIRN_LOG_DELETE;
-    record->own_until = undo->options.commit.time;
-    record->own_version = entry->version & ~NAME_VERSION;
+    record->log.is_deleted = entry->kind == CAIRN_LOG_DELETE;
+    record->log.own_until = undo->options.commit.time;
+    record->log.own_version = entry->version & ~NAME_VERSION;
     note_left(record, entry->commit.time, entry->size);
 }
 
@@ -72,12 +73,12 @@ static const char *keep_text(struct undo *undo, const char *kept, const char *te
 static int note_author(struct undo *undo, struct undo_record *record,
                        const struct cairn_log_entry *entry)
 {
-    const char *user = keep_text(undo, record->other.user, entry->user);
-    const char *claim = keep_text(undo, record->other.claim, entry->claim);
+    const char *user = keep_text(undo, record->others.latest.user, entry->user);
+    const char *claim = keep_text(undo, record->others.latest.claim, entry->claim);
     if (!user || !claim) {
         return ERR_NO_MEMORY;
     }
-    record->other = (struct undo_change){ entry->commit, user, claim };
+    record->others.latest = (struct undo_change){ entry->commit, user, claim };
     return 0;
 }
 
@@ -86,19 +87,19 @@ static int note_author(struct undo *undo, struct undo_record *record,
 static int note_other(struct undo *undo, struct undo_record *record,
                       const struct cairn_log_entry *entry)
 {
-    if (!record->is_selected || entry->kind == CAIRN_LOG_EXPIRE) {
-        record->own_version = undo->options.by ? 0 : record->own_version;
+    if (!record->log.is_selected || entry->kind == CAIRN_LOG_EXPIRE) {
+        record->log.own_version = undo->options.by ? 0 : record->log.own_version;
         return 0;
     }
     if (undo_is_marker(record) && entry->kind == CAIRN_LOG_ATTRIBUTES &&
         entry->internal_key_size == 0) {
-        record->is_touched = true;
+        record->others.is_touched = true;
     } else {
-        bool is_first = !record->has_conflict && entry->kind == CAIRN_LOG_ATTRIBUTES;
-        record->attributes_time = is_first ? entry->commit.time : 0;
-        record->has_conflict = true;
+        bool is_first = !record->others.has_changed && entry->kind == CAIRN_LOG_ATTRIBUTES;
+        record->others.attributes_time = is_first ? entry->commit.time : 0;
+        record->others.has_changed = true;
     }
-    record->has_lasting_conflict |= entry->internal_key_size > 0 && record->role == UNDO_KEY;
+    record->others.has_lasting_conflict |= entry->internal_key_size > 0 && record->role == UNDO_KEY;
     return note_author(undo, record, entry);
 }
 
@@ -118,27 +119,28 @@ static bool is_saved_from(const struct cairn_log_entry *entry, struct span other
 }
 
 /* Returns the origin of the file that the key had before the commit at `time`. */
-static struct undo_record *origin_before(struct undo_record *record, uint64_t time)
+static const struct undo_record *origin_before(const struct undo_record *record, uint64_t time)
 {
-    struct undo_record *origin =
-        record->origin_time == time ? record->earlier_origin : record->origin;
+    const struct undo_record *origin =
+        record->rename.origin_time == time ? record->rename.earlier_origin : record->rename.origin;
     return origin ? origin : record;
 }
 
 static struct undo_arrival arrival_before(const struct undo_record *record, uint64_t time)
 {
-    return record->origin_time == time ? record->earlier_arrival : record->arrival;
+    return record->rename.origin_time == time ? record->rename.earlier_arrival
+                                              : record->rename.arrival;
 }
 
-static void set_origin(struct undo_record *record, struct undo_record *origin, uint64_t time)
+static void set_origin(struct undo_record *record, const struct undo_record *origin, uint64_t time)
 {
-    if (record->origin_time != time) {
-        record->earlier_origin = record->origin;
-        record->earlier_arrival = record->arrival;
-        record->origin_time = time;
+    if (record->rename.origin_time != time) {
+        record->rename.earlier_origin = record->rename.origin;
+        record->rename.earlier_arrival = record->rename.arrival;
+        record->rename.origin_time = time;
     }
-    record->origin = origin;
-    record->arrival = (struct undo_arrival){ 0 };
+    record->rename.origin = origin;
+    record->rename.arrival = (struct undo_arrival){ 0 };
 }
 
 /* The entry of an exchange shows only the arrival, so an outside key may have got a file in return.
@@ -149,16 +151,16 @@ static void follow_file(struct undo_record *record, struct undo_record *other, b
     if (has_arrived) {
         set_origin(record, origin_before(other, time), time);
     }
-    if (has_arrived && other->is_outside) {
-        record->arrival = (struct undo_arrival){ other, time };
+    if (has_arrived && other->log.is_outside) {
+        record->rename.arrival = (struct undo_arrival){ other, time };
     } else if (has_arrived) {
-        record->arrival = arrival_before(other, time);
-        struct undo_record *from = record->arrival.from;
-        if (from && from->moved_time == record->arrival.time) {
-            from->moved_on_to = record;
+        record->rename.arrival = arrival_before(other, time);
+        struct undo_record *from = undo_edit(record->rename.arrival.from);
+        if (from && from->rename.first_time == record->rename.arrival.time) {
+            from->rename.moved_on_to = record;
         }
     }
-    if (other->is_outside && (!has_arrived || other->origin_time != time)) {
+    if (other->log.is_outside && (!has_arrived || other->rename.origin_time != time)) {
         set_origin(other, origin_before(record, time), time);
     }
 }
@@ -173,8 +175,8 @@ static int note_rename(struct undo *undo, struct undo_record *record,
         return 0;
     }
     if (internal_key_is_inside(key)) { /* the note that the first hard link of a file leaves */
-        record->linked_inode = span_of(undo_dup(&undo->plan.arena, key), key.size);
-        return record->linked_inode.data ? 0 : ERR_NO_MEMORY;
+        record->log.linked_inode = span_of(undo_dup(&undo->plan.arena, key), key.size);
+        return record->log.linked_inode.data ? 0 : ERR_NO_MEMORY;
     }
     int status = undo_add(undo, key, &other);
     if (status != 0) {
@@ -182,23 +184,24 @@ static int note_rename(struct undo *undo, struct undo_record *record,
     }
     bool has_arrived = entry->kind != CAIRN_LOG_DELETE;
     undo_join(record, other);
-    if (!other->is_selected) {
-        other->is_selected = other->is_outside = true;
-        other->is_excluded = core_log_excluded_key(undo->log).size > 0;
-        undo->plan.may_skip_keys |= other->is_excluded;
-        bool is_inside = undo_is_in_scope(&undo->options, key) && !other->is_excluded;
-        other->may_be_temporary =
+    if (!other->log.is_selected) {
+        other->log.is_selected = other->log.is_outside = true;
+        other->log.is_excluded = core_log_excluded_key(undo->log).size > 0;
+        undo->plan.may_skip_keys |= other->log.is_excluded;
+        bool is_inside = undo_is_in_scope(&undo->options, key) && !other->log.is_excluded;
+        other->rename.may_be_temporary =
             !undo_is_selective(&undo->options) && !is_inside && is_saved_from(entry, key);
-        other->time = other->may_be_temporary || (is_inside && !undo_is_selective(&undo->options))
-                          ? undo->options.to
-                          : entry->commit.time - 1;
-        other->moved_time = entry->commit.time;
-        other->moved_to = has_arrived ? record->key : span_of(NULL, 0);
+        other->source.time =
+            other->rename.may_be_temporary || (is_inside && !undo_is_selective(&undo->options))
+                ? undo->options.to
+                : entry->commit.time - 1;
+        other->rename.first_time = entry->commit.time;
+        other->rename.moved_to = has_arrived ? record->key : span_of(NULL, 0);
     }
-    if (other->is_outside) {
-        other->is_deleted = has_arrived;
-        other->own_until = entry->commit.time;
-        other->own_us = entry->time_us;
+    if (other->log.is_outside) {
+        other->log.is_deleted = has_arrived;
+        other->log.own_until = entry->commit.time;
+        other->log.own_us = entry->time_us;
         note_left(other, entry->commit.time, UINT64_MAX);
     }
     follow_file(record, other, has_arrived, entry->commit.time);
@@ -210,19 +213,20 @@ static int note_internal(struct undo *undo, struct undo_record *record,
                          const struct cairn_log_entry *entry)
 {
     struct span key = span_of(entry->internal_key, entry->internal_key_size);
-    struct undo_record *internal = undo_find(undo, key);
+    struct undo_record *target = undo_find(undo, key);
     if (!is_selected(undo, entry)) {
         /* Another link of a deleted file may still be in use. */
-        int status = record && !record->is_deleted ? note_other(undo, record, entry) : 0;
-        return status || !internal ? status : note_other(undo, internal, entry);
+        int status = record && !record->log.is_deleted ? note_other(undo, record, entry) : 0;
+        return status || !target ? status : note_other(undo, target, entry);
     }
     CHECK(record); /* note_entry has added it */
-    int status = undo_add(undo, key, &internal);
-    if (status == 0 && internal->role != UNDO_COUNT) {
-        note_selected(undo, internal, entry);
-        if (!internal->referrer) {
-            internal->referrer = record;
-            tickets_note_source(undo->core, internal_key_parse(key), record->key, internal->time);
+    int status = undo_add(undo, key, &target);
+    if (status == 0 && target->role != UNDO_COUNT) {
+        note_selected(undo, target, entry);
+        if (!target->internal.referrer) {
+            target->internal.referrer = record;
+            tickets_note_source(undo->core, internal_key_parse(key), record->key,
+                                target->source.time);
         }
     }
     return status;
@@ -235,7 +239,7 @@ static int note_entry(struct undo *undo, const struct cairn_log_entry *entry)
     if (is_ignored(key)) {
         return undo_note_receipt(undo, entry);
     }
-    if (record && record->is_excluded) {
+    if (record && record->log.is_excluded) {
         return 0; /* the exclusion was lifted later, but the key's earlier past is still unknown */
     }
     bool is_own = is_selected(undo, entry);
@@ -245,7 +249,7 @@ static int note_entry(struct undo *undo, const struct cairn_log_entry *entry)
     }
     if (!is_own) {
         if (record && entry->kind == CAIRN_LOG_DELETE && entry->other_key_size > 0) {
-            record->is_moved_out |=
+            record->others.is_moved_out |=
                 !undo_is_in_scope(&undo->options, span_of(entry->other_key, entry->other_key_size));
         }
         return record ? note_other(undo, record, entry) : 0;
@@ -254,11 +258,11 @@ static int note_entry(struct undo *undo, const struct cairn_log_entry *entry)
         return 0; /* link counts are computed, not restored */
     }
     note_selected(undo, record, entry);
-    if (record->is_deleted) {
+    if (record->log.is_deleted) {
         set_origin(record, NULL, entry->commit.time);
     } else if (core_log_hides_other_key(undo->log)) {
         set_origin(record, NULL, entry->commit.time);
-        record->arrival.time = entry->commit.time;
+        record->rename.arrival.time = entry->commit.time;
     }
     return entry->other_key_size > 0 ? note_rename(undo, record, entry) : 0;
 }
@@ -274,13 +278,14 @@ static int note_activity(struct undo *undo, const struct cairn_log_entry *entry)
                           ? span_of(entry->internal_key, entry->internal_key_size)
                           : span_of(entry->key, entry->key_size);
     struct undo_record *record = attempt > 0 ? undo_find(undo, key) : NULL;
-    if (!record || !record->is_selected) {
+    if (!record || !record->log.is_selected) {
         return 0;
     }
-    record->is_busy |=
-        undo->is_impatient && record->changed_attempt != 0 && record->changed_attempt != attempt;
-    record->changed_attempt = attempt;
-    return record->is_busy && !record->has_conflict ? note_author(undo, record, entry) : 0;
+    record->others.is_busy |= undo->is_impatient && record->others.changed_attempt != 0 &&
+                              record->others.changed_attempt != attempt;
+    record->others.changed_attempt = attempt;
+    return record->others.is_busy && !record->others.has_changed ? note_author(undo, record, entry)
+                                                                 : 0;
 }
 
 /* Passes the entries of undo->log to `note`, and closes the log when it ends or fails. */
@@ -361,15 +366,15 @@ int undo_read_journal(struct undo *undo)
 static int note_own_entry(struct undo *undo, const struct cairn_log_entry *entry)
 {
     struct undo_record *record = undo_find(undo, span_of(entry->key, entry->key_size));
-    if (record && record->may_be_reused && entry->kind == CAIRN_LOG_CREATE &&
-        entry->commit.time > record->same_since) {
-        record->is_recreated = true;
+    if (record && record->internal.may_be_reused && entry->kind == CAIRN_LOG_CREATE &&
+        entry->commit.time > record->internal.same_since) {
+        record->reading.is_recreated = true;
     }
-    if (!record || !record->needs_journal || entry->commit.time <= record->own_until) {
+    if (!record || !record->reading.needs_journal || entry->commit.time <= record->log.own_until) {
         return 0;
     }
     /* Without own_until, it is an internal record that the main log has not reported. */
-    if (record->own_until != 0 || !is_selected(undo, entry)) {
+    if (record->log.own_until != 0 || !is_selected(undo, entry)) {
         return note_other(undo, record, entry);
     }
     note_selected(undo, record, entry);
@@ -388,7 +393,7 @@ int undo_read_shared_journal(struct undo *undo)
     size_t count = 0;
     for (size_t i = 0; !undo->log && i < undo->plan.count; i++) {
         const struct undo_record *record = undo->plan.records[i];
-        if (!record->needs_journal || record->role != UNDO_KEY) {
+        if (!record->reading.needs_journal || record->role != UNDO_KEY) {
             continue;
         }
         if (count++ == 0) {
@@ -398,16 +403,17 @@ int undo_read_shared_journal(struct undo *undo)
         while (!span_has_prefix(record->key, span_of(options.prefix, options.prefix_size))) {
             options.prefix_size--;
         }
-        options.since = record->own_until < options.since ? record->own_until : options.since;
+        options.since =
+            record->log.own_until < options.since ? record->log.own_until : options.since;
     }
     if (!undo->log && count < SHARED_LOG_RECORDS_MIN) {
         return 0;
     }
     int status = undo_read_raw_journal(undo, options, note_own_entry);
     for (size_t i = 0; status == 0 && i < undo->plan.count; i++) {
-        struct undo_record *record = undo->plan.records[i];
-        record->is_watched = record->needs_journal;
-        record->needs_journal = record->needs_journal && record->role != UNDO_KEY;
+        struct undo_record *record = undo_at(undo, i);
+        record->tree.is_watched = record->reading.needs_journal;
+        record->reading.needs_journal = record->reading.needs_journal && record->role != UNDO_KEY;
     }
     return is_unreadable(status) ? 0 : status;
 }
@@ -415,29 +421,30 @@ int undo_read_shared_journal(struct undo *undo)
 /* Without a log, a record that is not as its selected change left it has a conflict. */
 static void assume_change(struct undo_record *record)
 {
-    if (record->own_until == 0 || undo_is_as_left(record)) {
+    if (record->log.own_until == 0 || undo_is_as_left(record)) {
         return;
     }
-    if (undo_is_marker(record) && record->has_current && !record->is_deleted) {
-        record->is_touched = true;
+    if (undo_is_marker(record) && record->current.exists && !record->log.is_deleted) {
+        record->others.is_touched = true;
     } else {
-        record->has_conflict = true;
+        record->others.has_changed = true;
     }
 }
 
 static uint64_t own_journal_since(const struct undo *undo, const struct undo_record *record)
 {
-    uint64_t since = record->own_until ? record->own_until : undo->options.to;
-    return record->may_be_reused && (!record->needs_journal || record->same_since < since)
-               ? record->same_since
+    uint64_t since = record->log.own_until ? record->log.own_until : undo->options.to;
+    return record->internal.may_be_reused &&
+                   (!record->reading.needs_journal || record->internal.same_since < since)
+               ? record->internal.same_since
                : since;
 }
 
 int undo_read_own_journals(struct undo *undo)
 {
     for (; undo->at < undo->plan.count; undo->at++) {
-        struct undo_record *record = undo->plan.records[undo->at];
-        if (!record->needs_journal && !record->may_be_reused) {
+        struct undo_record *record = undo_at(undo, undo->at);
+        if (!record->reading.needs_journal && !record->internal.may_be_reused) {
             continue;
         }
         struct cairn_log_options options = { .key = record->key.data,
@@ -447,11 +454,11 @@ int undo_read_own_journals(struct undo *undo)
         if (status != 0 && !is_unreadable(status)) {
             return status;
         }
-        if (status != 0 && record->needs_journal) {
+        if (status != 0 && record->reading.needs_journal) {
             assume_change(record);
         }
-        record->may_be_reused &= status != 0 || record->is_recreated;
-        record->needs_journal = false;
+        record->internal.may_be_reused &= status != 0 || record->reading.is_recreated;
+        record->reading.needs_journal = false;
     }
     return 0;
 }
@@ -462,20 +469,20 @@ int undo_read_own_journals(struct undo *undo)
  * would hold again if another user deleted it, and that conflict would go unnoticed. */
 static bool is_behind_journal(const struct undo *undo, const struct undo_record *record)
 {
-    return undo->options.by && record->role == UNDO_KEY && record->is_selected &&
-           !record->is_outside && !record->has_conflict && !record->is_hidden &&
-           record->own_version != 0 && !record->has_current;
+    return undo->options.by && record->role == UNDO_KEY && record->log.is_selected &&
+           !record->log.is_outside && !record->others.has_changed && !record->is_hidden &&
+           record->log.own_version != 0 && !record->current.exists;
 }
 
 int undo_check_snapshot(struct undo *undo)
 {
     for (size_t i = 0; i < undo->plan.count; i++) {
-        struct undo_record *record = undo->plan.records[i];
+        struct undo_record *record = undo_at(undo, i);
         if (is_behind_journal(undo, record)) {
             if (!undo->is_impatient) {
                 return UNDO_STALE;
             }
-            record->is_busy = true;
+            record->others.is_busy = true;
         }
     }
     return 0;

@@ -19,7 +19,7 @@
 static int ask_for_table(struct undo *undo, const struct undo_record *record)
 {
     char room[INTERNAL_KEY_BYTES];
-    struct span place = record->current_target->key, table = internal_key_of_place(place, room);
+    struct span place = record->current.target->key, table = internal_key_of_place(place, room);
     struct cairn_request get = { .verb = CAIRN_GET_META,
                                  .key = table.data,
                                  .key_size = table.size,
@@ -31,8 +31,9 @@ static int ask_for_table(struct undo *undo, const struct undo_record *record)
 static int refuse(struct undo *undo, const struct undo_record *record)
 {
     char name[KEY_TEXT_BYTES], text[2 * KEY_TEXT_BYTES];
-    struct span key =
-        record->role != UNDO_KEY && record->referrer ? record->referrer->key : record->key;
+    struct span key = record->role != UNDO_KEY && record->internal.referrer
+                          ? record->internal.referrer->key
+                          : record->key;
     snprintf(text, sizeof text,
              "%s is locked, and undoing its rename, link or extended attributes would end its "
              "lock; release the lock and try again",
@@ -49,7 +50,7 @@ int undo_check_locks(struct undo *undo)
     }
     for (; undo->at < undo->write_count; undo->at++, undo->phase = 0) {
         const struct undo_record *record = undo->plan.records[undo->at];
-        if (!record->moves_lock) {
+        if (!record->plan->moves_lock) {
             continue;
         }
         if (undo->phase++ == 0) {

@@ -32,7 +32,7 @@ int undo_find_key(struct undo *undo, struct span prefix, uint64_t time, bool omi
     while ((status = core_scan_try(undo->scan, &entry)) == 1) {
         struct span key = span_of(entry.key, entry.key_size);
         const struct undo_record *record = omits_deleted ? undo_find(undo, key) : NULL;
-        if ((!record || record->write != UNDO_DELETE) && !undo_key_is_copy(key)) {
+        if ((!record || record->plan->write != UNDO_DELETE) && !undo_key_is_copy(key)) {
             break;
         }
     }
@@ -51,7 +51,7 @@ void undo_note_directories(const struct undo *undo, struct span key)
          key = undo_parent(key)) {
         struct undo_record *file = undo_find(undo, span_of(key.data, key.size - 1));
         if (file) {
-            file->may_be_directory = true;
+            file->tree.may_be_directory = true;
         }
     }
 }
@@ -70,8 +70,8 @@ static struct span name_of(const struct undo_record *marker)
 
 static bool may_have_rival(const struct undo_record *record)
 {
-    return undo_is_marker(record) && !record->has_current && record->key.size > 1 &&
-           (record->has_keys || undo_returns(record)) && !key_is_directory(name_of(record));
+    return undo_is_marker(record) && !record->current.exists && record->key.size > 1 &&
+           (record->plan->has_keys || undo_returns(record)) && !key_is_directory(name_of(record));
 }
 
 static int take_rivals(struct undo *undo)
@@ -85,8 +85,8 @@ static int take_rivals(struct undo *undo)
         if (!err_is_answer(then) && !is_unreadable(then)) {
             return then;
         }
-        undo->batch[i]->has_rival_file =
-            now == 0 && then != 0 && (!file || file->write != UNDO_DELETE);
+        undo->batch[i]->tree.has_rival_file =
+            now == 0 && then != 0 && (!file || file->plan->write != UNDO_DELETE);
     }
     undo->batch_count = 0;
     return 0;
@@ -98,7 +98,7 @@ static int find_rivals(struct undo *undo)
     for (; status == 0 && undo->at < undo->plan.count && undo->batch_count < UNDO_BATCH_RECORDS;
          undo->at++) {
         if (may_have_rival(undo->plan.records[undo->at])) {
-            undo->batch[undo->batch_count++] = undo->plan.records[undo->at];
+            undo->batch[undo->batch_count++] = undo_at(undo, undo->at);
         }
     }
     if (status != 0 || undo->batch_count == 0) {
@@ -113,7 +113,9 @@ static int find_rivals(struct undo *undo)
     }
     for (size_t i = 0; i < 2 * undo->batch_count; i++) {
         const struct undo_record *marker = undo->batch[i / 2];
-        uint64_t time = i % 2 == 0 ? 0 : marker->is_needed ? marker->needed_time : marker->time;
+        uint64_t time = i % 2 == 0                 ? 0
+                        : marker->source.is_needed ? marker->source.needed_time
+                                                   : marker->source.time;
         room->requests[i] =
             undo_get(undo, CAIRN_GET_META, name_of(marker), time, &room->snapshots[i]);
     }
@@ -127,19 +129,19 @@ static int find_rivals(struct undo *undo)
 /* Whether the logs have shown all keys that were created below the record's name. */
 static bool is_watched(const struct undo *undo, const struct undo_record *record)
 {
-    return record->is_watched ||
+    return record->tree.is_watched ||
            (undo->options.commit.time == 0 && undo->options.key_size == 0 &&
-            undo_is_in_scope(&undo->options, record->key) && !record->is_excluded);
+            undo_is_in_scope(&undo->options, record->key) && !record->log.is_excluded);
 }
 
 static bool needs_scan(const struct undo *undo, const struct undo_record *record)
 {
     struct span empty = undo->scratch.empty_directory;
-    if (record->has_rival_file) {
+    if (record->tree.has_rival_file) {
         return true;
     }
     return undo_returns(record) && record->key.size < LIMIT_KEY_BYTES &&
-           (record->may_be_directory || !is_watched(undo, record)) &&
+           (record->tree.may_be_directory || !is_watched(undo, record)) &&
            !(empty.size > 0 && span_has_prefix(record->key, empty));
 }
 
@@ -150,7 +152,7 @@ static int scan_directory(struct undo *undo, struct undo_record *marker)
     if (status == 0 && !is_found) {
         undo->scratch.empty_directory = marker->key;
     }
-    marker->has_rival_file &= !is_found;
+    marker->tree.has_rival_file &= !is_found;
     return is_unreadable(status) ? 0 : status;
 }
 
@@ -169,11 +171,13 @@ static int scan_below_file(struct undo *undo, struct undo_record *file)
         undo->phase = PAST;
         is_found = false;
     }
-    int status = file->time != 0 ? undo_find_key(undo, prefix, file->time, false, &is_found) : 0;
+    int status = file->source.time != 0
+                     ? undo_find_key(undo, prefix, file->source.time, false, &is_found)
+                     : 0;
     if (status != 0 && !is_unreadable(status)) {
         return status;
     }
-    file->is_obstructed = !is_found;
+    file->tree.is_obstructed = !is_found;
     return 0;
 }
 
@@ -184,7 +188,7 @@ int undo_find_obstacles(struct undo *undo)
         return 0;
     }
     for (size_t i = 0; undo->phase == BEGIN && i < plan->count; i++) {
-        if (plan->records[i]->has_current && plan->records[i]->write != UNDO_DELETE) {
+        if (plan->records[i]->current.exists && plan->records[i]->plan->write != UNDO_DELETE) {
             undo_note_directories(undo, plan->records[i]->key);
         }
     }
@@ -198,7 +202,7 @@ int undo_find_obstacles(struct undo *undo)
         undo->at = 0;
     }
     for (; undo->at < plan->count; undo->at++, undo->phase = PRESENT) {
-        struct undo_record *record = plan->records[undo->at];
+        struct undo_record *record = undo_at(undo, undo->at);
         int status = !needs_scan(undo, record) ? 0
                      : undo_is_marker(record)  ? scan_directory(undo, record)
                                                : scan_below_file(undo, record);

@@ -155,16 +155,28 @@ int undo_refuse_size(struct undo *undo);
 /* As undo_plan_add, and sets the handle's error. */
 int undo_add(struct undo *undo, struct span key, struct undo_record **out);
 
+/* The plan's pointers are const, so that the planner cannot change a fact. The steps can. */
+static inline struct undo_record *undo_edit(const struct undo_record *record)
+{
+    return (struct undo_record *)record;
+}
+
+static inline struct undo_record *undo_at(struct undo *undo, size_t index)
+{
+    return undo_edit(undo->plan.records[index]);
+}
+
 static inline struct undo_record *undo_find(const struct undo *undo, struct span key)
 {
-    return undo_plan_find(&undo->plan, key);
+    return undo_edit(undo_plan_find(&undo->plan, key));
 }
 
 /* Whether the restored value is too large to be sent in the transaction, and no key has it. */
 static inline bool undo_is_copied(const struct undo *undo, const struct undo_record *record)
 {
-    return record->write == UNDO_PUT && record->old.attributes.form == CAIRN_LARGE &&
-           record->old.size > undo->core->whole_bytes && !record->donor;
+    return record->plan->write == UNDO_PUT &&
+           record->plan->restored->meta.attributes.form == CAIRN_LARGE &&
+           record->plan->restored->meta.size > undo->core->whole_bytes && !record->commit.donor;
 }
 
 /* Returns the time of the record's `old`. A record that only refers to a changed one is read for
@@ -172,7 +184,7 @@ static inline bool undo_is_copied(const struct undo *undo, const struct undo_rec
 static inline uint64_t undo_old_time(const struct undo *undo, const struct undo_record *record)
 {
     if (undo_is_restorable(record) || record->role != UNDO_KEY) {
-        return record->time;
+        return record->source.time;
     }
     return undo_start(&undo->options);
 }

@@ -15,72 +15,78 @@ enum { CHOOSE_ROLE, LOGS_BEFORE, READ, SEARCH, SHARED_LOG, LOGS_AFTER };
 /* Makes `record` restorable in the state that it had at `time`, if it is gone. */
 static void need(struct undo_record *record, uint64_t time)
 {
-    if (record->is_needed) {
+    if (record->source.is_needed) {
         return;
     }
-    record->is_needed = true;
-    record->needed_time = time;
-    if (!record->is_selected || (record->is_read && !record->has_old)) {
-        record->time = time;
-        record->is_as_needed = true;
-        record->is_read = false;
+    record->source.is_needed = true;
+    record->source.needed_time = time;
+    if (!record->log.is_selected || (record->reading.is_done && !record->old.exists)) {
+        record->source.time = time;
+        record->source.is_as_needed = true;
+        record->reading.is_done = false;
     }
 }
 
-static int add_target(struct undo *undo, struct undo_record *record, const struct cairn_meta *meta,
-                      struct undo_record **out)
+static int add_target(struct undo *undo, struct undo_record *record, struct undo_state *state)
 {
-    struct attributes attributes = attributes_of_caller(&meta->attributes);
+    struct attributes attributes = attributes_of_caller(&state->meta.attributes);
     struct internal_id id =
         record->role == UNDO_KEY ? internal_content_of(&attributes) : (struct internal_id){ 0 };
     char key[INTERNAL_KEY_BYTES];
     id = id.kind != INTERNAL_NONE ? id : internal_xattrs_of(&attributes);
-    *out = NULL;
+    struct undo_record *target, *counter;
+    state->target = NULL;
     if (id.kind == INTERNAL_NONE) {
         return 0;
     }
-    int status = undo_add(undo, internal_key_format(id, key), out);
+    int status = undo_add(undo, internal_key_format(id, key), &target);
     if (status != 0) {
         return status;
     }
-    struct undo_record *target = *out;
-    target->referrer = target->referrer ? target->referrer : record;
-    target->is_target = true;
-    target->is_current_target |= meta == &record->current;
-    if (target->is_hidden || (target->is_detached && target->is_current_target)) {
-        target->is_read = false; /* now there is a ticket */
+    state->target = target;
+    target->internal.referrer = target->internal.referrer ? target->internal.referrer : record;
+    target->internal.is_target = true;
+    target->internal.is_current_target |= state == &record->current;
+    if (target->is_hidden ||
+        (target->internal.is_unreachable && target->internal.is_current_target)) {
+        target->reading.is_done = false; /* now there is a ticket */
     }
     target->is_hidden = false;
-    return id.kind == INTERNAL_CONTENT
-               ? undo_add(undo, span_of_string(name_key_of(id.number, NAME_COUNT).text),
-                          &target->counter)
-               : 0;
+    if (id.kind != INTERNAL_CONTENT) {
+        return 0;
+    }
+    status = undo_add(undo, span_of_string(name_key_of(id.number, NAME_COUNT).text), &counter);
+    if (status == 0) {
+        target->internal.counter = counter;
+        counter->internal.referrer = target;
+    }
+    return status;
 }
 
 /* A later write through a link that the transaction has made is a conflict. The log of a
  * transaction has the inode only if it changed and the user has a grant on it. */
 static void watch_inode(const struct undo *undo, struct undo_record *inode)
 {
-    if (inode && inode->role == UNDO_INODE && !inode->is_selected) {
-        inode->is_selected = inode->is_as_needed = true;
-        inode->own_until = inode->left_time = undo->options.commit.time;
-        inode->left_size = UINT64_MAX;
+    if (inode && inode->role == UNDO_INODE && !inode->log.is_selected) {
+        inode->log.is_selected = inode->source.is_as_needed = true;
+        inode->log.own_until = inode->log.left_time = undo->options.commit.time;
+        inode->log.left_size = UINT64_MAX;
     }
 }
 
 /* The main log does not report the changes of an internal record whose file is gone. */
 static void need_target(const struct undo *undo, const struct undo_record *record)
 {
-    struct undo_record *target = record->old_target;
-    if (!target->is_selected && !target->is_read) {
-        if (!undo_is_selective(&undo->options) && record->is_selected &&
-            record->time == undo->options.to) {
-            target->is_selected = true;
-            target->time = record->time;
+    struct undo_record *target = undo_edit(record->old.target);
+    if (!target->log.is_selected && !target->reading.is_done) {
+        if (!undo_is_selective(&undo->options) && record->log.is_selected &&
+            record->source.time == undo->options.to) {
+            target->log.is_selected = true;
+            target->source.time = record->source.time;
         }
-        target->needs_journal = undo->options.by != NULL;
+        target->reading.needs_journal = undo->options.by != NULL;
     }
-    need(target, record->time);
+    need(target, record->source.time);
 }
 
 static int need_markers(struct undo *undo, const struct undo_record *record)
@@ -91,10 +97,10 @@ static int need_markers(struct undo *undo, const struct undo_record *record)
             continue;
         }
         int status = undo_add(undo, span_of(record->key.data, size), &marker);
-        if (status != 0 || marker->is_needed) {
+        if (status != 0 || marker->source.is_needed) {
             return status; /* so are those above it */
         }
-        need(marker, record->time);
+        need(marker, record->source.time);
     }
     return 0;
 }
@@ -105,20 +111,21 @@ static int expand(struct undo *undo, struct undo_record *record)
     if (record->role > UNDO_INODE) {
         return 0;
     }
-    if (record->has_current) {
-        status = add_target(undo, record, &record->current, &record->current_target);
+    if (record->current.exists) {
+        status = add_target(undo, record, &record->current);
     }
-    if (undo->options.commit.time != 0 && record->is_selected) {
-        watch_inode(undo, record->current_target);
+    if (undo->options.commit.time != 0 && record->log.is_selected) {
+        watch_inode(undo, undo_edit(record->current.target));
     }
-    if (status != 0 || !record->has_old) {
+    if (status != 0 || !record->old.exists) {
         return status;
     }
-    status = add_target(undo, record, &record->old, &record->old_target);
-    if (status == 0 && record->old_target && undo_is_restorable(record)) {
+    status = add_target(undo, record, &record->old);
+    if (status == 0 && record->old.target && undo_is_restorable(record)) {
         need_target(undo, record);
     }
-    bool is_created = record->role == UNDO_KEY && !record->has_current && record->is_selected;
+    bool is_created =
+        record->role == UNDO_KEY && !record->current.exists && record->log.is_selected;
     return status == 0 && is_created ? need_markers(undo, record) : status;
 }
 
@@ -128,12 +135,13 @@ static int expand(struct undo *undo, struct undo_record *record)
  * of the new key right after the rename or, if that is not kept either, now. */
 static bool read_elsewhere(struct undo_record *record)
 {
-    bool is_first = span_equal(record->source, record->key);
-    if (record->moved_to.size == 0 || record->time == 0 || (record->has_receipt && !is_first)) {
+    bool is_first = span_equal(record->source.key, record->key);
+    if (record->rename.moved_to.size == 0 || record->source.time == 0 ||
+        (record->receipt.exists && !is_first)) {
         return false;
     }
-    record->time = is_first ? record->moved_time : 0;
-    record->source = record->moved_to;
+    record->source.time = is_first ? record->rename.first_time : 0;
+    record->source.key = record->rename.moved_to;
     return true;
 }
 
@@ -141,12 +149,12 @@ static bool read_elsewhere(struct undo_record *record)
  * second change. It does record the arrival at the next one. */
 static bool read_after_later_renames(struct undo_record *record)
 {
-    const struct undo_record *last = record->moved_on_to;
-    if (!record->lacks_history || record->time != 0 || !last || last->arrival.from != record ||
-        span_equal(record->source, last->key)) {
+    const struct undo_record *last = record->rename.moved_on_to;
+    if (!record->source.lacks_history || record->source.time != 0 || !last ||
+        last->rename.arrival.from != record || span_equal(record->source.key, last->key)) {
         return false;
     }
-    record->source = last->key;
+    record->source.key = last->key;
     return true;
 }
 
@@ -160,19 +168,20 @@ static bool has_expired(const struct undo *undo, const struct cairn_meta *meta)
 static int take_current(struct undo *undo, struct undo_record *record,
                         const struct cairn_result *result)
 {
-    record->has_current = result->status == 0;
-    record->current = record->has_current ? result->meta : (struct cairn_meta){ 0 };
-    record->links = record->role == UNDO_COUNT ? cairn_link_count(result) : 0;
-    record->is_detached = result->status == ERR_DENIED && record->role != UNDO_KEY &&
-                          (record->is_target || record->role == UNDO_COUNT);
-    if (record->is_detached) {
+    record->current.exists = result->status == 0;
+    record->current.meta = record->current.exists ? result->meta : (struct cairn_meta){ 0 };
+    record->internal.links = record->role == UNDO_COUNT ? cairn_link_count(result) : 0;
+    record->internal.is_unreachable = result->status == ERR_DENIED && record->role != UNDO_KEY &&
+                                      (record->internal.is_target || record->role == UNDO_COUNT);
+    if (record->internal.is_unreachable) {
         return 0;
     }
     /* There is no ticket for the internal record of a file that has come and gone. */
-    bool is_optional = record->role != UNDO_KEY || record->is_outside || !record->is_selected;
+    bool is_optional =
+        record->role != UNDO_KEY || record->log.is_outside || !record->log.is_selected;
     if (result->status == ERR_DENIED && is_optional) {
         record->is_hidden = true;
-        record->has_conflict = record->is_outside;
+        record->others.has_changed = record->log.is_outside;
         return 0;
     }
     return err_is_answer(result->status) ? 0 : undo_fail(undo, result->status, record->key);
@@ -181,48 +190,48 @@ static int take_current(struct undo *undo, struct undo_record *record,
 static int take_old(struct undo *undo, struct undo_record *record,
                     const struct cairn_result *result)
 {
-    if (record->may_be_temporary && result->status != ERR_NOT_FOUND) {
-        record->may_be_temporary = record->is_read = false;
-        record->time = record->moved_time - 1;
+    if (record->rename.may_be_temporary && result->status != ERR_NOT_FOUND) {
+        record->rename.may_be_temporary = record->reading.is_done = false;
+        record->source.time = record->rename.first_time - 1;
         return 0;
     }
     if (result->status == ERR_NOT_FOUND && read_after_later_renames(record)) {
-        record->is_read = false;
+        record->reading.is_done = false;
         return 0;
     }
-    bool is_optional =
-        record->is_outside || !record->is_selected || record->is_as_needed || record->is_hidden;
+    bool is_optional = record->log.is_outside || !record->log.is_selected ||
+                       record->source.is_as_needed || record->is_hidden;
     bool is_unknown = result->status == ERR_NO_HISTORY || result->status == ERR_DENIED;
-    record->has_old =
+    record->old.exists =
         result->status == 0 && !has_expired(undo, &result->meta) && !record->is_hidden;
-    record->old = record->has_old ? result->meta : (struct cairn_meta){ 0 };
-    if (record->has_old && record->has_receipt) {
+    record->old.meta = record->old.exists ? result->meta : (struct cairn_meta){ 0 };
+    if (record->old.exists && record->receipt.exists) {
         undo_apply_receipt(undo, record);
     }
     if (is_unknown && is_optional) {
-        record->lacks_history = true;
-        record->is_read = record->is_hidden || !read_elsewhere(record);
+        record->source.lacks_history = true;
+        record->reading.is_done = record->is_hidden || !read_elsewhere(record);
         return 0;
     }
     /* An internal record has no old state for the user unless a key referred to it at that time. */
     bool is_nameless = result->status == ERR_DENIED && record->role != UNDO_KEY;
-    if (is_nameless && undo_is_selective(&undo->options) && !record->is_created &&
-        !record->is_searched) {
-        record->lacks_past_name = true;
+    if (is_nameless && undo_is_selective(&undo->options) && !record->log.is_created &&
+        !record->reading.is_searched) {
+        record->reading.lacks_past_name = true;
         return 0;
     }
-    bool is_unreferred = is_nameless && (record->is_created || undo->options.commit.time == 0);
+    bool is_unreferred = is_nameless && (record->log.is_created || undo->options.commit.time == 0);
     if (!err_is_answer(result->status) && !is_unreferred) {
-        return undo_fail(undo, result->status, record->source);
+        return undo_fail(undo, result->status, record->source.key);
     }
-    if (is_unreferred && !record->is_created) {
-        record->is_selected = false;
+    if (is_unreferred && !record->log.is_created) {
+        record->log.is_selected = false;
     }
-    if (!record->has_old && record->is_needed && !record->is_as_needed &&
-        record->needed_time != record->time) {
-        record->time = record->needed_time; /* a selected change has created it */
-        record->is_as_needed = true;
-        record->is_read = false;
+    if (!record->old.exists && record->source.is_needed && !record->source.is_as_needed &&
+        record->source.needed_time != record->source.time) {
+        record->source.time = record->source.needed_time; /* a selected change has created it */
+        record->source.is_as_needed = true;
+        record->reading.is_done = false;
     }
     return 0;
 }
@@ -232,12 +241,12 @@ static int take_batch(struct undo *undo)
     int status = 0;
     for (size_t i = 0; i < undo->batch_count && status == 0; i++) {
         struct undo_record *record = undo->batch[i];
-        record->is_read = true;
+        record->reading.is_done = true;
         status = take_current(undo, record, &undo->results[2 * i]);
         status = status ? status : take_old(undo, record, &undo->results[2 * i + 1]);
     }
     for (size_t i = 0; i < undo->batch_count && status == 0; i++) {
-        status = undo->batch[i]->is_read ? expand(undo, undo->batch[i]) : 0;
+        status = undo->batch[i]->reading.is_done ? expand(undo, undo->batch[i]) : 0;
     }
     undo->batch_count = 0;
     return status;
@@ -247,7 +256,7 @@ struct span undo_old_source(const struct undo *undo, const struct undo_record *r
                             uint64_t *time)
 {
     *time = undo_old_time(undo, record);
-    return record->source;
+    return record->source.key;
 }
 
 int undo_ask_batch(struct undo *undo, enum cairn_verb verb, undo_past_fn *past)
@@ -279,8 +288,8 @@ static int read_role(struct undo *undo)
         return status;
     }
     for (; undo->at < undo->plan.count && undo->batch_count < UNDO_BATCH_RECORDS; undo->at++) {
-        struct undo_record *record = undo->plan.records[undo->at];
-        if (!record->is_read && record->role == undo->role) {
+        struct undo_record *record = undo_at(undo, undo->at);
+        if (!record->reading.is_done && record->role == undo->role) {
             undo->batch[undo->batch_count++] = record;
         }
     }
@@ -292,7 +301,7 @@ static enum undo_role find_unread_role(const struct undo *undo)
     enum undo_role role = UNDO_ROLES;
     for (size_t i = 0; i < undo->plan.count; i++) {
         const struct undo_record *record = undo->plan.records[i];
-        role = !record->is_read && record->role < role ? record->role : role;
+        role = !record->reading.is_done && record->role < role ? record->role : role;
     }
     return role;
 }
@@ -303,11 +312,11 @@ static enum undo_role find_unread_role(const struct undo *undo)
 static void find_doubts(struct undo *undo)
 {
     for (size_t i = 0; i < undo->plan.count; i++) {
-        struct undo_record *record = undo->plan.records[i];
+        struct undo_record *record = undo_at(undo, i);
         bool is_sure =
-            record->has_current ? undo_is_as_left(record) : !undo_is_selective(&undo->options);
-        record->needs_journal =
-            record->own_until != 0 && !is_sure && !record->is_hidden && !record->is_excluded;
+            record->current.exists ? undo_is_as_left(record) : !undo_is_selective(&undo->options);
+        record->reading.needs_journal = record->log.own_until != 0 && !is_sure &&
+                                        !record->is_hidden && !record->log.is_excluded;
     }
     undo_suspect_reuse(undo);
 }

@@ -45,21 +45,22 @@ enum { BELOW_MARKER = '.', RECEIPT_TTL_US = 1000 * 1000 };
 /* Whether a rename note will say that the created key got the present record of an inside key. */
 static bool is_moved_unchanged(const struct undo *undo, const struct undo_record *record)
 {
-    const struct undo_record *inside = undo_find(undo, record->source);
-    return inside && undo_destination(inside) == record && !inside->current_target &&
-           inside->current.version == record->old.version;
+    const struct undo_record *inside = undo_find(undo, record->source.key);
+    return inside && undo_destination(inside) == record && !inside->current.target &&
+           inside->current.meta.version == record->old.meta.version;
 }
 
 bool undo_needs_receipt(const struct undo *undo, const struct undo_record *record)
 {
-    if (!record->is_outside || !record->lacks_history || undo->scratch.anchor.size == 0 ||
-        !undo_fits_receipt(record->key)) {
+    if (!record->log.is_outside || !record->source.lacks_history ||
+        undo->scratch.anchor.size == 0 || !undo_fits_receipt(record->key)) {
         return false;
     }
-    if (record->write == UNDO_DELETE) {
+    if (record->plan->write == UNDO_DELETE) {
         return !undo_destination(record);
     }
-    return record->write == UNDO_PUT && !record->has_current && !is_moved_unchanged(undo, record);
+    return record->plan->write == UNDO_PUT && !record->current.exists &&
+           !is_moved_unchanged(undo, record);
 }
 
 static uint64_t mtime_or_inode_of(const struct cairn_meta *meta)
@@ -69,15 +70,17 @@ static uint64_t mtime_or_inode_of(const struct cairn_meta *meta)
 
 static size_t pack_value(const struct undo_record *record, uint8_t *value)
 {
-    bool is_created = record->write == UNDO_PUT;
-    struct span twin = is_created             ? record->source
-                       : record->is_discarded ? record->twin
-                                              : record->origin->key;
+    bool is_created = record->plan->write == UNDO_PUT;
+    struct span twin = is_created                   ? record->source.key
+                       : record->plan->is_discarded ? record->receipt.twin
+                                                    : record->rename.origin->key;
     value[0] = is_created ? CREATED : DELETED;
     value[1] = undo_is_marker(record);
-    put_u64(value + 2, is_created ? 0 : mtime_or_inode_of(&record->current));
-    put_u64(value + 10, is_created ? record->time : record->is_discarded ? record->twin_time : 0);
-    put_u32(value + 18, is_created ? 0 : record->current.attributes.flags);
+    put_u64(value + 2, is_created ? 0 : mtime_or_inode_of(&record->current.meta));
+    put_u64(value + 10, is_created                   ? record->source.time
+                        : record->plan->is_discarded ? record->receipt.twin_time
+                                                     : 0);
+    put_u32(value + 18, is_created ? 0 : record->current.meta.attributes.flags);
     memcpy(value + UNDO_RECEIPT_HEAD_BYTES, twin.data, twin.size);
     return UNDO_RECEIPT_HEAD_BYTES + twin.size;
 }
@@ -178,19 +181,19 @@ int undo_note_receipt(struct undo *undo, const struct cairn_log_entry *entry)
 /* Relates the outside key to its twin, if the transaction wrote that too. */
 static void join_twin(const struct undo *undo, struct undo_record *record)
 {
-    struct undo_record *twin = undo_find(undo, record->twin);
-    if (!twin || !twin->is_selected || twin->is_outside) {
+    struct undo_record *twin = undo_find(undo, record->receipt.twin);
+    if (!twin || !twin->log.is_selected || twin->log.is_outside) {
         return;
     }
     undo_join(record, twin);
     if (!undo_is_marker(record) || !undo_is_marker(twin)) {
         return;
     }
-    if (!record->is_deleted) {
-        record->origin = twin;
-    } else if (record->twin_time == 0 && !twin->is_deleted) { /* R3 */
-        record->moved_to = twin->key;
-        record->moved_time = undo->options.commit.time;
+    if (!record->log.is_deleted) {
+        record->rename.origin = twin;
+    } else if (record->receipt.twin_time == 0 && !twin->log.is_deleted) { /* R3 */
+        record->rename.moved_to = twin->key;
+        record->rename.first_time = undo->options.commit.time;
     }
 }
 
@@ -210,20 +213,20 @@ static int take_receipt(struct undo *undo, const struct undo_receipt *receipt, s
     }
     struct undo_record *record;
     int status = undo_add(undo, key, &record);
-    if (status != 0 || (record->is_selected && !record->is_outside)) {
+    if (status != 0 || (record->log.is_selected && !record->log.is_outside)) {
         return status;
     }
-    record->is_selected = record->is_outside = record->has_receipt = true;
-    record->is_deleted = kind == DELETED;
-    record->time = undo->options.commit.time - 1;
-    record->own_until = undo->options.commit.time;
-    record->own_us = receipt->date_us;
-    record->moved_to = span_of(NULL, 0);
-    record->twin = keep(undo, twin);
-    record->twin_time = time;
-    record->receipt_mtime_or_inode = mtime_or_inode;
-    record->receipt_flags = flags;
-    if (!record->twin.data) {
+    record->log.is_selected = record->log.is_outside = record->receipt.exists = true;
+    record->log.is_deleted = kind == DELETED;
+    record->source.time = undo->options.commit.time - 1;
+    record->log.own_until = undo->options.commit.time;
+    record->log.own_us = receipt->date_us;
+    record->rename.moved_to = span_of(NULL, 0);
+    record->receipt.twin = keep(undo, twin);
+    record->receipt.twin_time = time;
+    record->receipt.mtime_or_inode = mtime_or_inode;
+    record->receipt.flags = flags;
+    if (!record->receipt.twin.data) {
         return ERR_NO_MEMORY;
     }
     join_twin(undo, record);
@@ -275,11 +278,11 @@ static int ask_receipts(struct undo *undo)
 /* R3. The entry is of the twin of the record at undo->at. */
 static int note_arrival(struct undo *undo, const struct cairn_log_entry *entry)
 {
-    struct undo_record *record = undo->plan.records[undo->at];
+    struct undo_record *record = undo_at(undo, undo->at);
     if (entry->kind != CAIRN_LOG_DELETE &&
         span_equal(span_of(entry->other_key, entry->other_key_size), record->key)) {
-        record->moved_to = record->twin;
-        record->moved_time = record->twin_time;
+        record->rename.moved_to = record->receipt.twin;
+        record->rename.first_time = record->receipt.twin_time;
     }
     return 0;
 }
@@ -288,13 +291,13 @@ static int prove_twins(struct undo *undo)
 {
     for (; undo->at < undo->plan.count; undo->at++) {
         const struct undo_record *record = undo->plan.records[undo->at];
-        if (!record->has_receipt || !record->is_deleted || record->twin_time == 0) {
+        if (!record->receipt.exists || !record->log.is_deleted || record->receipt.twin_time == 0) {
             continue;
         }
-        struct cairn_log_options options = { .key = record->twin.data,
-                                             .key_size = record->twin.size,
-                                             .since = record->twin_time - 1,
-                                             .until = record->twin_time };
+        struct cairn_log_options options = { .key = record->receipt.twin.data,
+                                             .key_size = record->receipt.twin.size,
+                                             .since = record->receipt.twin_time - 1,
+                                             .until = record->receipt.twin_time };
         int status = undo_read_raw_journal(undo, options, note_arrival);
         if (status != 0 && !is_unreadable(status)) {
             return status;
@@ -306,28 +309,28 @@ static int prove_twins(struct undo *undo)
 /* An earlier undo may have given the key a copy of its twin's inode. */
 static void apply_inode(const struct undo *undo, struct undo_record *link)
 {
-    uint64_t number = link->receipt_mtime_or_inode;
+    uint64_t number = link->receipt.mtime_or_inode;
     const struct undo_record *inode = undo_find(undo, span_of_string(name_key_of(number, "").text));
-    if (inode && inode->role == UNDO_INODE && inode->is_deleted) { /* R4 */
-        undo_set_inode(&link->old, number);
+    if (inode && inode->role == UNDO_INODE && inode->log.is_deleted) { /* R4 */
+        undo_set_inode(&link->old.meta, number);
     }
 }
 
 void undo_apply_receipt(const struct undo *undo, struct undo_record *record)
 {
-    struct cairn_attributes *old = &record->old.attributes;
-    if (undo_is_link(&record->old)) {
+    struct cairn_attributes *old = &record->old.meta.attributes;
+    if (undo_is_link(&record->old.meta)) {
         apply_inode(undo, record);
         return;
     }
     old->mask |= CAIRN_ATTR_MTIME;
-    old->mtime_us = record->receipt_mtime_or_inode;
-    struct attributes named = { .mask = ATTRIBUTE_FLAGS, .flags = record->receipt_flags };
+    old->mtime_us = record->receipt.mtime_or_inode;
+    struct attributes named = { .mask = ATTRIBUTE_FLAGS, .flags = record->receipt.flags };
     struct internal_id id = internal_xattrs_of(&named);
     char key[INTERNAL_KEY_BYTES];
     const struct undo_record *list =
         id.kind == INTERNAL_NONE ? NULL : undo_find(undo, internal_key_format(id, key));
-    if (list && list->left_time != 0 && list->left_size == 0) { /* R4 */
+    if (list && list->log.left_time != 0 && list->log.left_size == 0) { /* R4 */
         old->mask |= CAIRN_ATTR_FLAGS;
         old->flags = (old->flags & CAIRN_FLAG_DIRECTORY) | (named.flags & ~CAIRN_FLAG_DIRECTORY);
     }
@@ -339,7 +342,7 @@ static void choose_anchor(struct undo *undo)
     const struct undo_plan *plan = &undo->plan;
     for (size_t i = 0; i < plan->count; i++) {
         const struct undo_record *record = plan->records[i];
-        if (record->role == UNDO_KEY && record->is_selected && !record->is_outside &&
+        if (record->role == UNDO_KEY && record->log.is_selected && !record->log.is_outside &&
             (undo->scratch.anchor.size == 0 || record->key.size < undo->scratch.anchor.size)) {
             undo->scratch.anchor = record->key;
         }

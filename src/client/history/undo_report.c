@@ -8,26 +8,26 @@
 /* An internal record appears only if no key stands for it. */
 static bool is_listed(const struct undo_record *record)
 {
-    return record->is_kept ||
-           (record->action != 0 &&
-            (record->role == UNDO_KEY || (record->role != UNDO_COUNT && !record->is_reported)));
+    return record->plan->is_kept || (record->plan->action != 0 &&
+                                     (record->role == UNDO_KEY ||
+                                      (record->role != UNDO_COUNT && !record->plan->is_reported)));
 }
 
 static struct cairn_undo_item item_of(const struct undo_record *record)
 {
     struct cairn_undo_item item = { .key = record->key.data,
                                     .key_size = record->key.size,
-                                    .action = record->action,
-                                    .is_conflict = record->is_conflict,
-                                    .is_purged = record->is_conflict && record->is_purged,
-                                    .is_outside = record->is_outside,
+                                    .action = record->plan->action,
+                                    .is_conflict = record->plan->is_conflict,
+                                    .is_purged = record->plan->is_conflict && record->log.is_purged,
+                                    .is_outside = record->log.is_outside,
                                     .user = "",
                                     .claim = "" };
-    if (record->is_conflict) {
-        item.cause = (uint8_t)record->cause;
-        item.commit = record->other.commit;
-        item.user = record->other.user;
-        item.claim = record->other.claim;
+    if (record->plan->is_conflict) {
+        item.cause = (uint8_t)record->plan->conflict.cause;
+        item.commit = record->plan->conflict.change.commit;
+        item.user = record->plan->conflict.change.user;
+        item.claim = record->plan->conflict.change.claim;
     }
     return item;
 }
@@ -40,8 +40,8 @@ static struct span key_of(const struct cairn_undo_item *item)
 int undo_keep_committed(struct undo *undo)
 {
     for (size_t i = 0; i < undo->plan.count; i++) {
-        struct undo_record *record = undo->plan.records[i];
-        if (!is_listed(record) || record->is_kept || !undo_root(record)->is_committed) {
+        const struct undo_record *record = undo->plan.records[i];
+        if (!is_listed(record) || record->plan->is_kept || !undo_root(record)->commit.is_done) {
             continue;
         }
         struct cairn_undo_item item = item_of(record);
@@ -144,10 +144,11 @@ int undo_check_digest(struct undo *undo)
     for (size_t i = 0; i < undo->plan.count; i++) {
         const struct undo_record *record = undo->plan.records[i];
         /* A new internal record replaces nothing, and may have a random key. */
-        if (record->write != UNDO_NOTHING && (record->role == UNDO_KEY || record->has_current)) {
-            uint64_t facts[] = { record->write, record->is_busy,
-                                 record->has_current ? record->current.version : 0,
-                                 record->has_old ? record->old.version : 0 };
+        if (record->plan->write != UNDO_NOTHING &&
+            (record->role == UNDO_KEY || record->current.exists)) {
+            uint64_t facts[] = { record->plan->write, record->others.is_busy,
+                                 record->current.exists ? record->current.meta.version : 0,
+                                 record->old.exists ? record->plan->restored->meta.version : 0 };
             sum += hash_key(hash_bytes(facts, sizeof facts), record->key);
         }
     }

@@ -8,13 +8,13 @@
 
 static bool needs_present_name(const struct undo *undo, const struct undo_record *record)
 {
-    return record->role == UNDO_INODE && record->is_detached && record->is_needed &&
-           !undo->scratch.has_searched_links;
+    return record->role == UNDO_INODE && record->internal.is_unreachable &&
+           record->source.is_needed && !undo->scratch.has_searched_links;
 }
 
 static bool needs_past_name(const struct undo_record *record)
 {
-    return record->lacks_past_name && !record->is_searched;
+    return record->reading.lacks_past_name && !record->reading.is_searched;
 }
 
 bool undo_choose_search(struct undo *undo)
@@ -22,7 +22,7 @@ bool undo_choose_search(struct undo *undo)
     for (size_t i = 0; i < undo->plan.count; i++) {
         const struct undo_record *record = undo->plan.records[i];
         if (needs_present_name(undo, record) || needs_past_name(record)) {
-            undo->search_time = needs_past_name(record) ? record->time : 0;
+            undo->search_time = needs_past_name(record) ? record->source.time : 0;
             return true;
         }
     }
@@ -55,9 +55,9 @@ static int search_present(struct undo *undo)
         return status;
     }
     for (size_t i = 0; i < undo->plan.count; i++) {
-        struct undo_record *record = undo->plan.records[i];
+        struct undo_record *record = undo_at(undo, i);
         if (needs_present_name(undo, record)) {
-            record->is_read = record->counter->is_read = false;
+            record->reading.is_done = undo_edit(record->internal.counter)->reading.is_done = false;
         }
     }
     undo->scratch.has_searched_links = true;
@@ -78,10 +78,10 @@ static int search_past(struct undo *undo)
         }
     }
     for (size_t i = 0; i < undo->plan.count; i++) {
-        struct undo_record *record = undo->plan.records[i];
-        if (needs_past_name(record) && record->time == undo->search_time) {
-            record->is_searched = true;
-            record->is_read = false;
+        struct undo_record *record = undo_at(undo, i);
+        if (needs_past_name(record) && record->source.time == undo->search_time) {
+            record->reading.is_searched = true;
+            record->reading.is_done = false;
         }
     }
     return 0;

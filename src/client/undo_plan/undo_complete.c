@@ -17,22 +17,22 @@
 static void count_references(struct undo_plan *plan, enum undo_role role)
 {
     for (size_t i = 0; i < plan->count; i++) {
-        struct undo_record *record = plan->records[i], *target = undo_final_target(record);
+        const struct undo_record *record = plan->records[i], *target = undo_final_target(record);
         if (record->role != role) {
             continue;
         }
         if (target) {
-            target->references++;
+            target->plan->references.count++;
         }
-        if (record->write == UNDO_NOTHING) {
+        if (record->plan->write == UNDO_NOTHING) {
             continue;
         }
-        if (record->current_target) {
-            record->current_target->reference_change--;
-            undo_join(record, record->current_target);
+        if (record->current.target) {
+            record->current.target->plan->references.change--;
+            undo_join(record, record->current.target);
         }
         if (target) {
-            target->reference_change++;
+            target->plan->references.change++;
             undo_join(record, target);
         }
     }
@@ -42,63 +42,78 @@ static void count_references(struct undo_plan *plan, enum undo_role role)
 static void renumber(struct undo_plan *plan, const struct undo_record *old,
                      struct undo_record *copy)
 {
-    copy->source = old->source;
-    copy->time = old->time;
-    copy->old = old->old;
-    copy->has_old = old->has_old;
-    copy->old_target = old->old_target;
-    copy->is_renumbered = plan->has_new_numbers = true;
+    copy->source = (struct undo_source){ .key = old->source.key, .time = old->source.time };
+    copy->old = *old->plan->restored;
+    copy->plan->is_renumbered = plan->has_new_numbers = true;
+}
+
+/* Makes the restored record refer to such a copy. */
+static int redirect(struct undo_plan *plan, const struct undo_record *record,
+                    const struct undo_record *copy)
+{
+    struct undo_state *state = arena_try_alloc(&plan->arena, sizeof *state);
+    if (!state) {
+        return ERR_NO_MEMORY;
+    }
+    *state = *record->plan->restored;
+    state->target = copy;
+    if (copy->role == UNDO_INODE) {
+        undo_set_inode(&state->meta, name_read_number(copy->key));
+    } else {
+        state->meta.attributes.flags &= CAIRN_FLAG_DIRECTORY;
+        state->meta.attributes.flags |= (uint32_t)internal_key_parse(copy->key).number;
+    }
+    record->plan->restored = state;
+    return 0;
 }
 
 static int add_new_inode(struct undo_plan *plan, const struct undo_numbers *numbers,
-                         struct undo_record *link, struct undo_record *old)
+                         const struct undo_record *link, const struct undo_record *old)
 {
     uint64_t number = numbers->choose_inode(numbers->arg, link->key);
-    int status =
-        undo_plan_add(plan, span_of_string(name_key_of(number, "").text), &old->replacement);
-    if (status != 0) {
-        return status;
+    struct undo_record *inode, *count;
+    int status = undo_plan_add(plan, span_of_string(name_key_of(number, "").text), &inode);
+    if (status == 0) {
+        status = undo_plan_add(plan, span_of_string(name_key_of(number, NAME_COUNT).text), &count);
     }
-    renumber(plan, old, old->replacement);
-    old->replacement->referrer = link;
-    return undo_plan_add(plan, span_of_string(name_key_of(number, NAME_COUNT).text),
-                         &old->replacement->counter);
+    if (status == 0) {
+        renumber(plan, old, inode);
+        inode->internal = (struct undo_internal){ .referrer = link, .counter = count };
+        count->internal.referrer = old->plan->replacement = inode;
+    }
+    return status;
 }
 
 /* A link that returns to a detached inode gets a copy of it instead, which its other restored links
  * share. */
 static int replace_detached_inode(struct undo_plan *plan, const struct undo_numbers *numbers,
-                                  struct undo_record *link)
+                                  const struct undo_record *link)
 {
-    struct undo_record *old = link->old_target;
-    if (link->write != UNDO_PUT || !old || old->role != UNDO_INODE || !old->is_detached) {
+    const struct undo_record *old = link->plan->restored->target;
+    if (link->plan->write != UNDO_PUT || !old || old->role != UNDO_INODE ||
+        !undo_is_detached(old)) {
         return 0;
     }
-    int status = old->replacement ? 0 : add_new_inode(plan, numbers, link, old);
-    if (status == 0) {
-        undo_set_inode(&link->old, name_read_number(old->replacement->key));
-        link->old_target = old->replacement;
-    }
-    return status;
+    int status = old->plan->replacement ? 0 : add_new_inode(plan, numbers, link, old);
+    return status ? status : redirect(plan, link, old->plan->replacement);
 }
 
-static int plan_inode(struct undo_plan *plan, struct undo_record *inode)
+static int plan_inode(struct undo_plan *plan, const struct undo_record *inode)
 {
-    struct undo_record *counter = inode->counter;
-    if (inode->reference_change == 0) {
+    const struct undo_record *counter = inode->internal.counter;
+    if (inode->plan->references.change == 0) {
         return 0;
     }
-    int64_t links = (int64_t)counter->links + inode->reference_change;
-    counter->links = links > 0 ? (uint64_t)links : 0;
-    counter->write = links > 0 ? UNDO_PUT : UNDO_DELETE;
-    counter->referrer = inode;
+    int64_t links = (int64_t)counter->internal.links + inode->plan->references.change;
+    counter->plan->links = links > 0 ? (uint64_t)links : 0;
+    counter->plan->write = links > 0 ? UNDO_PUT : UNDO_DELETE;
     undo_join(counter, inode);
     if (links <= 0) {
-        inode->write = inode->has_current ? UNDO_DELETE : UNDO_NOTHING;
-    } else if (!inode->has_current) {
-        inode->write = UNDO_PUT;
+        inode->plan->write = inode->current.exists ? UNDO_DELETE : UNDO_NOTHING;
+    } else if (!inode->current.exists) {
+        inode->plan->write = UNDO_PUT;
     }
-    if (inode->write == UNDO_PUT && !inode->has_old) {
+    if (inode->plan->write == UNDO_PUT && !inode->old.exists) {
         plan->lost_inode = inode->key;
         return ERR_NO_HISTORY;
     }
@@ -110,20 +125,21 @@ static int plan_inode(struct undo_plan *plan, struct undo_record *inode)
 static bool needs_new_list(const struct undo_record *record)
 {
     const struct undo_record *list = undo_final_target(record);
-    if (!list || list->role != UNDO_XATTRS || record->write == UNDO_NOTHING) {
+    if (!list || list->role != UNDO_XATTRS || record->plan->write == UNDO_NOTHING) {
         return false;
     }
-    return list->is_detached || (list != record->current_target &&
-                                 (list->may_be_reused || list->references > 1 ||
-                                  (!undo_is_gone(list) && list->reference_change > 0)));
+    return undo_is_detached(list) ||
+           (list != record->current.target &&
+            (list->internal.may_be_reused || list->plan->references.count > 1 ||
+             (!undo_is_gone(list) && list->plan->references.change > 0)));
 }
 
 /* Gives the record a copy of its old list under a new number. If that is taken, the put fails. */
 static int add_new_list(struct undo_plan *plan, const struct undo_numbers *numbers,
-                        struct undo_record *record)
+                        const struct undo_record *record)
 {
-    struct undo_record *old = record->old_target, *list;
-    uint32_t *flags = &record->old.attributes.flags;
+    const struct undo_record *old = record->plan->restored->target;
+    struct undo_record *list;
     char key[INTERNAL_KEY_BYTES];
     struct span new_key;
     uint32_t number;
@@ -136,29 +152,28 @@ static int add_new_list(struct undo_plan *plan, const struct undo_numbers *numbe
         return status;
     }
     renumber(plan, old, list);
-    list->write = UNDO_PUT;
-    list->references = 1;
+    list->plan->write = UNDO_PUT;
+    list->plan->references.count = 1;
     undo_join(list, record);
-    *flags = (*flags & CAIRN_FLAG_DIRECTORY) | number;
-    record->moves_lock = old == record->current_target;
-    record->old_target = list;
-    old->reference_change--;
-    old->is_reported = true;
-    old->write = --old->references > 0 ? old->write : UNDO_NOTHING;
-    return 0;
+    record->plan->moves_lock = old == record->current.target;
+    old->plan->references.change--;
+    old->plan->is_reported = true;
+    old->plan->write = --old->plan->references.count > 0 ? old->plan->write : UNDO_NOTHING;
+    return redirect(plan, record, list);
 }
 
-static void plan_xattrs(const struct undo_plan *plan, struct undo_record *list)
+static void plan_xattrs(const struct undo_plan *plan, const struct undo_record *list)
 {
-    bool is_skipped =
-        undo_root(list)->blocker && plan->options->on_conflict != CAIRN_CONFLICT_OVERWRITE;
-    bool is_restored =
-        list->reference_change > 0 || (list->is_selected && !list->is_as_needed && !is_skipped);
-    if (list->reference_change < 0 && list->references == 0) {
-        list->write = undo_is_gone(list) ? UNDO_NOTHING : UNDO_DELETE;
-    } else if (undo_is_gone(list) && (list->references > 0 || !list->is_target) && is_restored &&
-               list->old.size > 0 && !list->is_detached) {
-        list->write = UNDO_PUT;
+    bool is_skipped = undo_root(list)->plan->group.blocker &&
+                      plan->options->on_conflict != CAIRN_CONFLICT_OVERWRITE;
+    bool is_restored = list->plan->references.change > 0 ||
+                       (list->log.is_selected && !list->source.is_as_needed && !is_skipped);
+    if (list->plan->references.change < 0 && list->plan->references.count == 0) {
+        list->plan->write = undo_is_gone(list) ? UNDO_NOTHING : UNDO_DELETE;
+    } else if (undo_is_gone(list) &&
+               (list->plan->references.count > 0 || !list->internal.is_target) && is_restored &&
+               list->plan->restored->meta.size > 0 && !undo_is_detached(list)) {
+        list->plan->write = UNDO_PUT;
     }
 }
 
@@ -166,13 +181,14 @@ static void plan_xattrs(const struct undo_plan *plan, struct undo_record *list)
  * list will be empty. */
 static bool can_keep_number(const struct undo_record *record)
 {
-    const struct undo_record *list = record->current_target;
-    if ((record->write != UNDO_PUT && record->write != UNDO_SETATTR) || record->old_target ||
-        !list || list->role != UNDO_XATTRS || list->references > 0) {
+    const struct undo_record *list = record->current.target;
+    if ((record->plan->write != UNDO_PUT && record->plan->write != UNDO_SETATTR) ||
+        record->plan->restored->target || !list || list->role != UNDO_XATTRS ||
+        list->plan->references.count > 0) {
         return false;
     }
-    return list->write == UNDO_DELETE ||
-           (list->write == UNDO_NOTHING && undo_has_bare_number(record));
+    return list->plan->write == UNDO_DELETE ||
+           (list->plan->write == UNDO_NOTHING && undo_has_bare_number(record));
 }
 
 static enum cairn_log_kind action_of(const struct undo_record *record, enum undo_write write)
@@ -181,35 +197,36 @@ static enum cairn_log_kind action_of(const struct undo_record *record, enum undo
         return 0;
     }
     if (record->role == UNDO_XATTRS || write == UNDO_SETATTR ||
-        (write == UNDO_PUT && record->is_same_value && !undo_is_link(&record->old))) {
+        (write == UNDO_PUT && record->value.is_old &&
+         !undo_is_link(&record->plan->restored->meta))) {
         return CAIRN_LOG_ATTRIBUTES;
     }
-    return write == UNDO_DELETE  ? CAIRN_LOG_DELETE
-           : record->has_current ? CAIRN_LOG_UPDATE
-                                 : CAIRN_LOG_CREATE;
+    return write == UNDO_DELETE     ? CAIRN_LOG_DELETE
+           : record->current.exists ? CAIRN_LOG_UPDATE
+                                    : CAIRN_LOG_CREATE;
 }
 
 /* A change of an inode or an attribute list is reported under the keys that refer to it. */
-static void report_through(struct undo_record *record)
+static void report_through(const struct undo_record *record)
 {
-    struct undo_record *target = undo_final_target(record);
+    const struct undo_record *target = undo_final_target(record);
     for (; target; target = undo_final_target(target)) {
-        target->is_reported = true;
-        if (record->is_kept) {
+        target->plan->is_reported = true;
+        if (record->plan->is_kept) {
             continue;
         }
-        if (target->is_conflict && !record->is_conflict) {
-            record->is_conflict = true;
-            record->other = target->other;
-            record->cause = target->cause;
+        if (target->plan->is_conflict && !record->plan->is_conflict) {
+            record->plan->is_conflict = true;
+            record->plan->conflict.change = target->plan->conflict.change;
+            record->plan->conflict.cause = target->plan->conflict.cause;
         }
-        if (record->action == 0 ||
-            (record->action == CAIRN_LOG_ATTRIBUTES && target->action == CAIRN_LOG_UPDATE)) {
-            record->action = target->action;
+        if (record->plan->action == 0 || (record->plan->action == CAIRN_LOG_ATTRIBUTES &&
+                                          target->plan->action == CAIRN_LOG_UPDATE)) {
+            record->plan->action = target->plan->action;
         }
     }
-    for (target = record->current_target; target; target = target->current_target) {
-        target->is_reported = true;
+    for (target = record->current.target; target; target = target->current.target) {
+        target->plan->is_reported = true;
     }
 }
 
@@ -217,9 +234,9 @@ int undo_complete(struct undo_plan *plan, const struct undo_numbers *numbers)
 {
     int status = 0;
     for (size_t i = 0; i < plan->count && status == 0; i++) {
-        struct undo_record *record = plan->records[i];
+        const struct undo_record *record = plan->records[i];
         /* The write of a detached record has served to find conflicts. Its copy takes it over. */
-        record->write = record->is_detached ? UNDO_NOTHING : record->write;
+        record->plan->write = undo_is_detached(record) ? UNDO_NOTHING : record->plan->write;
         status = replace_detached_inode(plan, numbers, record);
     }
     if (status != 0) {
@@ -241,39 +258,39 @@ int undo_complete(struct undo_plan *plan, const struct undo_numbers *numbers)
         return status;
     }
     for (size_t i = 0; i < plan->count; i++) {
-        struct undo_record *record = plan->records[i];
+        const struct undo_record *record = plan->records[i];
         if (record->role == UNDO_XATTRS) {
             plan_xattrs(plan, record);
         }
-        record->action = action_of(record, record->write);
-        if (record->is_conflict && record->action == 0) {
+        record->plan->action = action_of(record, record->plan->write);
+        if (record->plan->is_conflict && record->plan->action == 0) {
             /* A conflicting key of a rename may itself be as it was. */
-            record->action = record->chosen    ? action_of(record, record->chosen)
-                             : record->has_old ? CAIRN_LOG_UPDATE
-                                               : CAIRN_LOG_DELETE;
+            record->plan->action = record->plan->chosen ? action_of(record, record->plan->chosen)
+                                   : record->old.exists ? CAIRN_LOG_UPDATE
+                                                        : CAIRN_LOG_DELETE;
         }
     }
     for (size_t i = 0; i < plan->count; i++) {
-        struct undo_record *record = plan->records[i];
-        record->keeps_number = can_keep_number(record);
+        const struct undo_record *record = plan->records[i];
+        record->plan->keeps_number = can_keep_number(record);
         if (record->role == UNDO_KEY) {
             report_through(record);
         }
-        plan->has_conflicts |= record->is_conflict;
+        plan->has_conflicts |= record->plan->is_conflict;
     }
     return 0;
 }
 
 static bool loses_number(const struct undo_record *record)
 {
-    const struct undo_record *list = record->current_target;
-    return list && list->role == UNDO_XATTRS && !record->keeps_number &&
+    const struct undo_record *list = undo_current_target(record);
+    return list && list->role == UNDO_XATTRS && !record->plan->keeps_number &&
            undo_final_target(record) != list;
 }
 
 int undo_find_moved_locks(struct undo_plan *plan)
 {
-    struct undo_record *const *records = plan->records;
+    const struct undo_record *const *records = plan->records;
     struct hashtab by_id = { 0 };
     for (size_t i = 0; i < plan->count; i++) {
         if (!loses_number(records[i])) {
@@ -283,16 +300,19 @@ int undo_find_moved_locks(struct undo_plan *plan)
             hashtab_fini(&by_id);
             return ERR_NO_MEMORY;
         }
-        hashtab_put(&by_id, meta_file_id(records[i]->key, &records[i]->current), records[i]);
+        hashtab_put(&by_id, meta_file_id(records[i]->key, &records[i]->current.meta),
+                    (void *)records[i]);
     }
     for (size_t i = 0; i < plan->count && by_id.count > 0; i++) {
         const struct undo_record *to = records[i];
-        bool returns = (to->write == UNDO_PUT || to->write == UNDO_SETATTR) && to->has_old &&
-                       !undo_is_link(&to->old) && (to->role == UNDO_KEY || to->role == UNDO_INODE);
-        struct undo_record *from =
-            returns ? hashtab_find(&by_id, meta_file_id(to->source, &to->old)) : NULL;
-        if (from && to->old_target != from->current_target) {
-            from->moves_lock = true;
+        bool returns = (to->plan->write == UNDO_PUT || to->plan->write == UNDO_SETATTR) &&
+                       to->old.exists && !undo_is_link(&to->plan->restored->meta) &&
+                       (to->role == UNDO_KEY || to->role == UNDO_INODE);
+        const struct undo_record *from =
+            returns ? hashtab_find(&by_id, meta_file_id(to->source.key, &to->plan->restored->meta))
+                    : NULL;
+        if (from && to->plan->restored->target != from->current.target) {
+            from->plan->moves_lock = true;
         }
     }
     hashtab_fini(&by_id);

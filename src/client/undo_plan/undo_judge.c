@@ -26,7 +26,7 @@
  * or another attempt beside an author whose changes stay. */
 static bool restores_time(const struct undo_plan *plan, const struct undo_record *record)
 {
-    return !undo_is_marker(record) || !(record->is_touched || record->is_busy ||
+    return !undo_is_marker(record) || !(record->others.is_touched || record->others.is_busy ||
                                         (plan->is_retry && undo_is_selective(plan->options)));
 }
 
@@ -34,90 +34,97 @@ static bool restores_time(const struct undo_plan *plan, const struct undo_record
  * from its links alone. */
 static enum undo_write choose_write(const struct undo_plan *plan, const struct undo_record *record)
 {
-    if (!record->is_selected || record->is_lock || record->is_ahead || record->is_hidden) {
+    if (!record->log.is_selected || record->value.is_lock || record->value.is_ahead ||
+        record->is_hidden) {
         return UNDO_NOTHING;
     }
-    bool has_old = record->has_old && !record->is_as_needed;
-    if (record->role == UNDO_INODE && (!has_old || !record->has_current)) {
+    bool has_old = record->old.exists && !record->source.is_as_needed;
+    if (record->role == UNDO_INODE && (!has_old || !record->current.exists)) {
         return UNDO_NOTHING;
     }
     if (record->role == UNDO_XATTRS) {
-        if (!has_old || record->old.size == 0) {
+        if (!has_old || record->old.meta.size == 0) {
             return undo_is_gone(record) ? UNDO_NOTHING : UNDO_DELETE;
         }
-        return record->is_same_value || undo_is_gone(record) ? UNDO_NOTHING : UNDO_PUT;
+        return record->value.is_old || undo_is_gone(record) ? UNDO_NOTHING : UNDO_PUT;
     }
     if (!has_old) {
-        return record->has_current ? UNDO_DELETE : UNDO_NOTHING;
+        return record->current.exists ? UNDO_DELETE : UNDO_NOTHING;
     }
-    if (!record->is_same_value) {
+    if (!record->value.is_old) {
         return UNDO_PUT;
     }
-    if (!undo_attributes_differ(record, restores_time(plan, record))) {
+    if (!undo_attributes_differ(record, &record->old.meta, restores_time(plan, record))) {
         return UNDO_NOTHING;
     }
-    return undo_is_link(&record->old) || undo_removes_rights(record) ? UNDO_PUT : UNDO_SETATTR;
+    return undo_is_link(&record->old.meta) || undo_removes_rights(record, &record->old.meta)
+               ? UNDO_PUT
+               : UNDO_SETATTR;
 }
 
-static void judge_directories(const struct undo_plan *plan, struct undo_record *record)
+static void judge_directories(const struct undo_plan *plan, const struct undo_record *record)
 {
-    if (record->role != UNDO_KEY || record->write != UNDO_PUT || record->has_current) {
+    if (record->role != UNDO_KEY || record->plan->write != UNDO_PUT || record->current.exists) {
         return;
     }
-    for (struct span key = undo_parent(record->key); key.size > 0 && !record->has_conflict;
+    for (struct span key = undo_parent(record->key); key.size > 0 && !record->plan->conflict.exists;
          key = undo_parent(key)) {
         const struct undo_record *marker = undo_plan_find(plan, key);
-        if (marker && marker->moved.commit.time > record->time) {
-            record->has_conflict = true;
-            record->cause = CAIRN_CAUSE_DIRECTORY_MOVED;
-            record->other = marker->moved;
+        if (marker && marker->tree.moved.commit.time > record->source.time) {
+            record->plan->conflict.exists = true;
+            record->plan->conflict.cause = CAIRN_CAUSE_DIRECTORY_MOVED;
+            record->plan->conflict.change = marker->tree.moved;
         }
     }
 }
 
-static void judge_busy(struct undo_plan *plan, struct undo_record *record)
+static void judge_busy(struct undo_plan *plan, const struct undo_record *record)
 {
     plan->has_busy_record = true;
-    if (record->is_touched && record->write == UNDO_DELETE) {
-        record->write = UNDO_NOTHING; /* others are using the directory */
+    if (record->others.is_touched && record->plan->write == UNDO_DELETE) {
+        record->plan->write = UNDO_NOTHING; /* others are using the directory */
     } else {
-        record->has_conflict = true;
-        record->cause = CAIRN_CAUSE_BUSY;
+        record->plan->conflict.exists = true;
+        record->plan->conflict.cause = CAIRN_CAUSE_BUSY;
     }
 }
 
-static void judge_record(struct undo_plan *plan, struct undo_record *record)
+static void judge_record(struct undo_plan *plan, const struct undo_record *record)
 {
-    if (record->is_touched && record->write != UNDO_NOTHING && record->has_current &&
-        record->has_old && !record->is_as_needed && !record->is_left_again) {
-        record->has_conflict = true; /* its mode or owner may be another author's */
+    if (record->others.is_touched && record->plan->write != UNDO_NOTHING &&
+        record->current.exists && record->old.exists && !record->source.is_as_needed &&
+        !record->value.is_left_again) {
+        record->plan->conflict.exists = true; /* its mode or owner may be another author's */
     }
-    if (record->is_busy && record->write != UNDO_NOTHING && !record->has_conflict) {
+    if (record->others.is_busy && record->plan->write != UNDO_NOTHING &&
+        !record->plan->conflict.exists) {
         judge_busy(plan, record);
     }
-    if (record->is_busy && record->write == UNDO_SETATTR && record->role == UNDO_KEY) {
-        record->write = UNDO_PUT; /* it may have another value by the time it is overwritten */
+    if (record->others.is_busy && record->plan->write == UNDO_SETATTR && record->role == UNDO_KEY) {
+        record->plan->write =
+            UNDO_PUT; /* it may have another value by the time it is overwritten */
     }
-    if (!record->has_conflict && undo_loses_only_copy(plan, record)) {
-        record->has_conflict = true;
-        record->cause = CAIRN_CAUSE_ONLY_COPY;
-        record->other = (struct undo_change){ .user = "", .claim = "" };
+    if (!record->plan->conflict.exists && undo_loses_only_copy(plan, record)) {
+        record->plan->conflict.exists = true;
+        record->plan->conflict.cause = CAIRN_CAUSE_ONLY_COPY;
+        record->plan->conflict.change = (struct undo_change){ .user = "", .claim = "" };
     }
     judge_directories(plan, record);
     /* What happened to the internal records of a deleted file does not keep it from returning. */
     if (record->role != UNDO_KEY && undo_is_gone(record)) {
-        record->has_conflict = false;
+        record->plan->conflict.exists = false;
     }
-    if (plan->options->on_conflict == CAIRN_CONFLICT_SKIP && record->is_purged &&
-        record->write == UNDO_PUT && !record->is_as_needed) {
-        record->has_conflict =
+    if (plan->options->on_conflict == CAIRN_CONFLICT_SKIP && record->log.is_purged &&
+        record->plan->write == UNDO_PUT && !record->source.is_as_needed) {
+        record->plan->conflict.exists =
             true; /* one purged value must not keep all other keys from returning */
     }
-    if (record->current_target && record->current_target->is_selected) {
-        undo_join(record, record->current_target);
+    if (undo_current_target(record) && undo_current_target(record)->log.is_selected) {
+        undo_join(record, undo_current_target(record));
     }
-    if (record->old_target && record->old_target->is_selected && record->write != UNDO_NOTHING) {
-        undo_join(record, record->old_target);
+    if (record->old.target && record->old.target->log.is_selected &&
+        record->plan->write != UNDO_NOTHING) {
+        undo_join(record, record->old.target);
     }
 }
 
@@ -125,15 +132,16 @@ void undo_judge(struct undo_plan *plan)
 {
     undo_sort_by_key(plan);
     for (size_t i = 0; i < plan->count; i++) {
-        struct undo_record *record = plan->records[i];
-        record->has_conflict &= !record->is_left_again;
-        record->write = choose_write(plan, record);
+        const struct undo_record *record = plan->records[i];
+        record->plan->conflict.exists = record->others.has_changed && !record->value.is_left_again;
+        record->plan->conflict.change = record->others.latest;
+        record->plan->write = choose_write(plan, record);
     }
     undo_keep_outside(plan);
     undo_avoid_reused(plan);
     for (size_t i = 0; i < plan->count; i++) {
         judge_record(plan, plan->records[i]);
-        plan->records[i]->chosen = plan->records[i]->write;
+        plan->records[i]->plan->chosen = plan->records[i]->plan->write;
     }
 }
 
@@ -141,31 +149,33 @@ void undo_apply_conflicts(struct undo_plan *plan)
 {
     plan->has_new_conflicts = false;
     for (size_t i = 0; i < plan->count; i++) {
-        struct undo_record *record = plan->records[i], *root = undo_root(record);
-        record->write = record->chosen;
-        record->has_keys = false;
-        root->is_wanted |= record->write != UNDO_NOTHING;
-        if (record->has_conflict &&
-            (!root->blocker || record->other.commit.time > root->blocker->other.commit.time)) {
-            root->blocker = record;
+        const struct undo_record *record = plan->records[i], *root = undo_root(record);
+        record->plan->write = record->plan->chosen;
+        record->plan->has_keys = false;
+        root->plan->group.is_wanted |= record->plan->write != UNDO_NOTHING;
+        if (record->plan->conflict.exists &&
+            (!root->plan->group.blocker ||
+             record->plan->conflict.change.commit.time >
+                 root->plan->group.blocker->plan->conflict.change.commit.time)) {
+            root->plan->group.blocker = record;
         }
     }
     for (size_t i = 0; i < plan->count; i++) {
-        struct undo_record *record = plan->records[i], *root = undo_root(record);
-        if (!root->blocker || !root->is_wanted) {
+        const struct undo_record *record = plan->records[i], *root = undo_root(record);
+        if (!root->plan->group.blocker || !root->plan->group.is_wanted) {
             continue;
         }
         if (plan->options->on_conflict != CAIRN_CONFLICT_OVERWRITE) {
-            record->is_kept = false; /* its whole group stays */
+            record->plan->is_kept = false; /* its whole group stays */
         }
-        record->is_conflict =
-            record->write != UNDO_NOTHING || (record->has_conflict && !record->is_kept);
-        if (!record->has_conflict) {
-            record->other = root->blocker->other;
-            record->cause = root->blocker->cause;
+        record->plan->is_conflict = record->plan->write != UNDO_NOTHING ||
+                                    (record->plan->conflict.exists && !record->plan->is_kept);
+        if (!record->plan->conflict.exists) {
+            record->plan->conflict.change = root->plan->group.blocker->plan->conflict.change;
+            record->plan->conflict.cause = root->plan->group.blocker->plan->conflict.cause;
         }
         if (plan->options->on_conflict != CAIRN_CONFLICT_OVERWRITE) {
-            record->write = UNDO_NOTHING;
+            record->plan->write = UNDO_NOTHING;
         }
     }
 }
@@ -176,16 +186,16 @@ void undo_apply_conflicts(struct undo_plan *plan)
 static void occupy_ancestors(const struct undo_plan *plan, struct span key, bool is_restored)
 {
     for (size_t size = key.size - 1; size > 0; size--) {
-        struct undo_record *marker =
+        const struct undo_record *marker =
             key.data[size - 1] == '/' ? undo_plan_find(plan, span_of(key.data, size)) : NULL;
         if (!marker || marker->role != UNDO_KEY) {
             continue;
         }
-        marker->has_keys = true;
-        if (is_restored && marker->has_old && !marker->has_current &&
-            marker->write == UNDO_NOTHING) {
-            marker->write = UNDO_PUT;
-            marker->is_conflict = false;
+        marker->plan->has_keys = true;
+        if (is_restored && marker->old.exists && !marker->current.exists &&
+            marker->plan->write == UNDO_NOTHING) {
+            marker->plan->write = UNDO_PUT;
+            marker->plan->is_conflict = false;
         }
     }
 }
@@ -193,26 +203,26 @@ static void occupy_ancestors(const struct undo_plan *plan, struct span key, bool
 /* An undo of everything below a marker leaves the keys that were there before the marker. */
 bool undo_may_hold_others(const struct undo_plan *plan, const struct undo_record *marker)
 {
-    return undo_is_marker(marker) && marker->write == UNDO_DELETE &&
-           (undo_is_selective(plan->options) || marker->is_outside || plan->options->key_size > 0 ||
-            plan->has_busy_record || plan->may_skip_keys);
+    return undo_is_marker(marker) && marker->plan->write == UNDO_DELETE &&
+           (undo_is_selective(plan->options) || marker->log.is_outside ||
+            plan->options->key_size > 0 || plan->has_busy_record || plan->may_skip_keys);
 }
 
 void undo_restore_markers(const struct undo_plan *plan)
 {
     for (size_t i = 0; i < plan->count; i++) {
         const struct undo_record *record = plan->records[i];
-        if (record->role == UNDO_KEY && record->write == UNDO_PUT) {
-            occupy_ancestors(plan, record->key, !record->has_current);
+        if (record->role == UNDO_KEY && record->plan->write == UNDO_PUT) {
+            occupy_ancestors(plan, record->key, !record->current.exists);
         }
     }
 }
 
-void undo_keep_marker(const struct undo_plan *plan, struct undo_record *marker)
+void undo_keep_marker(const struct undo_plan *plan, const struct undo_record *marker)
 {
     CHECK(undo_may_hold_others(plan, marker));
-    marker->has_keys = true;
-    marker->write = UNDO_NOTHING;
+    marker->plan->has_keys = true;
+    marker->plan->write = UNDO_NOTHING;
     occupy_ancestors(plan, marker->key, false);
 }
 
@@ -222,7 +232,7 @@ static bool is_below_rival(const struct undo_plan *plan, struct span key)
 {
     for (; key.size > 0; key = undo_parent(key)) {
         const struct undo_record *marker = undo_plan_find(plan, key);
-        if (marker && marker->has_rival_file) {
+        if (marker && marker->tree.has_rival_file) {
             return true;
         }
     }
@@ -232,12 +242,13 @@ static bool is_below_rival(const struct undo_plan *plan, struct span key)
 void undo_judge_obstacles(struct undo_plan *plan)
 {
     for (size_t i = 0; i < plan->count; i++) {
-        struct undo_record *record = plan->records[i];
-        if (undo_returns(record) && record->chosen == UNDO_PUT && !record->has_conflict &&
-            (record->is_obstructed || is_below_rival(plan, record->key))) {
-            record->has_conflict = true;
-            record->cause = CAIRN_CAUSE_OBSTRUCTED;
-            record->other = (struct undo_change){ .user = "", .claim = "" };
+        const struct undo_record *record = plan->records[i];
+        if (undo_returns(record) && record->plan->chosen == UNDO_PUT &&
+            !record->plan->conflict.exists &&
+            (record->tree.is_obstructed || is_below_rival(plan, record->key))) {
+            record->plan->conflict.exists = true;
+            record->plan->conflict.cause = CAIRN_CAUSE_OBSTRUCTED;
+            record->plan->conflict.change = (struct undo_change){ .user = "", .claim = "" };
             plan->has_new_conflicts = true;
         }
     }

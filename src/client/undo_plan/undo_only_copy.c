@@ -22,53 +22,55 @@
 
 static bool loses_last_link(const struct undo_record *record)
 {
-    const struct undo_record *inode = record->current_target;
-    return inode && inode->is_foreign && !inode->keeps_link &&
-           inode->counter->links <= inode->leaving_links;
+    const struct undo_record *inode = record->current.target;
+    return inode && inode->internal.is_foreign && !inode->plan->references.has_lasting &&
+           inode->internal.counter->internal.links <= inode->plan->references.leaving;
 }
 
 static uint64_t old_mtime_us(const struct undo_record *record)
 {
-    return undo_mtime_us(undo_is_link(&record->old) && record->old_target ? &record->old_target->old
-                                                                          : &record->old);
+    return undo_mtime_us(undo_is_link(&record->plan->restored->meta) && record->old.target
+                             ? &record->old.target->plan->restored->meta
+                             : &record->plan->restored->meta);
 }
 
 static uint64_t current_mtime_us(const struct undo_record *record)
 {
-    const struct undo_record *inode = record->current_target;
-    return undo_mtime_us(undo_is_link(&record->current) && inode ? &inode->current
-                                                                 : &record->current);
+    const struct undo_record *inode = record->current.target;
+    return undo_mtime_us(undo_is_link(&record->current.meta) && inode ? &inode->current.meta
+                                                                      : &record->current.meta);
 }
 
 static bool gets_old_value(const struct undo_record *record)
 {
-    return record->write == UNDO_PUT || record->is_same_value;
+    return record->plan->write == UNDO_PUT || record->value.is_old;
 }
 
 static bool loses_arrival(const struct undo_plan *plan, const struct undo_record *record)
 {
-    const struct undo_record *from = record->arrival.from, *origin = record->origin;
+    const struct undo_record *from = record->rename.arrival.from, *origin = record->rename.origin;
     if (!from) {
-        return record->arrival.time != 0;
+        return record->rename.arrival.time != 0;
     }
-    if (from->may_be_temporary && !from->has_old) {
+    if (from->rename.may_be_temporary && !from->old.exists) {
         return false;
     }
-    if (record->arrival.time == from->moved_time) {
-        bool returns_other = from->time == 0 && from->moved_on_to == record &&
-                             !span_equal(from->source, record->key);
-        return from->has_old && (returns_other || !gets_old_value(from));
+    if (record->rename.arrival.time == from->rename.first_time) {
+        bool returns_other = from->source.time == 0 && from->rename.moved_on_to == record &&
+                             !span_equal(from->source.key, record->key);
+        return from->old.exists && (returns_other || !gets_old_value(from));
     }
     uint64_t mtime_us = current_mtime_us(record);
     return mtime_us < hlc_to_us(undo_start(plan->options)) &&
-           !(origin->has_old && gets_old_value(origin) && old_mtime_us(origin) == mtime_us);
+           !(origin->old.exists && gets_old_value(origin) && old_mtime_us(origin) == mtime_us);
 }
 
 bool undo_loses_only_copy(const struct undo_plan *plan, const struct undo_record *record)
 {
-    if (record->role != UNDO_KEY || record->is_outside || !record->has_current ||
-        undo_is_marker(record) || (record->write != UNDO_DELETE && record->write != UNDO_PUT)) {
+    if (record->role != UNDO_KEY || record->log.is_outside || !record->current.exists ||
+        undo_is_marker(record) ||
+        (record->plan->write != UNDO_DELETE && record->plan->write != UNDO_PUT)) {
         return false;
     }
-    return loses_last_link(record) || (!record->is_same_value && loses_arrival(plan, record));
+    return loses_last_link(record) || (!record->value.is_old && loses_arrival(plan, record));
 }

@@ -40,84 +40,85 @@
 
 static bool is_outside_key(const struct undo_record *record)
 {
-    return record->role == UNDO_KEY && record->is_outside && record->has_current;
+    return record->role == UNDO_KEY && record->log.is_outside && record->current.exists;
 }
 
 /* A change of a linked inode is among the changes of a transaction, so its undo may write that. */
 static bool has_changed_target(const struct undo_plan *plan, const struct undo_record *record)
 {
-    const struct undo_record *target = record->current_target;
+    const struct undo_record *target = record->current.target;
     return target && (target->role != UNDO_INODE || plan->options->commit.time == 0) &&
            undo_would_change(target);
 }
 
 static bool is_restored_at_origin(const struct undo_plan *plan, const struct undo_record *record)
 {
-    const struct undo_record *origin = record->origin;
-    if (!record->has_origin_value || origin->write != UNDO_PUT || origin->is_returned_to) {
+    const struct undo_record *origin = record->rename.origin;
+    if (!record->value.is_from_origin || origin->plan->write != UNDO_PUT ||
+        origin->plan->is_returned_to) {
         return false;
     }
     struct undo_record pair = *origin;
-    pair.has_current = true;
     pair.current = record->current;
-    pair.current_target = record->current_target;
-    return !undo_attributes_differ(&pair, !undo_is_marker(record)) &&
+    return !undo_attributes_differ(&pair, &origin->old.meta, !undo_is_marker(record)) &&
            !has_changed_target(plan, record);
 }
 
 /* Whether the record and its origin have swapped their files, and the inside one is unchanged. */
 static bool is_exchanged(const struct undo_record *record)
 {
-    const struct undo_record *origin = record->origin;
-    return origin->origin == record && origin->has_current &&
-           span_equal(record->source, origin->key) &&
-           record->old.version == origin->current.version;
+    const struct undo_record *origin = record->rename.origin;
+    return origin->rename.origin == record && origin->current.exists &&
+           span_equal(record->source.key, origin->key) &&
+           record->old.meta.version == origin->current.meta.version;
 }
 
 /* Whether an undo of this undo could bring the record back. */
 static bool is_reversible(const struct undo_record *record)
 {
-    if (!record->lacks_history) {
+    if (!record->source.lacks_history) {
         return true;
     }
     if (undo_is_marker(record)) {
-        return record->write == UNDO_DELETE && undo_fits_receipt(record->key);
+        return record->plan->write == UNDO_DELETE && undo_fits_receipt(record->key);
     }
-    return record->write == UNDO_DELETE || (record->write == UNDO_PUT && is_exchanged(record));
+    return record->plan->write == UNDO_DELETE ||
+           (record->plan->write == UNDO_PUT && is_exchanged(record));
 }
 
 static bool may_discard(const struct undo_record *record)
 {
-    if (!record->has_receipt || record->is_deleted || record->write != UNDO_DELETE ||
+    if (!record->receipt.exists || record->log.is_deleted || record->plan->write != UNDO_DELETE ||
         !undo_is_as_left(record)) {
         return false;
     }
-    for (record = record->current_target; record; record = record->current_target) {
-        if (record->has_conflict || record->is_detached) {
+    for (record = record->current.target; record; record = record->current.target) {
+        if (record->plan->conflict.exists || undo_is_detached(record)) {
             return false;
         }
     }
     return true;
 }
 
-static void judge_outside(struct undo_plan *plan, struct undo_record *record)
+static void judge_outside(struct undo_plan *plan, const struct undo_record *record)
 {
-    if (record->write != UNDO_NOTHING && is_restored_at_origin(plan, record) &&
+    if (record->plan->write != UNDO_NOTHING && is_restored_at_origin(plan, record) &&
         is_reversible(record)) {
-        record->origin->is_returned_to = true;
+        record->rename.origin->plan->is_returned_to = true;
         /* It is as the transaction left it, whatever has happened to it in between. */
-        record->has_conflict &= plan->options->commit.time == 0 || !record->lacks_history;
+        record->plan->conflict.exists &=
+            plan->options->commit.time == 0 || !record->source.lacks_history;
         return;
     }
     if (may_discard(record)) {
-        record->is_discarded = true;
+        record->plan->is_discarded = true;
         return;
     }
     bool preserves_target = has_changed_target(plan, record);
-    record->is_kept = record->write != UNDO_NOTHING || preserves_target;
-    record->write = UNDO_NOTHING;
+    record->plan->is_kept = record->plan->write != UNDO_NOTHING || preserves_target;
+    record->plan->write = UNDO_NOTHING;
     if (preserves_target) {
-        undo_preserve(record->current_target);
+        undo_preserve(record->current.target);
     }
 }
 
@@ -133,13 +134,13 @@ void undo_keep_outside(struct undo_plan *plan)
 /* The rename of a directory is not declared, because that note needs a range condition. */
 const struct undo_record *undo_destination(const struct undo_record *record)
 {
-    const struct undo_record *to = record->origin;
-    if (!to || to == record || to->write != UNDO_PUT || record->write == UNDO_NOTHING ||
-        record->is_outside == to->is_outside || record->is_discarded ||
+    const struct undo_record *to = record->rename.origin;
+    if (!to || to == record || to->plan->write != UNDO_PUT || record->plan->write == UNDO_NOTHING ||
+        record->log.is_outside == to->log.is_outside || record->plan->is_discarded ||
         key_is_directory(record->key) || key_is_directory(to->key)) {
         return NULL;
     }
-    bool is_exchange =
-        to->origin == record && record->write == UNDO_PUT && record->has_current && to->has_current;
-    return record->write == UNDO_DELETE || is_exchange ? to : NULL;
+    bool is_exchange = to->rename.origin == record && record->plan->write == UNDO_PUT &&
+                       record->current.exists && to->current.exists;
+    return record->plan->write == UNDO_DELETE || is_exchange ? to : NULL;
 }

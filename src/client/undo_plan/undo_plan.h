@@ -16,13 +16,13 @@ enum { UNDO_RECORDS_MAX = 1 << 21 };
 struct undo_plan {
     struct arena arena; /* its gate serves the whole plan */
     struct hashtab by_key;
-    struct undo_record **records;
+    const struct undo_record **records;
     size_t count, capacity;
 
     /* Set by the caller. */
     const struct cairn_undo_options *options;
     bool is_retry;      /* an earlier attempt has failed */
-    bool can_replace;   /* for new records; see struct undo_record */
+    bool can_replace;   /* for new records; see const struct undo_record */
     bool may_skip_keys; /* excluded keys may keep a directory, or be in the way of a file */
 
     /* Set by the planner. */
@@ -55,7 +55,7 @@ static inline bool undo_is_in_scope(const struct cairn_undo_options *options, st
 /* --- undo_record.c */
 
 void undo_plan_fini(struct undo_plan *plan);
-struct undo_record *undo_plan_find(const struct undo_plan *plan, struct span key);
+const struct undo_record *undo_plan_find(const struct undo_plan *plan, struct span key);
 /* Finds or creates the record. Returns 0, ERR_NO_MEMORY or ERR_LIMIT. */
 int undo_plan_add(struct undo_plan *plan, struct span key, struct undo_record **out);
 void undo_sort_by_key(struct undo_plan *plan);
@@ -71,7 +71,7 @@ void undo_restore_markers(const struct undo_plan *plan);
 /* Whether the record is a marker that would be deleted, although other keys may be below it. */
 bool undo_may_hold_others(const struct undo_plan *plan, const struct undo_record *marker);
 /* For such a marker, if there are. */
-void undo_keep_marker(const struct undo_plan *plan, struct undo_record *marker);
+void undo_keep_marker(const struct undo_plan *plan, const struct undo_record *marker);
 /* Gives a conflict to the keys that would be both a file and a directory, or be below one. */
 void undo_judge_obstacles(struct undo_plan *plan);
 
@@ -96,9 +96,9 @@ int undo_find_moved_locks(struct undo_plan *plan);
  * adds the writes that move their files to new numbers. */
 void undo_avoid_reused(struct undo_plan *plan);
 /* Whether the chosen writes change an attribute list, or an inode or its list. */
-bool undo_would_change(const struct undo_record *internal);
+bool undo_would_change(const struct undo_record *record);
 /* Leaves such a record as it is. The keys that need its old state get a copy. */
-void undo_preserve(struct undo_record *internal);
+void undo_preserve(const struct undo_record *record);
 
 /* --- undo_outside.c */
 

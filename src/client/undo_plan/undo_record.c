@@ -47,9 +47,9 @@ char *undo_dup(struct arena *arena, struct span bytes)
     return copy;
 }
 
-struct undo_record *undo_plan_find(const struct undo_plan *plan, struct span key)
+const struct undo_record *undo_plan_find(const struct undo_plan *plan, struct span key)
 {
-    struct undo_record *record = hashtab_find(&plan->by_key, hash_bytes(key.data, key.size));
+    const struct undo_record *record = hashtab_find(&plan->by_key, hash_bytes(key.data, key.size));
     while (record && !span_equal(record->key, key)) {
         record = record->same_hash;
     }
@@ -71,7 +71,7 @@ static enum undo_role role_of(struct span key)
 int undo_plan_add(struct undo_plan *plan, struct span key, struct undo_record **out)
 {
     struct mem_gate *gate = plan->arena.gate;
-    *out = undo_plan_find(plan, key);
+    *out = (struct undo_record *)undo_plan_find(plan, key);
     if (*out) {
         return 0;
     }
@@ -82,34 +82,38 @@ int undo_plan_add(struct undo_plan *plan, struct span key, struct undo_record **
                                    sizeof(struct undo_record *));
     plan->capacity = capacity ? capacity : plan->capacity;
     struct undo_record *record = arena_try_alloc(&plan->arena, sizeof *record);
+    struct undo_decision *decision = arena_try_alloc(&plan->arena, sizeof *decision);
     const char *copy = undo_dup(&plan->arena, key);
-    if (!capacity || !record || !copy || !hashtab_try_reserve(&plan->by_key, gate)) {
+    if (!capacity || !record || !decision || !copy || !hashtab_try_reserve(&plan->by_key, gate)) {
         return ERR_NO_MEMORY;
     }
     *record = (struct undo_record){ .key = span_of(copy, key.size),
-                                    .source = span_of(copy, key.size),
+                                    .source.key = span_of(copy, key.size),
                                     .role = role_of(key),
-                                    .group = record,
+                                    .plan = decision,
                                     .can_replace = plan->can_replace,
-                                    .other = { .user = "", .claim = "" } };
+                                    .others.latest = { .user = "", .claim = "" } };
+    *decision = (struct undo_decision){ .restored = &record->old,
+                                        .conflict.change = record->others.latest,
+                                        .group.parent = record };
     record->same_hash = hashtab_put(&plan->by_key, hash_bytes(key.data, key.size), record);
     plan->records[plan->count++] = record;
     *out = record;
     return 0;
 }
 
-struct undo_record *undo_root(struct undo_record *record)
+const struct undo_record *undo_root(const struct undo_record *record)
 {
-    while (record->group != record) {
-        record->group = record->group->group;
-        record = record->group;
+    while (record->plan->group.parent != record) {
+        record->plan->group.parent = record->plan->group.parent->plan->group.parent;
+        record = record->plan->group.parent;
     }
     return record;
 }
 
-void undo_join(struct undo_record *a, struct undo_record *b)
+void undo_join(const struct undo_record *a, const struct undo_record *b)
 {
-    undo_root(a)->group = undo_root(b);
+    undo_root(a)->plan->group.parent = undo_root(b);
 }
 
 struct span undo_parent(struct span key)
@@ -123,8 +127,8 @@ struct span undo_parent(struct span key)
 
 static int compare_keys(const void *a, const void *b)
 {
-    return span_compare((*(struct undo_record *const *)a)->key,
-                        (*(struct undo_record *const *)b)->key);
+    return span_compare((*(const struct undo_record *const *)a)->key,
+                        (*(const struct undo_record *const *)b)->key);
 }
 
 void undo_sort_by_key(struct undo_plan *plan)
@@ -141,16 +145,16 @@ bool undo_is_marker(const struct undo_record *record)
 
 bool undo_is_as_left(const struct undo_record *record)
 {
-    if (!record->has_current) {
-        return record->is_deleted;
+    if (!record->current.exists) {
+        return record->log.is_deleted;
     }
-    if (!record->is_outside) {
-        return !record->is_deleted &&
-               (record->current.version & ~NAME_VERSION) == record->own_version;
+    if (!record->log.is_outside) {
+        return !record->log.is_deleted &&
+               (record->current.meta.version & ~NAME_VERSION) == record->log.own_version;
     }
     /* All keys of a transaction have its time. After an exchange, the key is not deleted. */
-    return record->current.time_us == record->own_us ||
-           record->current.time_us == hlc_to_us(record->own_until);
+    return record->current.meta.time_us == record->log.own_us ||
+           record->current.meta.time_us == hlc_to_us(record->log.own_until);
 }
 
 /* --- Attributes */
@@ -181,32 +185,32 @@ uint32_t undo_number(const struct cairn_meta *meta)
 
 bool undo_has_bare_number(const struct undo_record *record)
 {
-    const struct undo_record *list = record->current_target;
+    const struct undo_record *list = record->current.target;
     return list && list->role == UNDO_XATTRS && undo_is_gone(list) && !list->is_hidden &&
-           !list->is_detached;
+           !undo_is_detached(list);
 }
 
 /* Nodes refuse a user's put over a hard link that gives an owner and no mode. */
-bool undo_removes_rights(const struct undo_record *record)
+bool undo_removes_rights(const struct undo_record *record, const struct cairn_meta *past)
 {
-    uint32_t old = record->old.attributes.mask;
-    return record->can_replace && record->has_old && record->has_current &&
-           record->role != UNDO_XATTRS &&
-           (record->current.attributes.mask & ~old & (CAIRN_ATTR_MODE | OWNER)) &&
-           !(undo_is_link(&record->current) && (old & OWNER) && !(old & CAIRN_ATTR_MODE));
+    uint32_t old = past->attributes.mask;
+    return record->can_replace && record->current.exists && record->role != UNDO_XATTRS &&
+           (record->current.meta.attributes.mask & ~old & (CAIRN_ATTR_MODE | OWNER)) &&
+           !(undo_is_link(&record->current.meta) && (old & OWNER) && !(old & CAIRN_ATTR_MODE));
 }
 
 /* An ordinary put cannot remove a mode, an owner or flags. If the old record lacks one that the
  * current record has, the put gives a neutral value. The owner stays, unless it is an inode's
  * number. */
-static void replace_leftovers(const struct undo_record *record, struct cairn_attributes *to)
+static void replace_leftovers(const struct undo_record *record, const struct cairn_meta *past,
+                              struct cairn_attributes *to)
 {
-    const struct cairn_attributes *current = &record->current.attributes;
-    uint32_t rights = undo_removes_rights(record) ? 0 : CAIRN_ATTR_MODE | OWNER;
+    const struct cairn_attributes *current = &record->current.meta.attributes;
+    uint32_t rights = undo_removes_rights(record, past) ? 0 : CAIRN_ATTR_MODE | OWNER;
     uint32_t left = current->mask & ~to->mask & (rights | CAIRN_ATTR_FLAGS);
     const struct cairn_attributes *owner = current;
-    if (undo_is_link(&record->current) && record->current_target) {
-        owner = &record->current_target->current.attributes;
+    if (undo_is_link(&record->current.meta) && record->current.target) {
+        owner = &record->current.target->current.meta.attributes;
     }
     if (left & CAIRN_ATTR_MODE) {
         to->mode = undo_is_marker(record) ? DEFAULT_DIRECTORY_MODE : DEFAULT_FILE_MODE;
@@ -217,52 +221,54 @@ static void replace_leftovers(const struct undo_record *record, struct cairn_att
     to->mask |= left;
 }
 
-struct cairn_attributes undo_attributes(const struct undo_record *record)
+struct cairn_attributes undo_attributes(const struct undo_record *record,
+                                        const struct cairn_meta *past)
 {
-    struct cairn_attributes to = record->old.attributes;
+    struct cairn_attributes to = past->attributes;
     to.form = 0;
     if (record->role == UNDO_XATTRS) { /* tickets allow nothing else */
         return (struct cairn_attributes){ .mask = CAIRN_ATTR_FLAGS, .flags = CAIRN_FLAG_DIRECTORY };
     }
-    if (!undo_is_link(&record->old)) {
+    if (!undo_is_link(past)) {
         to.mask |= CAIRN_ATTR_MTIME;
-        to.mtime_us = undo_mtime_us(&record->old);
+        to.mtime_us = undo_mtime_us(past);
     }
-    if (record->has_current) {
-        replace_leftovers(record, &to);
+    if (record->current.exists) {
+        replace_leftovers(record, past, &to);
     }
-    if (record->keeps_number) {
-        to.flags = (flags_of(&to) & CAIRN_FLAG_DIRECTORY) | undo_number(&record->current);
+    if (record->plan->keeps_number) {
+        to.flags = (flags_of(&to) & CAIRN_FLAG_DIRECTORY) | undo_number(&record->current.meta);
         to.mask |= CAIRN_ATTR_FLAGS;
     }
     return to;
 }
 
 /* Of the flags, only the directory bit and the attribute list say something about the file. */
-static bool flags_differ(const struct undo_record *record)
+static bool flags_differ(const struct undo_record *record, const struct cairn_meta *past)
 {
-    uint32_t changed = flags_of(&record->old.attributes) ^ flags_of(&record->current.attributes);
-    uint32_t old = undo_number(&record->old);
-    return (changed & CAIRN_FLAG_DIRECTORY) ||
-           (old != undo_number(&record->current) && !(old == 0 && undo_has_bare_number(record)));
+    uint32_t changed = flags_of(&past->attributes) ^ flags_of(&record->current.meta.attributes);
+    uint32_t old = undo_number(past);
+    return (changed & CAIRN_FLAG_DIRECTORY) || (old != undo_number(&record->current.meta) &&
+                                                !(old == 0 && undo_has_bare_number(record)));
 }
 
-bool undo_attributes_differ(const struct undo_record *record, bool with_times)
+bool undo_attributes_differ(const struct undo_record *record, const struct cairn_meta *past,
+                            bool with_times)
 {
-    CHECK(record->has_old && record->has_current);
-    const struct cairn_attributes wanted = undo_attributes(record);
-    const struct cairn_attributes *current = &record->current.attributes;
-    const struct cairn_attributes *old = &record->old.attributes;
+    CHECK(record->current.exists);
+    const struct cairn_attributes wanted = undo_attributes(record, past);
+    const struct cairn_attributes *current = &record->current.meta.attributes;
+    const struct cairn_attributes *old = &past->attributes;
     /* A plain key that was written again with the same value is as it was. */
     bool is_file = (old->mask & (CAIRN_ATTR_MODE | OWNER)) || flags_of(old) != 0 ||
                    ((old->mask | current->mask) & CAIRN_ATTR_MTIME);
     bool has_time = with_times && is_file && (wanted.mask & CAIRN_ATTR_MTIME);
-    return undo_removes_rights(record) ||
+    return undo_removes_rights(record, past) ||
            (wanted.mask & ~current->mask & (CAIRN_ATTR_MODE | OWNER)) ||
            ((wanted.mask & CAIRN_ATTR_MODE) && wanted.mode != current->mode) ||
            ((wanted.mask & CAIRN_ATTR_UID) && wanted.uid != current->uid) ||
            ((wanted.mask & CAIRN_ATTR_GID) && wanted.gid != current->gid) ||
-           (record->role != UNDO_XATTRS && flags_differ(record)) ||
+           (record->role != UNDO_XATTRS && flags_differ(record, past)) ||
            expiry_of(&wanted) != expiry_of(current) ||
-           (has_time && wanted.mtime_us != undo_mtime_us(&record->current));
+           (has_time && wanted.mtime_us != undo_mtime_us(&record->current.meta));
 }

@@ -1,4 +1,7 @@
-/* One record of an undo. */
+/* One stored record that an undo may write, or needs to know: the facts about it, and the decision.
+ *
+ * The steps in history/ gather the facts. The planner has only const pointers to records, so it
+ * cannot change them. It writes to each record's `plan`. */
 #ifndef CLIENT_UNDO_RECORD_H
 #define CLIENT_UNDO_RECORD_H
 
@@ -21,136 +24,226 @@ struct undo_change {
 
 /* The last rename that has brought a file in from an outside key. */
 struct undo_arrival {
-    struct undo_record *from; /* NULL if the user may not read it */
-    uint64_t time;            /* 0: there was none */
+    const struct undo_record *from; /* NULL if the user may not read it */
+    uint64_t time;                  /* 0: there was none */
 };
 
-/* One stored record that the undo may write, or needs to know. */
-struct undo_record {
-    struct span key;
-    struct undo_record *same_hash;
-    struct undo_record *group; /* union-find: records that are undone together or not at all */
-    enum undo_role role;
+/* --- Facts from the log */
 
-    /* What the log says. */
-    bool is_selected;      /* it has changes that are to be undone */
-    bool is_outside;       /* it is known only as the other key of a rename */
-    bool is_excluded;      /* it is outside because a rule excludes it */
-    bool is_needed;        /* restore it if it is gone, because a restored record needs it */
-    bool is_deleted;       /* the last selected change has deleted it */
-    bool is_purged;        /* the value that the first selected change replaced has been purged */
-    bool is_created;       /* the first selected change has created it */
-    bool has_conflict;     /* another change follows the first selected one */
-    bool is_touched;       /* of a marker: others have changed only its attributes */
-    bool is_moved_out;     /* another author has renamed its file to an outside key */
-    bool needs_journal;    /* its own log must still be read */
-    uint64_t own_until;    /* for a transaction or an outside key: the last selected commit time */
-    uint64_t own_version;  /* the version that the last selected change has left, or 0 */
-    uint64_t own_us;       /* for an outside key: the date of that change */
-    bool may_be_temporary; /* for an outside key: it stays deleted if it was absent at `to` */
-    uint64_t moved_time;   /* for an outside key: the commit time of its first rename */
-    struct span moved_to;  /* for an outside key: where its first rename took the file */
-    struct undo_record *moved_on_to; /* likewise, the last inside key of later renames; or NULL */
-    /* For an outside key: the receipt of the undo that is being undone (undo_receipt.c). It has
-     * created or deleted the key, whose record is also that of `twin` at twin_time. */
-    bool has_receipt;
-    struct span twin;
-    uint64_t twin_time, receipt_mtime_or_inode;
-    uint32_t receipt_flags;
-    uint64_t left_time, left_size; /* of the last selected change; the size may be UINT64_MAX */
-    bool has_lasting_conflict;     /* it has a conflict even if it is as that change left it */
+/* The record's *selected* changes, which are to be undone. */
+struct undo_selection {
+    bool is_selected;              /* it has some */
+    bool is_outside;               /* it is known only as the other key of a rename */
+    bool is_excluded;              /* it is outside because a rule excludes it */
+    bool is_created;               /* the first of them has created it */
+    bool is_purged;                /* the value that the first of them replaced has been purged */
+    bool is_deleted;               /* the last of them has deleted it */
+    uint64_t own_until;            /* for a transaction or an outside key: the last commit time */
+    uint64_t own_us;               /* for an outside key: the date of that change */
+    uint64_t own_version;          /* the version that the last of them has left, or 0 */
+    uint64_t left_time, left_size; /* of the last of them; the size may be UINT64_MAX */
+    struct span linked_inode;      /* the inode into which a first hard link has moved its file */
+};
+
+/* What else has happened to the record since its first selected change. */
+struct undo_others {
+    struct undo_change latest;
+    bool has_changed;          /* another change follows that one */
+    bool has_lasting_conflict; /* that counts even if it is as the selected changes left it */
+    bool is_touched;           /* of a marker: others have changed only its attributes */
+    bool is_moved_out;         /* another author has renamed its file to an outside key */
+    bool is_busy;              /* it keeps changing, and the undo has stopped waiting for it */
+    uint32_t changed_attempt;  /* it has changed during this attempt, counted from 1; or 0 */
     /* The commit time of the only change by others so far, if that has changed just attributes. */
     uint64_t attributes_time;
     /* The same, once a selected change has followed. That is a lasting conflict, unless it was the
      * file's first lock. `before_lock` is a hash of the metadata before it. */
     uint64_t lock_time, before_lock;
-    bool is_left_again;       /* others have changed it, but it is as that change left it */
-    uint32_t changed_attempt; /* it has changed during this attempt, counted from 1; or 0 */
-    bool is_busy;             /* it keeps changing, and the undo has stopped waiting for it */
-    bool is_watched;          /* a log has shown whether keys were created below its name */
-    bool may_be_directory;    /* some were */
-    struct undo_change other; /* the latest change by others */
-    struct undo_change moved; /* of a marker: the last rename of its directory by others */
-    /* Of a needed marker that did not exist: what undo_implicit.c knows of its directory. */
-    struct undo_directory *directory;
-    struct span witness; /* likewise: a present key below it, or empty */
-    bool is_guarded;     /* of a marker: undo_guard_directories has seen it */
-    /* Where its present file was before the selected renames; NULL: at this key. A transaction can
-     * rename several files, so the value from before the commit at origin_time is kept too. */
-    struct undo_record *origin, *earlier_origin;
+};
+
+/* The selected renames of a key. */
+struct undo_renames {
+    /* Where its present file was before them; NULL: at this key. A transaction can rename several
+     * files, so the value from before the commit at origin_time is kept too. */
+    const struct undo_record *origin, *earlier_origin;
     uint64_t origin_time;
     struct undo_arrival arrival, earlier_arrival; /* of an inside key's file, likewise */
-    struct span linked_inode; /* the inode into which a first hard link has moved its file */
 
-    /* The state to restore is that of the key `source` at `time`. Time 0 is the read snapshot. */
-    struct span source;
+    /* Of an outside key: */
+    uint64_t first_time;                   /* the commit time of its first rename */
+    struct span moved_to;                  /* where that took the file */
+    const struct undo_record *moved_on_to; /* the last inside key of later renames; or NULL */
+    bool may_be_temporary;                 /* it stays deleted if it was absent at `to` */
+};
+
+/* For an outside key: the receipt of the undo that is being undone (undo_receipt.c). That has
+ * created or deleted the key, whose record is also that of `twin` at twin_time. */
+struct undo_receipt_facts {
+    bool exists;
+    uint32_t flags;
+    struct span twin;
+    uint64_t twin_time, mtime_or_inode;
+};
+
+/* --- Facts from the store */
+
+/* The old state is that of `key` at `time`. Time 0 is the read snapshot. */
+struct undo_source {
+    struct span key;
     uint64_t time;
     uint64_t needed_time; /* when the record that needs this one had its restored state */
-    bool is_as_needed;    /* `time` is that time, not the one before its selected changes */
-    bool is_read;
-    bool lacks_history;     /* of an outside key: its own past cannot be read */
-    bool is_target;         /* the old or current state of some record refers to it */
-    bool is_hidden;         /* the user may not read it */
-    bool is_current_target; /* the current state of some record refers to it */
-    /* Of an internal record: nothing proves yet that its number has meant the same file ever since
-     * `same_since`. Its log may still prove that. */
-    bool may_be_reused, is_recreated;
-    uint64_t same_since;
-    /* Its old state can return only under a new number: it is out of reach, or may be reused. */
-    bool is_detached;
-    bool lacks_past_name; /* of an internal record: no known key referred to it at `time` */
-    bool is_searched;     /* the past has been searched for such a key */
-    bool is_native;       /* of an inode: its file was at a key of the plan before it got links */
-    bool is_foreign;      /* of an inode: its log shows that its file was at another key */
-    /* Of an inode: more keys outside the plan refer to it than at the undo's time. */
-    bool has_new_outside_link;
-    int64_t links_gained; /* of an inode: the links that selected changes have added */
-    bool has_old, has_current;
-    struct cairn_meta old, current;
-    struct undo_record *old_target, *current_target; /* the inode or attribute list referred to */
-    struct undo_record *counter;                     /* of an inode: the record of its link count */
-    struct undo_record *referrer; /* of an internal record: a record that refers to it */
-    uint64_t links;               /* of a link count: the present value, and then the new one */
+    bool is_needed;       /* restore it if it is gone, because a restored record needs it */
+    bool is_as_needed;    /* `time` is needed_time, not the one before its selected changes */
+    bool lacks_history;   /* of an outside key: its own past cannot be read */
+};
 
-    /* The plan. */
-    bool is_same_value;
-    bool has_origin_value; /* of an outside key or a large value: it has its origin's old value */
-    size_t reference_size; /* with has_origin_value, of a large value; otherwise 0 */
-    bool is_returned_to;   /* the file of an outside key returns to it */
-    bool is_discarded;     /* of an outside key: it is deleted because of its receipt */
-    bool is_kept;          /* of an outside key: undoing its rename would lose its present state */
+struct undo_state {
+    bool exists;
+    struct cairn_meta meta;
+    const struct undo_record *target; /* the inode or attribute list that it refers to */
+};
+
+/* The current value (undo_compare.c). */
+struct undo_value {
+    bool is_old;         /* it equals the old one */
+    bool is_from_origin; /* of an outside key or a large value: it equals its origin's old one */
+    bool is_left_again;  /* others have changed the record, but it is as it was left */
     bool is_lock;
-    bool is_ahead;       /* a sequence that has advanced; it stays as it is */
+    bool is_ahead;         /* a sequence that has advanced */
+    size_t reference_size; /* with is_from_origin, of a large value; otherwise 0 */
+};
+
+/* Of an inode, an attribute list or a link count (undo_internal.c). */
+struct undo_internal {
+    const struct undo_record *referrer; /* a record that refers to it */
+    bool is_target;                     /* the old or current state of some record does */
+    bool is_current_target;             /* the current state of some record does */
+    bool is_unreachable;                /* the user has no ticket for its current state */
+    /* Nothing proves that its number has meant the same file ever since `same_since`. */
+    bool may_be_reused;
+    uint64_t same_since;
+    uint64_t links; /* of a link count: its value */
+
+    /* Of an inode: */
+    const struct undo_record *counter; /* the record of its link count */
+    int64_t links_gained;              /* the links that selected changes have added */
+    bool is_native;                    /* its file was at a key of the plan before it got links */
+    bool is_foreign;                   /* its log shows that its file was at another key */
+    bool has_new_outside_link;         /* it has more links outside the plan than it had then */
+};
+
+/* The keys around it in the tree of directories. */
+struct undo_tree {
+    bool is_watched;          /* a log has shown whether keys were created below its name */
+    bool may_be_directory;    /* some were */
+    bool is_obstructed;       /* of a file that returns: a new directory has its name */
+    bool has_rival_file;      /* of an absent marker: a new file has its name */
+    struct undo_change moved; /* of a marker: the last rename of its directory by others */
+    /* Of a needed marker that did not exist: what undo_implicit.c knows of its directory. */
+    struct undo_directory *implicit;
+    struct span witness; /* likewise: a present key below it, or empty */
+};
+
+/* --- The decision */
+
+struct undo_conflict {
+    bool exists;
+    enum cairn_conflict_cause cause;
+    struct undo_change change;
+};
+
+/* How an internal record is related to its old state (undo_reuse.c). */
+enum undo_tie {
+    UNDO_ATTACHED,
+    UNDO_DETACHED,  /* its old state can return only under a new number */
+    UNDO_UNRELATED, /* also, no record of the plan refers to it now, so it counts as absent */
+};
+
+/* Records that are undone together or not at all. */
+struct undo_group {
+    const struct undo_record *parent;  /* union-find; the root has the other two fields */
+    const struct undo_record *blocker; /* the member with the latest conflict */
+    bool is_wanted;                    /* some member would be written */
+};
+
+/* The references of the plan's records to an internal one. */
+struct undo_references {
+    uint32_t leaving; /* how many the chosen writes remove */
+    bool has_lasting; /* some remain after those writes */
+    uint32_t count;   /* how many there are after the final writes */
+    int64_t change;   /* those that the final writes add, minus those that they remove */
+};
+
+struct undo_decision {
+    enum undo_write chosen; /* the write if there were no conflict */
+    enum undo_write write;
+    const struct undo_state *restored; /* the old state, unless it must get a new number */
+    struct undo_conflict conflict;     /* its own; without one, it has the cause of its group's */
+    struct undo_group group;
+    enum cairn_log_kind action; /* as reported; 0 if it is not */
+    bool is_conflict;           /* it is reported as one */
+
+    bool is_returned_to; /* the file of an outside key returns to it */
+    bool is_discarded;   /* of an outside key: it is deleted because of its receipt */
+    bool is_kept;        /* of an outside key: undoing its rename would lose its present state */
+    bool has_keys;       /* of a marker: keys remain below it */
     bool keeps_number;   /* its file keeps a number that its old state lacks; see undo_record.c */
     bool moves_lock;     /* its file stays or returns, but without its number */
-    bool can_replace;    /* the nodes can remove its mode and owner */
-    bool has_rival_file; /* of an absent marker: a new file has its name */
-    bool is_obstructed;  /* of a file that returns: a new directory has its name */
-    enum cairn_conflict_cause cause;
-    enum undo_write chosen;      /* the write if there were no conflict */
-    bool is_conflict;            /* it is reported as one */
-    struct undo_record *blocker; /* of a group's root: the member with the latest conflict */
-    bool is_wanted;              /* of a group's root: some member would be written */
-    bool has_keys;               /* of a marker: keys remain below it */
-    bool is_committed;           /* of a group's root */
-    bool is_renumbered;          /* a copy of an inode or attribute list under a new number */
-    bool is_reported;            /* of an internal record: a key stands for it in the report */
-    uint32_t references;    /* of an internal record: how many records refer to it after the undo */
-    uint32_t leaving_links; /* of an inode: its links that the chosen writes remove */
-    bool keeps_link;        /* of an inode: a key of the plan refers to it after those writes */
-    int64_t reference_change; /* of an internal record: references added minus those removed */
-    enum undo_write write;
-    enum cairn_log_kind action; /* as reported; 0 if it is not */
+
+    /* Of an internal record: */
+    enum undo_tie tie;
+    struct undo_references references;
+    uint64_t links;                        /* of a link count: its new value */
+    const struct undo_record *replacement; /* of a detached inode: its copy */
+    bool is_renumbered;                    /* it is a copy under a new number */
+    bool is_reported;                      /* a key stands for it in the report */
+};
+
+/* --- The progress of the steps, which the planner does not use */
+
+struct undo_reading {
+    bool is_done;         /* its metadata has been read */
+    bool needs_journal;   /* its own log must still be read */
+    bool is_recreated;    /* that log has shown a creation after same_since */
+    bool lacks_past_name; /* of an internal record: no known key referred to its old state */
+    bool is_searched;     /* the past has been searched for such a key */
+};
+
+struct undo_committing {
     struct undo_copy *copy;
     struct undo_guard *guard;        /* a list */
-    struct undo_record *donor;       /* the deleted key whose large value moves back to this one */
-    struct undo_record *replacement; /* of a detached inode: its copy */
+    const struct undo_record *donor; /* the deleted key whose large value moves back to this one */
+    bool is_guarded;                 /* of a marker: undo_guard_directories has seen it */
+    bool is_done;                    /* of a group's root */
+};
+
+struct undo_record {
+    struct span key;
+    struct undo_record *same_hash;
+    enum undo_role role;
+
+    struct undo_selection log;
+    struct undo_others others;
+    struct undo_renames rename;
+    struct undo_receipt_facts receipt;
+
+    bool is_hidden;   /* the user may not read it */
+    bool can_replace; /* the nodes can remove its mode and owner */
+    struct undo_source source;
+    struct undo_state old, current;
+    struct undo_value value;
+    struct undo_internal internal;
+    struct undo_tree tree;
+
+    struct undo_decision *plan;
+    struct undo_reading reading;
+    struct undo_committing commit;
 };
 
 /* Copies bytes and appends a NUL. Returns NULL if out of memory. */
 char *undo_dup(struct arena *arena, struct span bytes);
-struct undo_record *undo_root(struct undo_record *record);
-void undo_join(struct undo_record *a, struct undo_record *b);
+const struct undo_record *undo_root(const struct undo_record *record);
+void undo_join(const struct undo_record *a, const struct undo_record *b);
 /* Returns the key of the directory that contains the key or marker. It is empty at the top. */
 struct span undo_parent(struct span key);
 bool undo_is_marker(const struct undo_record *record);
@@ -161,12 +254,14 @@ uint64_t undo_mtime_us(const struct cairn_meta *meta);
 uint32_t undo_number(const struct cairn_meta *meta);
 /* Whether the record's current state has a number that names only its lock, and no attributes. */
 bool undo_has_bare_number(const struct undo_record *record);
-/* Whether restoring the record removes a mode or an owner, which needs core_load_replace. */
-bool undo_removes_rights(const struct undo_record *record);
-/* Returns the attributes of the put that restores the record. */
-struct cairn_attributes undo_attributes(const struct undo_record *record);
-/* Whether the record's current attributes differ from those, with or without the times. */
-bool undo_attributes_differ(const struct undo_record *record, bool with_times);
+/* Whether restoring `past` removes a mode or an owner, which needs core_load_replace. */
+bool undo_removes_rights(const struct undo_record *record, const struct cairn_meta *past);
+/* Returns the attributes of the put that restores `past`. */
+struct cairn_attributes undo_attributes(const struct undo_record *record,
+                                        const struct cairn_meta *past);
+/* Whether restoring `past` would change the record's attributes, with or without the times. */
+bool undo_attributes_differ(const struct undo_record *record, const struct cairn_meta *past,
+                            bool with_times);
 
 static inline bool undo_is_link(const struct cairn_meta *meta)
 {
@@ -183,26 +278,37 @@ static inline void undo_set_inode(struct cairn_meta *link, uint64_t number)
 /* A deleted file's attribute list is deleted or emptied, depending on the user's rights. */
 static inline bool undo_is_gone(const struct undo_record *record)
 {
-    return !record->has_current || (record->role == UNDO_XATTRS && record->current.size == 0);
+    return !record->current.exists || record->plan->tie == UNDO_UNRELATED ||
+           (record->role == UNDO_XATTRS && record->current.meta.size == 0);
+}
+
+static inline bool undo_is_detached(const struct undo_record *record)
+{
+    return record->internal.is_unreachable || record->plan->tie != UNDO_ATTACHED;
+}
+
+static inline const struct undo_record *undo_current_target(const struct undo_record *record)
+{
+    return record->plan->tie == UNDO_UNRELATED ? NULL : record->current.target;
 }
 
 /* Returns the inode or attribute list that the record refers to after the undo. */
-static inline struct undo_record *undo_final_target(const struct undo_record *record)
+static inline const struct undo_record *undo_final_target(const struct undo_record *record)
 {
-    return record->write == UNDO_NOTHING  ? record->current_target
-           : record->write == UNDO_DELETE ? NULL
-                                          : record->old_target;
+    return record->plan->write == UNDO_NOTHING  ? undo_current_target(record)
+           : record->plan->write == UNDO_DELETE ? NULL
+                                                : record->plan->restored->target;
 }
 
 static inline bool undo_is_restorable(const struct undo_record *record)
 {
-    return record->is_selected || record->is_needed;
+    return record->log.is_selected || record->source.is_needed;
 }
 
 /* Whether the undo creates the key again. */
 static inline bool undo_returns(const struct undo_record *record)
 {
-    return record->role == UNDO_KEY && record->write == UNDO_PUT && !record->has_current;
+    return record->role == UNDO_KEY && record->plan->write == UNDO_PUT && !record->current.exists;
 }
 
 /* Whether a receipt can name the key. */

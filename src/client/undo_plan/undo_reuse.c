@@ -33,61 +33,57 @@
 /* Such a list has no write yet. It gets one if a file refers to it (plan_xattrs). */
 static bool is_refilled(const struct undo_record *record)
 {
-    return record->role == UNDO_XATTRS && record->is_selected && !record->is_as_needed &&
-           undo_is_gone(record) && record->old.size > 0;
+    return record->role == UNDO_XATTRS && record->log.is_selected && !record->source.is_as_needed &&
+           undo_is_gone(record) && record->old.meta.size > 0;
 }
 
 /* Emptying the list of a file in the plan discloses nothing. */
 static bool gets_old_state(const struct undo_record *record)
 {
-    if (record->write != UNDO_NOTHING) {
-        return record->write != UNDO_DELETE || !record->is_current_target;
+    if (record->plan->write != UNDO_NOTHING) {
+        return record->plan->write != UNDO_DELETE || !record->internal.is_current_target;
     }
     return is_refilled(record);
 }
 
-static void detach(struct undo_record *internal)
+static void detach(const struct undo_record *record)
 {
-    internal->is_detached = true;
-    if (internal->is_needed && !internal->is_current_target) {
-        /* The present record has nothing to do with the undo, so it causes no conflict. */
-        internal->has_current = false;
-        internal->current = (struct cairn_meta){ 0 };
-        internal->current_target = NULL;
-        internal->write = UNDO_NOTHING;
-    }
+    /* Such a present record has nothing to do with the undo, so it causes no conflict. */
+    bool is_unrelated = record->source.is_needed && !record->internal.is_current_target;
+    record->plan->tie = is_unrelated ? UNDO_UNRELATED : UNDO_DETACHED;
+    record->plan->write = is_unrelated ? UNDO_NOTHING : record->plan->write;
 }
 
 /* Makes the undo write a record that it would leave as it is, so that it can get a new number. A
  * record without changes to undo stays as it is, unless it is an inode that is or will be detached.
  * The copy of such an inode is made from its old state. */
-static void rewrite(struct undo_record *record)
+static void rewrite(const struct undo_record *record)
 {
-    bool gets_copy = record->is_detached || record->may_be_reused;
-    if ((!record->is_selected || record->is_as_needed) && !gets_copy) {
-        record->old = record->current;
+    bool gets_copy = undo_is_detached(record) || record->internal.may_be_reused;
+    if ((!record->log.is_selected || record->source.is_as_needed) && !gets_copy) {
+        record->plan->restored = &record->current;
     }
-    record->write = undo_is_link(&record->current) ? UNDO_PUT : UNDO_SETATTR;
+    record->plan->write = undo_is_link(&record->current.meta) ? UNDO_PUT : UNDO_SETATTR;
 }
 
 /* A suspect record that needs no change stays in use, so that a repeated undo writes nothing. */
 static void avoid_role(struct undo_plan *plan, enum undo_role role)
 {
     for (size_t i = 0; i < plan->count; i++) {
-        struct undo_record *record = plan->records[i], *target = record->old_target;
-        if (record->role == role && record->may_be_reused && gets_old_state(record)) {
+        const struct undo_record *record = plan->records[i], *target = record->old.target;
+        if (record->role == role && record->internal.may_be_reused && gets_old_state(record)) {
             detach(record);
         }
-        if (target && target->role == role && target->may_be_reused && undo_is_restorable(record) &&
-            target != record->current_target) {
+        if (target && target->role == role && target->internal.may_be_reused &&
+            undo_is_restorable(record) && target != undo_current_target(record)) {
             detach(target);
         }
     }
     for (size_t i = 0; i < plan->count; i++) {
-        struct undo_record *record = plan->records[i], *target = record->old_target;
-        if (target && target->role == role && target->is_detached &&
-            target == record->current_target && record->write == UNDO_NOTHING && !record->is_lock &&
-            !record->is_outside) {
+        const struct undo_record *record = plan->records[i], *target = record->old.target;
+        if (target && target->role == role && undo_is_detached(target) &&
+            target == undo_current_target(record) && record->plan->write == UNDO_NOTHING &&
+            !record->value.is_lock && !record->log.is_outside) {
             rewrite(record);
         }
     }
@@ -95,22 +91,22 @@ static void avoid_role(struct undo_plan *plan, enum undo_role role)
 
 static bool is_changed(const struct undo_record *record)
 {
-    return record && (record->write != UNDO_NOTHING || is_refilled(record));
+    return record && (record->plan->write != UNDO_NOTHING || is_refilled(record));
 }
 
-bool undo_would_change(const struct undo_record *internal)
+bool undo_would_change(const struct undo_record *record)
 {
-    return is_changed(internal) || is_changed(internal->old_target) ||
-           is_changed(internal->current_target);
+    return is_changed(record) || is_changed(record->old.target) ||
+           is_changed(undo_current_target(record));
 }
 
-void undo_preserve(struct undo_record *internal)
+void undo_preserve(const struct undo_record *record)
 {
-    struct undo_record *lists[] = { internal->old_target, internal->current_target };
-    detach(internal);
+    const struct undo_record *lists[] = { record->old.target, undo_current_target(record) };
+    detach(record);
     for (size_t i = 0; i < 2; i++) {
-        if (lists[i]) {
-            lists[i]->is_detached = true;
+        if (lists[i] && lists[i]->plan->tie == UNDO_ATTACHED) {
+            lists[i]->plan->tie = UNDO_DETACHED;
         }
     }
 }
@@ -119,28 +115,29 @@ static void count_links(struct undo_plan *plan)
 {
     for (size_t i = 0; i < plan->count; i++) {
         const struct undo_record *record = plan->records[i];
-        struct undo_record *target = undo_final_target(record);
+        const struct undo_record *target = undo_final_target(record);
         if (target) {
-            target->keeps_link = true;
+            target->plan->references.has_lasting = true;
         }
-        if (record->current_target && record->current_target != target) {
-            record->current_target->leaving_links++;
+        if (undo_current_target(record) && undo_current_target(record) != target) {
+            undo_current_target(record)->plan->references.leaving++;
         }
     }
 }
 
 /* Whether the undo removes all links that the plan has to an inode, and other links remain. */
-static bool is_left_to_others(const struct undo_record *internal)
+static bool is_left_to_others(const struct undo_record *record)
 {
-    return internal->role == UNDO_INODE && internal->is_current_target && !internal->keeps_link &&
-           internal->counter->links > internal->leaving_links;
+    return record->role == UNDO_INODE && record->internal.is_current_target &&
+           !record->plan->references.has_lasting &&
+           record->internal.counter->internal.links > record->plan->references.leaving;
 }
 
 /* Whether the undo is of a transaction, or of a key or prefix among the internal records. */
-static bool selects_directly(const struct undo_plan *plan, const struct undo_record *internal)
+static bool selects_directly(const struct undo_plan *plan, const struct undo_record *record)
 {
     return plan->options->commit.time != 0 ||
-           (undo_is_in_scope(plan->options, internal->key) &&
+           (undo_is_in_scope(plan->options, record->key) &&
             plan->options->prefix_size + plan->options->key_size >= strlen(INTERNAL_PREFIX));
 }
 
@@ -148,23 +145,22 @@ static bool selects_directly(const struct undo_plan *plan, const struct undo_rec
  * that it no longer belongs to the undone keys. A rule may exclude those keys, so they can have the
  * undo's prefix. With `by`, the plan lacks the keys to which others have renamed a file, and those
  * may be inside. A file that was saved by a new link outside counts too. */
-static bool belongs_outside(const struct undo_plan *plan, const struct undo_record *internal)
+static bool belongs_outside(const struct undo_plan *plan, const struct undo_record *record)
 {
-    const struct undo_record *name = internal->referrer;
-    return (internal->role == UNDO_INODE || internal->role == UNDO_XATTRS) &&
-           !undo_is_gone(internal) &&
-           (!internal->is_current_target || is_left_to_others(internal) ||
-            internal->has_new_outside_link) &&
-           !selects_directly(plan, internal) &&
-           (!plan->options->by || internal->has_new_outside_link ||
-            (name && (name->is_selected || name->is_moved_out)));
+    const struct undo_record *name = record->internal.referrer;
+    return (record->role == UNDO_INODE || record->role == UNDO_XATTRS) && !undo_is_gone(record) &&
+           (!record->internal.is_current_target || is_left_to_others(record) ||
+            record->internal.has_new_outside_link) &&
+           !selects_directly(plan, record) &&
+           (!plan->options->by || record->internal.has_new_outside_link ||
+            (name && (name->log.is_selected || name->others.is_moved_out)));
 }
 
 void undo_avoid_reused(struct undo_plan *plan)
 {
     count_links(plan);
     for (size_t i = 0; i < plan->count; i++) {
-        struct undo_record *record = plan->records[i];
+        const struct undo_record *record = plan->records[i];
         if (belongs_outside(plan, record) && undo_would_change(record)) {
             undo_preserve(record);
         }
