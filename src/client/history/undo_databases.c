@@ -35,6 +35,7 @@ struct undo_database {
     size_t state;                            /* whose value is being read */
     struct span table, unchecked_locks;
     uint64_t table_version; /* 0: it is absent */
+    struct undo_database_facts facts;
 };
 
 static bool changes_contents(const struct undo_record *record)
@@ -116,15 +117,6 @@ static bool is_misfit(const struct undo *undo, enum sqlite_file file)
     return size_of(now) != size_of(then) || undo_mtime_us(&now->meta) != undo_mtime_us(&then->meta);
 }
 
-static void add_conflict(const struct undo_record *record, enum cairn_conflict_cause cause)
-{
-    if (!record->plan->conflict.exists) {
-        record->plan->conflict.exists = true;
-        record->plan->conflict.cause = cause;
-        record->plan->conflict.change = (struct undo_change){ .user = "", .claim = "" };
-    }
-}
-
 static int ask_for_key(struct undo *undo, enum cairn_verb verb, struct span key, int phase)
 {
     struct cairn_request get = {
@@ -178,20 +170,18 @@ find_member(const struct undo *undo, const struct undo_record *record, enum sqli
                                                                                      : NULL;
 }
 
-/* The record is known to belong to a database. */
 static void judge_files(const struct undo *undo, const struct undo_record *record)
 {
+    struct undo_database_facts *facts = &undo->scratch.database->facts;
+    if (!facts->has_header && !facts->is_open) {
+        return;
+    }
+    facts->is_partly_undone = changes_other_name(undo, record);
     for (enum sqlite_file file = 0; file < SQLITE_FILES; file++) {
-        const struct undo_record *member = find_member(undo, record, file);
-        if (member) {
-            undo_join(member, record);
-        } else if (is_misfit(undo, file)) {
-            add_conflict(record, CAIRN_CAUSE_DATABASE_LOG);
-        }
+        facts->members[file] = find_member(undo, record, file);
+        facts->is_partly_undone |= !facts->members[file] && is_misfit(undo, file);
     }
-    if (changes_other_name(undo, record)) {
-        add_conflict(record, CAIRN_CAUSE_DATABASE_LOG);
-    }
+    undo_judge_database(record, facts);
 }
 
 /* Reads the next value that may have a header, or else the lock table. */
@@ -243,15 +233,11 @@ static int find_header(struct undo *undo, enum sqlite_file file, bool *has_heade
 static int take_value(struct undo *undo, const struct undo_record *record)
 {
     struct undo_database *database = undo->scratch.database;
-    bool has_header = false;
-    int status = find_header(undo, database->state / 2, &has_header);
+    int status = find_header(undo, database->state / 2, &database->facts.has_header);
     if (status != 0) {
         return status;
     }
-    if (has_header) {
-        judge_files(undo, record);
-    }
-    database->state = has_header ? STATES : database->state + 1;
+    database->state = database->facts.has_header ? STATES : database->state + 1;
     return ask_for_value(undo, record);
 }
 
@@ -302,15 +288,14 @@ static int take_table(struct undo *undo)
     return database->unchecked_locks.data ? ask_for_session(undo) : ERR_NO_MEMORY;
 }
 
-static int take_session(struct undo *undo, const struct undo_record *record)
+static int take_session(struct undo *undo)
 {
     const struct cairn_result *session = &undo->results[0];
     if (session->status != 0 ||
         !sqlite_is_session_alive(&session->meta, hlc_to_us(undo->core->time))) {
         return ask_for_session(undo);
     }
-    add_conflict(record, CAIRN_CAUSE_DATABASE_OPEN);
-    judge_files(undo, record);
+    undo->scratch.database->facts.is_open = true;
     return 0;
 }
 
@@ -326,7 +311,7 @@ static int take_answers(struct undo *undo, const struct undo_record *record)
     return undo->phase == FILES   ? take_files(undo, record)
            : undo->phase == VALUE ? take_value(undo, record)
            : undo->phase == TABLE ? take_table(undo)
-                                  : take_session(undo, record);
+                                  : take_session(undo);
 }
 
 static void add_check(struct undo *undo, struct undo_guard *guard, struct span key,
@@ -378,7 +363,10 @@ int undo_check_databases(struct undo *undo)
         int status = undo->phase != NEXT                 ? take_answers(undo, record)
                      : may_change_database(undo, record) ? ask_for_files(undo, record)
                                                          : 0;
-        status = status == 0 && undo->phase != NEXT ? add_guard(undo, record) : status;
+        if (status == 0 && undo->phase != NEXT) {
+            judge_files(undo, record);
+            status = add_guard(undo, record);
+        }
         if (status != 0) {
             return status;
         }

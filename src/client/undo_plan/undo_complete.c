@@ -276,6 +276,7 @@ int undo_complete(struct undo_plan *plan, const struct undo_numbers *numbers)
         if (record->role == UNDO_KEY) {
             report_through(record);
         }
+        CHECK(record->plan->write == UNDO_NOTHING || !record->plan->is_kept); /* U6 in undo.c */
         plan->has_conflicts |= record->plan->is_conflict;
     }
     return 0;

@@ -9,6 +9,9 @@
  *   only its attributes differ                         setattr; a put where that cannot set them
  *   an inode that was or is absent                     none, until undo_complete.c counts its links
  *
+ * A record's conflict has the first of these causes that applies: changed by others, busy, the only
+ * copy, its directory was moved, purged, a database's log, an open database, obstructed.
+ *
  * A key is restored to its state before its first selected change. It has a conflict if another
  * change follows that one. Records that must stay consistent form a *group*: both keys of a rename,
  * and a file with its changed inode or attribute list. A conflict of one member is a conflict of
@@ -62,69 +65,76 @@ static enum undo_write choose_write(const struct undo_plan *plan, const struct u
                : UNDO_SETATTR;
 }
 
-static void judge_directories(const struct undo_plan *plan, const struct undo_record *record)
+/* Returns the rename by others of a directory above the key, or NULL. */
+static const struct undo_change *find_directory_move(const struct undo_plan *plan,
+                                                     const struct undo_record *record)
 {
-    if (record->role != UNDO_KEY || record->plan->write != UNDO_PUT || record->current.exists) {
-        return;
-    }
-    for (struct span key = undo_parent(record->key); key.size > 0 && !record->plan->conflict.exists;
-         key = undo_parent(key)) {
+    for (struct span key = undo_parent(record->key); key.size > 0; key = undo_parent(key)) {
         const struct undo_record *marker = undo_plan_find(plan, key);
         if (marker && marker->tree.moved.commit.time > record->source.time) {
-            record->plan->conflict.exists = true;
-            record->plan->conflict.cause = CAIRN_CAUSE_DIRECTORY_MOVED;
-            record->plan->conflict.change = marker->tree.moved;
+            return &marker->tree.moved;
         }
     }
+    return NULL;
 }
 
-static void judge_busy(struct undo_plan *plan, const struct undo_record *record)
+static struct undo_conflict conflict_without_author(enum cairn_conflict_cause cause)
 {
-    plan->has_busy_record = true;
-    if (record->others.is_touched && record->plan->write == UNDO_DELETE) {
-        record->plan->write = UNDO_NOTHING; /* others are using the directory */
-    } else {
-        record->plan->conflict.exists = true;
-        record->plan->conflict.cause = CAIRN_CAUSE_BUSY;
+    return (struct undo_conflict){ true, cause, { .user = "", .claim = "" } };
+}
+
+static struct undo_conflict choose_conflict(const struct undo_plan *plan,
+                                            const struct undo_record *record)
+{
+    const struct undo_others *others = &record->others;
+    enum undo_write write = record->plan->write;
+    /* What happened to the internal records of a deleted file does not keep it from returning. */
+    if (record->role != UNDO_KEY && undo_is_gone(record)) {
+        return (struct undo_conflict){ .change = others->latest };
     }
+    bool replaces_others_rights = others->is_touched && write != UNDO_NOTHING &&
+                                  record->current.exists && record->old.exists &&
+                                  !record->source.is_as_needed && !record->value.is_left_again;
+    if (record->plan->conflict.exists || replaces_others_rights) {
+        return (struct undo_conflict){ true, CAIRN_CAUSE_CHANGED, others->latest };
+    }
+    if (others->is_busy && write != UNDO_NOTHING) {
+        return (struct undo_conflict){ true, CAIRN_CAUSE_BUSY, others->latest };
+    }
+    if (undo_loses_only_copy(plan, record)) {
+        return conflict_without_author(CAIRN_CAUSE_ONLY_COPY);
+    }
+    const struct undo_change *move =
+        undo_returns(record) ? find_directory_move(plan, record) : NULL;
+    if (move) {
+        return (struct undo_conflict){ true, CAIRN_CAUSE_DIRECTORY_MOVED, *move };
+    }
+    /* One purged value must not keep all other keys from returning. */
+    bool skips_purged = plan->options->on_conflict == CAIRN_CONFLICT_SKIP &&
+                        record->log.is_purged && write == UNDO_PUT && !record->source.is_as_needed;
+    return (struct undo_conflict){ skips_purged, CAIRN_CAUSE_CHANGED, others->latest };
 }
 
 static void judge_record(struct undo_plan *plan, const struct undo_record *record)
 {
-    if (record->others.is_touched && record->plan->write != UNDO_NOTHING &&
-        record->current.exists && record->old.exists && !record->source.is_as_needed &&
-        !record->value.is_left_again) {
-        record->plan->conflict.exists = true; /* its mode or owner may be another author's */
+    struct undo_decision *own = record->plan;
+    own->conflict = choose_conflict(plan, record);
+    plan->has_busy_record |= own->conflict.cause == CAIRN_CAUSE_BUSY;
+    if (own->conflict.cause == CAIRN_CAUSE_BUSY && record->others.is_touched &&
+        own->write == UNDO_DELETE) {
+        own->write = UNDO_NOTHING; /* others are using the directory */
+        own->conflict = (struct undo_conflict){ .change = record->others.latest };
     }
-    if (record->others.is_busy && record->plan->write != UNDO_NOTHING &&
-        !record->plan->conflict.exists) {
-        judge_busy(plan, record);
+    if (record->others.is_busy && own->write == UNDO_SETATTR && record->role == UNDO_KEY) {
+        own->write = UNDO_PUT; /* it may have another value by the time it is overwritten */
     }
-    if (record->others.is_busy && record->plan->write == UNDO_SETATTR && record->role == UNDO_KEY) {
-        record->plan->write =
-            UNDO_PUT; /* it may have another value by the time it is overwritten */
+    own->chosen = own->write;
+    const struct undo_record *current = undo_current_target(record), *old = record->old.target;
+    if (current && current->log.is_selected) {
+        undo_join(record, current);
     }
-    if (!record->plan->conflict.exists && undo_loses_only_copy(plan, record)) {
-        record->plan->conflict.exists = true;
-        record->plan->conflict.cause = CAIRN_CAUSE_ONLY_COPY;
-        record->plan->conflict.change = (struct undo_change){ .user = "", .claim = "" };
-    }
-    judge_directories(plan, record);
-    /* What happened to the internal records of a deleted file does not keep it from returning. */
-    if (record->role != UNDO_KEY && undo_is_gone(record)) {
-        record->plan->conflict.exists = false;
-    }
-    if (plan->options->on_conflict == CAIRN_CONFLICT_SKIP && record->log.is_purged &&
-        record->plan->write == UNDO_PUT && !record->source.is_as_needed) {
-        record->plan->conflict.exists =
-            true; /* one purged value must not keep all other keys from returning */
-    }
-    if (undo_current_target(record) && undo_current_target(record)->log.is_selected) {
-        undo_join(record, undo_current_target(record));
-    }
-    if (record->old.target && record->old.target->log.is_selected &&
-        record->plan->write != UNDO_NOTHING) {
-        undo_join(record, record->old.target);
+    if (old && old->log.is_selected && own->write != UNDO_NOTHING) {
+        undo_join(record, old);
     }
 }
 
@@ -134,49 +144,57 @@ void undo_judge(struct undo_plan *plan)
     for (size_t i = 0; i < plan->count; i++) {
         const struct undo_record *record = plan->records[i];
         record->plan->conflict.exists = record->others.has_changed && !record->value.is_left_again;
-        record->plan->conflict.change = record->others.latest;
         record->plan->write = choose_write(plan, record);
     }
     undo_keep_outside(plan);
     undo_avoid_reused(plan);
     for (size_t i = 0; i < plan->count; i++) {
         judge_record(plan, plan->records[i]);
-        plan->records[i]->plan->chosen = plan->records[i]->plan->write;
+    }
+}
+
+void undo_judge_database(const struct undo_record *record, const struct undo_database_facts *facts)
+{
+    for (enum sqlite_file file = 0; file < SQLITE_FILES; file++) {
+        if (facts->members[file]) {
+            undo_join(facts->members[file], record);
+        }
+    }
+    bool is_torn = facts->has_header && facts->is_partly_undone;
+    if (!record->plan->conflict.exists && (is_torn || facts->is_open)) {
+        record->plan->conflict =
+            conflict_without_author(is_torn ? CAIRN_CAUSE_DATABASE_LOG : CAIRN_CAUSE_DATABASE_OPEN);
     }
 }
 
 void undo_apply_conflicts(struct undo_plan *plan)
 {
+    bool overwrites = plan->options->on_conflict == CAIRN_CONFLICT_OVERWRITE;
     plan->has_new_conflicts = false;
     for (size_t i = 0; i < plan->count; i++) {
-        const struct undo_record *record = plan->records[i], *root = undo_root(record);
-        record->plan->write = record->plan->chosen;
-        record->plan->has_keys = false;
-        root->plan->group.is_wanted |= record->plan->write != UNDO_NOTHING;
-        if (record->plan->conflict.exists &&
-            (!root->plan->group.blocker ||
-             record->plan->conflict.change.commit.time >
-                 root->plan->group.blocker->plan->conflict.change.commit.time)) {
-            root->plan->group.blocker = record;
+        struct undo_decision *own = plan->records[i]->plan;
+        struct undo_group *group = &undo_root(plan->records[i])->plan->group;
+        own->write = own->chosen;
+        own->has_keys = false;
+        group->is_wanted |= own->write != UNDO_NOTHING;
+        if (own->conflict.exists && (!group->blocker || own->conflict.change.commit.time >
+                                                            group->blocker->change.commit.time)) {
+            group->blocker = &own->conflict;
         }
     }
     for (size_t i = 0; i < plan->count; i++) {
-        const struct undo_record *record = plan->records[i], *root = undo_root(record);
-        if (!root->plan->group.blocker || !root->plan->group.is_wanted) {
+        struct undo_decision *own = plan->records[i]->plan;
+        const struct undo_group *group = &undo_root(plan->records[i])->plan->group;
+        if (!group->blocker || !group->is_wanted) {
             continue;
         }
-        if (plan->options->on_conflict != CAIRN_CONFLICT_OVERWRITE) {
-            record->plan->is_kept = false; /* its whole group stays */
+        own->is_kept &= overwrites; /* otherwise its whole group stays */
+        own->is_conflict = own->write != UNDO_NOTHING || (own->conflict.exists && !own->is_kept);
+        if (!own->conflict.exists) {
+            own->conflict.change = group->blocker->change;
+            own->conflict.cause = group->blocker->cause;
         }
-        record->plan->is_conflict = record->plan->write != UNDO_NOTHING ||
-                                    (record->plan->conflict.exists && !record->plan->is_kept);
-        if (!record->plan->conflict.exists) {
-            record->plan->conflict.change = root->plan->group.blocker->plan->conflict.change;
-            record->plan->conflict.cause = root->plan->group.blocker->plan->conflict.cause;
-        }
-        if (plan->options->on_conflict != CAIRN_CONFLICT_OVERWRITE) {
-            record->plan->write = UNDO_NOTHING;
-        }
+        own->write = overwrites ? own->write : UNDO_NOTHING;
     }
 }
 
@@ -226,7 +244,7 @@ void undo_keep_marker(const struct undo_plan *plan, const struct undo_record *ma
     occupy_ancestors(plan, marker->key, false);
 }
 
-/* --- Conflicts that depend on the chosen writes */
+/* --- Obstacles */
 
 static bool is_below_rival(const struct undo_plan *plan, struct span key)
 {
@@ -246,9 +264,7 @@ void undo_judge_obstacles(struct undo_plan *plan)
         if (undo_returns(record) && record->plan->chosen == UNDO_PUT &&
             !record->plan->conflict.exists &&
             (record->tree.is_obstructed || is_below_rival(plan, record->key))) {
-            record->plan->conflict.exists = true;
-            record->plan->conflict.cause = CAIRN_CAUSE_OBSTRUCTED;
-            record->plan->conflict.change = (struct undo_change){ .user = "", .claim = "" };
+            record->plan->conflict = conflict_without_author(CAIRN_CAUSE_OBSTRUCTED);
             plan->has_new_conflicts = true;
         }
     }

@@ -7,6 +7,7 @@
 #ifndef CLIENT_UNDO_PLAN_H
 #define CLIENT_UNDO_PLAN_H
 
+#include "base/file_family.h"
 #include "base/hashtab.h"
 #include "client/undo_plan/undo_record.h"
 
@@ -62,8 +63,17 @@ void undo_sort_by_key(struct undo_plan *plan);
 
 /* --- undo_judge.c */
 
+struct undo_database_facts {
+    const struct undo_record *members[SQLITE_FILES]; /* the files that the undo covers, or NULL */
+    bool has_header;                                 /* SQLite's, in one of its files */
+    bool is_open;
+    bool is_partly_undone; /* it has a changed file, or a hard link, that is not undone */
+};
+
 /* Chooses each record's write, and finds its own conflict. Sorts the plan by key. */
 void undo_judge(struct undo_plan *plan);
+/* For a written file of an SQLite database, which has a header or is open. */
+void undo_judge_database(const struct undo_record *record, const struct undo_database_facts *facts);
 /* Extends each conflict to its group, and applies on_conflict. */
 void undo_apply_conflicts(struct undo_plan *plan);
 /* Brings back the markers of the directories into which keys return. */

@@ -161,9 +161,9 @@ enum undo_tie {
 
 /* Records that are undone together or not at all. */
 struct undo_group {
-    const struct undo_record *parent;  /* union-find; the root has the other two fields */
-    const struct undo_record *blocker; /* the member with the latest conflict */
-    bool is_wanted;                    /* some member would be written */
+    const struct undo_record *parent;    /* union-find; the root has the other two fields */
+    const struct undo_conflict *blocker; /* the latest conflict of a member */
+    bool is_wanted;                      /* some member would be written */
 };
 
 /* The references of the plan's records to an internal one. */
