@@ -56,6 +56,7 @@
 #include "base/level.h"
 #include "client/history/history_admin.h"
 #include "client/history/undo_private.h"
+#include "cluster/rights.h"
 
 enum { PATIENT_ATTEMPTS = 16, PATIENT_US = 2 * 1000 * 1000 };
 enum { STAGE_STEPS_MAX = 12 };
@@ -94,7 +95,7 @@ static int (*const steps[][STAGE_STEPS_MAX + 1])(struct undo *undo) = {
     [UNDO_GATHERING] = { open_snapshot, undo_read_journal, undo_read_receipts, undo_read_records,
                          undo_trace_inodes, undo_trace_directories, undo_compare,
                          undo_find_new_links, undo_trace_implicit, undo_trust_restored_lists,
-                         undo_check_snapshot },
+                         undo_trust_own_creations, undo_check_snapshot },
     [UNDO_JUDGING] = { undo_judge_plan, undo_check_databases },
     [UNDO_RESOLVING] = { undo_resolve_conflicts, undo_find_exclusions, undo_keep_markers,
                          undo_find_obstacles },
@@ -187,6 +188,7 @@ static void undo_free(struct undo *undo)
     hashtab_fini(&undo->copies_by_source);
     arena_fini(&undo->arena);
     free(undo->rules);
+    rights_free(undo->user);
     mem_free(undo->commits);
     mem_free(undo->earlier);
     mem_free(undo);
@@ -388,6 +390,29 @@ int undo_fetch_rules(struct undo *undo)
     };
     int status =
         history_admin_submit(undo->core, &list, on_rules, undo, undo->core->now_us, &undo->request);
+    return status ? status : UNDO_WAITS;
+}
+
+static void on_user(void *arg, int status, const struct frame *frame)
+{
+    struct undo *undo = arg;
+    struct err ignored;
+    undo->request = 0;
+    undo->error = status ? status : rights_unpack(frame->payload, 0, &undo->user, &ignored);
+    undo_resume(undo);
+}
+
+int undo_fetch_user(struct undo *undo)
+{
+    if (undo->user) {
+        return 0;
+    }
+    Cairn__V1__UsersRequest request = CAIRN__V1__USERS_REQUEST__INIT;
+    uint8_t packed[8];
+    request.is_self = true;
+    struct span message = span_of(packed, cairn__v1__users_request__pack(&request, packed));
+    int status = core_ask_any(undo->core, VERB_USERS, message, on_user, undo, undo->core->now_us,
+                              &undo->request);
     return status ? status : UNDO_WAITS;
 }
 

@@ -34,31 +34,11 @@ static int find_denied(struct undo *undo, const struct rights_user *user)
     return 0;
 }
 
-static void on_grants(void *arg, int status, const struct frame *frame)
-{
-    struct undo *undo = arg;
-    struct rights *rights = NULL;
-    struct err ignored;
-    undo->request = 0;
-    status = status ? status : rights_unpack(frame->payload, 0, &rights, &ignored);
-    if (status == 0) {
-        status = rights->count > 0 ? find_denied(undo, &rights->users[0]) : 0;
-        rights_free(rights);
-    }
-    undo->error = status;
-    undo_resume(undo);
-}
-
 int undo_check_grants(struct undo *undo)
 {
-    if (!undo->options.is_dry_run || undo->write_count == 0 || undo->phase++ > 0) {
+    if (!undo->options.is_dry_run || undo->write_count == 0) {
         return 0;
     }
-    Cairn__V1__UsersRequest request = CAIRN__V1__USERS_REQUEST__INIT;
-    uint8_t packed[8];
-    request.is_self = true;
-    struct span message = span_of(packed, cairn__v1__users_request__pack(&request, packed));
-    int status = core_ask_any(undo->core, VERB_USERS, message, on_grants, undo, undo->core->now_us,
-                              &undo->request);
-    return status ? status : UNDO_WAITS;
+    int status = undo_fetch_user(undo);
+    return status != 0 || undo->user->count == 0 ? status : find_denied(undo, undo->user->users);
 }

@@ -6,6 +6,7 @@
 #include "base/hlc.h"
 #include "client/history/journal_merge.h"
 #include "client/history/undo_private.h"
+#include "cluster/rights.h"
 
 /* --- Reused numbers */
 
@@ -71,6 +72,24 @@ int undo_trust_restored_lists(struct undo *undo)
             list->role == UNDO_XATTRS && !list->log.is_selected) {
             list->internal.may_be_reused = false;
         }
+    }
+    return 0;
+}
+
+int undo_trust_own_creations(struct undo *undo)
+{
+    for (; undo->at < undo->plan.count; undo->at++) {
+        struct undo_record *record = undo_at(undo, undo->at);
+        if (!record->internal.may_be_reused || record->reading.is_unproven) {
+            continue;
+        }
+        int status = undo_fetch_user(undo);
+        if (status != 0) {
+            return status;
+        }
+        const char *user = undo->user->count > 0 ? undo->user->users[0].name : "";
+        CHECK(record->reading.creator); /* or its log would have ended the suspicion */
+        record->internal.may_be_reused = strcmp(record->reading.creator, user) != 0;
     }
     return 0;
 }

@@ -363,12 +363,24 @@ int undo_read_journal(struct undo *undo)
 
 /* --- The logs of single records */
 
+/* Only the user is authenticated, and undo_trust_own_creations checks it. The claim tells apart the
+ * programs that share a user. */
+static int note_creator(struct undo *undo, struct undo_reading *reading,
+                        const struct cairn_log_entry *entry)
+{
+    reading->is_unproven |= strcmp(entry->claim, undo->options.claim) != 0 ||
+                            (reading->creator && strcmp(entry->user, reading->creator) != 0);
+    reading->creator = keep_text(undo, reading->creator ? reading->creator : "", entry->user);
+    return reading->creator ? 0 : ERR_NO_MEMORY;
+}
+
 static int note_own_entry(struct undo *undo, const struct cairn_log_entry *entry)
 {
     struct undo_record *record = undo_find(undo, span_of(entry->key, entry->key_size));
     if (record && record->internal.may_be_reused && entry->kind == CAIRN_LOG_CREATE &&
-        entry->commit.time > record->internal.same_since) {
-        record->reading.is_recreated = true;
+        entry->commit.time > record->internal.same_since &&
+        note_creator(undo, &record->reading, entry) != 0) {
+        return ERR_NO_MEMORY;
     }
     if (!record || !record->reading.needs_journal || entry->commit.time <= record->log.own_until) {
         return 0;
@@ -457,7 +469,8 @@ int undo_read_own_journals(struct undo *undo)
         if (status != 0 && record->reading.needs_journal) {
             assume_change(record);
         }
-        record->internal.may_be_reused &= status != 0 || record->reading.is_recreated;
+        record->reading.is_unproven |= status != 0;
+        record->internal.may_be_reused &= status != 0 || record->reading.creator;
         record->reading.needs_journal = false;
     }
     return 0;

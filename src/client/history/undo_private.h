@@ -93,6 +93,7 @@ struct undo {
     struct core_scan *scan;
     uint64_t search_time;               /* at which names are searched; 0: the read snapshot */
     struct cairn_history_report *rules; /* NULL until undo_fetch_rules has completed */
+    struct rights *user;                /* likewise for undo_fetch_user */
     struct core_txn *txn;
     struct value_compare *compare;
     struct core_content *content;
@@ -139,6 +140,8 @@ int undo_ask(struct undo *undo, const struct cairn_request *requests, size_t cou
 void undo_free_results(struct undo *undo);
 /* Returns 0 if undo->rules is set. Otherwise it asks for them, and returns UNDO_WAITS or an error. */
 int undo_fetch_rules(struct undo *undo);
+/* The same for undo->user, which lists the handle's own user, or none if the cluster has none. */
+int undo_fetch_user(struct undo *undo);
 /* Returns a read of a record as it is stored, at a commit time or (0) in the read snapshot. It
  * points to `snapshot`. */
 struct cairn_request undo_get(const struct undo *undo, enum cairn_verb verb, struct span key,
@@ -200,6 +203,7 @@ int undo_trace_implicit(struct undo *undo);       /* undo_implicit.c */
 int undo_compare(struct undo *undo);              /* undo_compare.c */
 int undo_find_new_links(struct undo *undo);       /* undo_internal.c */
 int undo_trust_restored_lists(struct undo *undo); /* undo_internal.c */
+int undo_trust_own_creations(struct undo *undo);  /* undo_internal.c */
 int undo_check_snapshot(struct undo *undo);       /* undo_journal.c */
 int undo_judge_plan(struct undo *undo);           /* undo_decide.c */
 int undo_check_databases(struct undo *undo);      /* undo_databases.c */

@@ -204,7 +204,8 @@ struct undo_decision {
 struct undo_reading {
     bool is_done;         /* its metadata has been read */
     bool needs_journal;   /* its own log must still be read */
-    bool is_recreated;    /* that log has shown a creation after same_since */
+    const char *creator;  /* the user of its creations after same_since in that log; or NULL */
+    bool is_unproven;     /* that log is unreadable, or has a creation by another author */
     bool lacks_past_name; /* of an internal record: no known key referred to its old state */
     bool is_searched;     /* the past has been searched for such a key */
 };

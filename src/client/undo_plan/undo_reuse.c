@@ -6,7 +6,8 @@
  *
  * - the record has the version that it had then, or
  * - a record that refers to it has the version that it had then, or
- * - its complete log shows no creation since then (undo_journal.c), or
+ * - its complete log shows no creation since then, except with the undo's own user and claim. An
+ *   earlier undo has then brought it back, and no other user has got a ticket that way; or
  * - it is the attribute list of a key that is again as the undone transaction left it. The writer
  *   that restored the key has then chosen that number, while the list was gone or that key's own.
  *
