@@ -71,14 +71,26 @@ static uint64_t choose_random(void *core)
     return core_random(core);
 }
 
+static int refuse_lost(struct undo *undo, const struct undo_record *record)
+{
+    if (!record->plan->is_stranded) {
+        return undo_fail(undo, ERR_NO_HISTORY, record->key);
+    }
+    core_set_error(undo->core, ERR_NO_HISTORY,
+                   "the transaction's file has been deleted since; undo the file's key to just "
+                   "before the transaction");
+    return ERR_NO_HISTORY;
+}
+
 int undo_complete_plan(struct undo *undo)
 {
     struct undo_numbers numbers = { choose_inode, choose_random, undo->core };
     int status = undo_complete(&undo->plan, &numbers);
     undo->has_new_numbers |= undo->plan.has_new_numbers;
     if (status != 0) {
-        return status == ERR_LIMIT ? undo_refuse_size(undo)
-                                   : undo_fail(undo, status, undo->plan.lost_inode);
+        return status == ERR_LIMIT        ? undo_refuse_size(undo)
+               : status == ERR_NO_HISTORY ? refuse_lost(undo, undo->plan.lost)
+                                          : status;
     }
     undo->is_planned = true;
     if (undo->plan.has_conflicts && undo->options.on_conflict == CAIRN_CONFLICT_FAIL) {

@@ -114,7 +114,7 @@ static int plan_inode(struct undo_plan *plan, const struct undo_record *inode)
         inode->plan->write = UNDO_PUT;
     }
     if (inode->plan->write == UNDO_PUT && !inode->old.exists) {
-        plan->lost_inode = inode->key;
+        plan->lost = inode;
         return ERR_NO_HISTORY;
     }
     return 0;
@@ -235,6 +235,10 @@ int undo_complete(struct undo_plan *plan, const struct undo_numbers *numbers)
     int status = 0;
     for (size_t i = 0; i < plan->count && status == 0; i++) {
         const struct undo_record *record = plan->records[i];
+        if (record->plan->is_stranded && record->plan->write != UNDO_NOTHING) {
+            plan->lost = record;
+            return ERR_NO_HISTORY;
+        }
         /* The write of a detached record has served to find conflicts. Its copy takes it over. */
         record->plan->write = undo_is_detached(record) ? UNDO_NOTHING : record->plan->write;
         status = replace_detached_inode(plan, numbers, record);

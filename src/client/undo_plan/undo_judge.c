@@ -83,11 +83,25 @@ static struct undo_conflict conflict_without_author(enum cairn_conflict_cause ca
     return (struct undo_conflict){ true, cause, { .user = "", .claim = "" } };
 }
 
+/* Whether a transaction has changed just a file's inode or attribute list, and that has been deleted
+ * since. The file may live on under another number, but the plan has no key that leads to it. */
+static bool is_stranded(const struct undo_plan *plan, const struct undo_record *record)
+{
+    bool is_left_empty = record->role == UNDO_XATTRS && record->log.left_size == 0;
+    bool is_lost = record->current.exists ? undo_is_detached(record) : !is_left_empty;
+    return plan->options->commit.time != 0 && record->role != UNDO_KEY &&
+           !record->internal.is_target && record->old.exists && !record->log.is_deleted &&
+           record->others.has_changed && is_lost;
+}
+
 static struct undo_conflict choose_conflict(const struct undo_plan *plan,
                                             const struct undo_record *record)
 {
     const struct undo_others *others = &record->others;
     enum undo_write write = record->plan->write;
+    if (record->plan->is_stranded) {
+        return (struct undo_conflict){ true, CAIRN_CAUSE_CHANGED, others->latest };
+    }
     /* What happened to the internal records of a deleted file does not keep it from returning. */
     if (record->role != UNDO_KEY && undo_is_gone(record)) {
         return (struct undo_conflict){ .change = others->latest };
@@ -118,6 +132,8 @@ static struct undo_conflict choose_conflict(const struct undo_plan *plan,
 static void judge_record(struct undo_plan *plan, const struct undo_record *record)
 {
     struct undo_decision *own = record->plan;
+    own->is_stranded = is_stranded(plan, record);
+    own->write = own->is_stranded ? UNDO_PUT : own->write;
     own->conflict = choose_conflict(plan, record);
     plan->has_busy_record |= own->conflict.cause == CAIRN_CAUSE_BUSY;
     if (own->conflict.cause == CAIRN_CAUSE_BUSY && record->others.is_touched &&

@@ -23,7 +23,7 @@ struct undo_plan {
     /* Set by the caller. */
     const struct cairn_undo_options *options;
     bool is_retry;      /* an earlier attempt has failed */
-    bool can_replace;   /* for new records; see const struct undo_record */
+    bool can_replace;   /* for new records; see struct undo_record */
     bool may_skip_keys; /* excluded keys may keep a directory, or be in the way of a file */
 
     /* Set by the planner. */
@@ -31,7 +31,8 @@ struct undo_plan {
     bool has_new_conflicts; /* undo_apply_conflicts and the calls after it must be repeated */
     bool has_conflicts;     /* the report lists some */
     bool has_new_numbers;   /* some inode or attribute list is copied */
-    struct span lost_inode; /* a link needs this inode, whose old state is unknown */
+    /* An inode that a link needs, but whose old state is unknown; or a stranded record. */
+    const struct undo_record *lost;
 };
 
 /* Whether only some changes are undone, so that others can conflict with them. */
@@ -94,7 +95,7 @@ struct undo_numbers {
     void *arg;
 };
 
-/* Returns 0, an error of undo_plan_add, or ERR_NO_HISTORY with plan->lost_inode. */
+/* Returns 0, an error of undo_plan_add, or ERR_NO_HISTORY with plan->lost. */
 int undo_complete(struct undo_plan *plan, const struct undo_numbers *numbers);
 /* Sets moves_lock where a record loses its number, and its file returns without it. Returns 0 or
  * ERR_NO_MEMORY. */

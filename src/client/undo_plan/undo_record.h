@@ -196,6 +196,7 @@ struct undo_decision {
     uint64_t links;                        /* of a link count: its new value */
     const struct undo_record *replacement; /* of a detached inode: its copy */
     bool is_renumbered;                    /* it is a copy under a new number */
+    bool is_stranded;                      /* its change cannot be undone; see undo_judge.c */
     bool is_reported;                      /* a key stands for it in the report */
 };
 

@@ -276,8 +276,29 @@ static void test_link_to_an_unknown_inode(void **state)
     add_linking(&world, &(struct linking){ .was_linked = true });
     undo_judge(&world.plan);
     assert_int_equal(resolve(&world.plan), ERR_NO_HISTORY);
-    assert_int_equal(name_read_number(world.plan.lost_inode), OLD_NUMBER);
+    assert_int_equal(name_read_number(world.plan.lost->key), OLD_NUMBER);
     undo_plan_fini(&world.plan);
+}
+
+static void test_stranded_records(void **state)
+{
+    static const struct undo_record lists[] = {
+        { DELETED, .others.has_changed = true, .log.left_size = 1 },
+        { UPDATED, .others.has_changed = true, .value.is_left_again = true,
+          .internal.may_be_reused = true },
+    };
+    for (size_t i = 0; i < 2 * ROWS(lists); i++) {
+        struct world world;
+        bool overwrites = i % 2;
+        begin(&world, overwrites ? CAIRN_CONFLICT_OVERWRITE : CAIRN_CONFLICT_SKIP);
+        world.options.commit.time = THEN + 1;
+        const struct undo_record *list = add(&world, LIST, &lists[i / 2]);
+        undo_judge(&world.plan);
+        assert_int_equal(resolve(&world.plan), overwrites ? ERR_NO_HISTORY : 0);
+        assert_int_equal(cause_of(list), CAIRN_CAUSE_CHANGED);
+        assert_true(overwrites || list->plan->write == UNDO_NOTHING);
+        undo_plan_fini(&world.plan);
+    }
 }
 
 static void test_databases(void **state)
@@ -365,7 +386,7 @@ int main(void)
         cmocka_unit_test(test_single_records),   cmocka_unit_test(test_renames_to_outside),
         cmocka_unit_test(test_hard_links),       cmocka_unit_test(test_link_to_an_unknown_inode),
         cmocka_unit_test(test_databases),        cmocka_unit_test(test_markers),
-        cmocka_unit_test(test_all_combinations),
+        cmocka_unit_test(test_all_combinations), cmocka_unit_test(test_stranded_records),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
