@@ -13,6 +13,13 @@
 #include "client/history/journal_merge.h"
 #include "client/history/undo_private.h"
 
+/* A change by others that may have moved a directory away. */
+struct undo_move {
+    struct undo_change change;
+    struct span source; /* of the directory that has taken its place; empty if none is known */
+    const struct undo_move *earlier;
+};
+
 static bool is_doubtful(const struct undo_record *marker)
 {
     if (!undo_is_marker(marker) || !marker->source.is_needed || marker->is_hidden ||
@@ -24,38 +31,78 @@ static bool is_doubtful(const struct undo_record *marker)
                meta_file_id(marker->key, &marker->current.meta);
 }
 
+static int add_move(struct undo *undo, const struct cairn_log_entry *entry)
+{
+    struct arena *arena = &undo->plan.arena;
+    struct span source =
+        span_of(entry->other_key, entry->kind == CAIRN_LOG_UPDATE ? entry->other_key_size : 0);
+    struct undo_move *move = arena_try_alloc(arena, sizeof *move);
+    if (!move) {
+        return ERR_NO_MEMORY;
+    }
+    *move = (struct undo_move){
+        .change = { entry->commit, undo_dup(arena, span_of_string(entry->user)),
+                    undo_dup(arena, span_of_string(entry->claim)) },
+        .source = span_of(undo_dup(arena, source), source.size),
+        .earlier = undo->scratch.moves,
+    };
+    undo->scratch.moves = move;
+    return arena->has_refused ? ERR_NO_MEMORY : 0;
+}
+
 /* The entry is of the marker at undo->at. */
 static int note_move(struct undo *undo, const struct cairn_log_entry *entry)
 {
-    struct undo_record *marker = undo_at(undo, undo->at);
     bool is_renamed = entry->other_key_size > 0 || core_log_hides_other_key(undo->log);
     if (entry->kind == CAIRN_LOG_CREATE && strcmp(entry->claim, undo->options.claim) == 0 &&
         !is_renamed) {
-        marker->tree.moved = (struct undo_change){ 0 };
+        undo->scratch.moves = NULL;
     }
-    /* A mount replaces a marker when it exchanges two directories. */
-    bool has_left = entry->kind == CAIRN_LOG_UPDATE ? undo_is_by_mount(entry)
-                                                    : entry->kind == CAIRN_LOG_DELETE && is_renamed;
-    if (!has_left || undo_selects(undo, entry)) {
-        return 0;
+    bool may_have_left = entry->kind == CAIRN_LOG_UPDATE
+                             ? undo_is_by_mount(entry)
+                             : entry->kind == CAIRN_LOG_DELETE && is_renamed;
+    return may_have_left && !undo_selects(undo, entry) ? add_move(undo, entry) : 0;
+}
+
+static int read_moves(struct undo *undo, const struct undo_record *marker)
+{
+    struct cairn_log_options options = { .key = marker->key.data,
+                                         .key_size = marker->key.size,
+                                         .since = undo_start(&undo->options),
+                                         .allows_gaps = true };
+    int status = is_doubtful(marker) ? undo_read_raw_journal(undo, options, note_move) : 0;
+    return status == ERR_NO_HISTORY || status == ERR_DENIED ? 0 : status;
+}
+
+/* A mount replaces a marker when it exchanges two directories, but also when it renames another one
+ * over an empty one. That moves nothing away, and leaves no key at its source. */
+static int find_last_move(struct undo *undo, struct undo_record *marker)
+{
+    for (const struct undo_move *move; (move = undo->scratch.moves);) {
+        bool has_left = true;
+        int status =
+            move->source.size == 0
+                ? 0
+                : undo_find_key(undo, move->source, move->change.commit.time, false, &has_left);
+        if (status != 0 && status != ERR_NO_HISTORY && status != ERR_DENIED) {
+            return status;
+        }
+        undo->scratch.moves = move->earlier;
+        if (has_left || status != 0) {
+            marker->tree.moved = move->change;
+            undo->scratch.moves = NULL;
+        }
     }
-    struct arena *arena = &undo->plan.arena;
-    marker->tree.moved =
-        (struct undo_change){ entry->commit, undo_dup(arena, span_of_string(entry->user)),
-                              undo_dup(arena, span_of_string(entry->claim)) };
-    return marker->tree.moved.user && marker->tree.moved.claim ? 0 : ERR_NO_MEMORY;
+    return 0;
 }
 
 int undo_trace_directories(struct undo *undo)
 {
     for (; undo_is_selective(&undo->options) && undo->at < undo->plan.count; undo->at++) {
-        const struct undo_record *marker = undo->plan.records[undo->at];
-        struct cairn_log_options options = { .key = marker->key.data,
-                                             .key_size = marker->key.size,
-                                             .since = undo_start(&undo->options),
-                                             .allows_gaps = true };
-        int status = is_doubtful(marker) ? undo_read_raw_journal(undo, options, note_move) : 0;
-        if (status != 0 && status != ERR_NO_HISTORY && status != ERR_DENIED) {
+        struct undo_record *marker = undo_at(undo, undo->at);
+        int status = undo->scan ? 0 : read_moves(undo, marker);
+        status = status ? status : find_last_move(undo, marker);
+        if (status != 0) {
             return status;
         }
     }

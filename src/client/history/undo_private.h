@@ -47,6 +47,7 @@ struct undo_scratch {
     struct undo_receipt *receipts;  /* those that are still to be read */
     struct span anchor;             /* a key with history, from which receipts take their names */
     struct span empty_directory;    /* undo_obstacle.c has found no key with this prefix */
+    const struct undo_move *moves;  /* of the marker that undo_directories.c is reading */
     struct undo_sample *sample;     /* of undo_implicit.c */
     struct undo_database *database; /* the one that undo_databases.c is reading */
 };
