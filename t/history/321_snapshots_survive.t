@@ -85,6 +85,17 @@ subtest 'recovery from one node' => sub {
     must($cluster, 'snapshot', 'create', 'fourth', 'd/');
     fill('last');
     is(count_at('fourth', 'newer'), 200, 'new snapshots work');
+
+    is(scalar @{ json_of($cluster, qw(log d/ --limit 1000)) }, 200, 'a log stops at the gap');
+    must($cluster, qw(del d/1));
+    must($cluster, qw(undo --last d/));
+    is(count_at('now', 'last'), 200, 'and so does the search for the last change');
+    like(fails($cluster, split), qr/recovery.*ERR_NO_HISTORY/, "refused: $_")
+        for "undo d/ --to $early", "undo d/ --to $late", 'undo d/ --to second --by ann', "diff d/ $early", "diff d/ second $late";
+    like(fails($cluster, qw(log d/ --since second)), qr/ERR_NO_HISTORY/, 'a log across it is not complete');
+    is(scalar @{ json_of($cluster, qw(diff d/ first)) }, 200, 'a diff to a complete snapshot crosses it');
+    must($cluster, qw(undo d/ --to first));
+    is(count_at('now', 'old'), 200, 'and so does an undo');
 };
 
 subtest 'recovery without the catalog and some partitions' => sub {
@@ -112,6 +123,7 @@ subtest 'recovery without the catalog and some partitions' => sub {
     ok($snapshot->{incomplete}, 'and is marked as incomplete');
     is(must($cluster, 'get', '--at', $snapshot->{name}, $key), 'old', 'its surviving part can be read');
     like(fails($cluster, 'scan', 'd/', '--at', $snapshot->{name}), qr/ERR_NO_HISTORY/, 'but it never looks whole');
+    like(fails($cluster, qw(undo d/ --to), $snapshot->{name}), qr/ERR_NO_HISTORY/, 'and an undo to it is refused');
     is(json_of($cluster, 'history', 'list')->[0]{prefix}, 'd/', 'the rule is back');
 };
 done_testing;

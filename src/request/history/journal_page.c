@@ -57,6 +57,41 @@ void journal_keys_init(struct journal_keys *out, const Cairn__V1__JournalRequest
     }
 }
 
+static bool has_complete_snapshot(const struct store_replica *store, uint64_t time)
+{
+    const struct history_snapshot_state *state;
+    for (size_t i = 0; (state = store_history_snapshot(store, i)); i++) {
+        if (state->snapshot.time == time && state->is_complete) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A search without a beginning stops at the gap of a recovery. A comparison with a complete snapshot
+ * crosses it: the lost writes are in neither state, so the journal names every key that differs.
+ * Any other period fails, because its reader would take a part of the changes for all. */
+static int judge_gap(const Cairn__V1__JournalRequest *asked, const struct store_replica *store,
+                     uint64_t *since, struct err *err)
+{
+    uint64_t end = store_history_gap_end(store, *since, asked->until);
+    if (end == 0) {
+        return 0;
+    }
+    if (end <= asked->until && asked->since == 0 && !asked->is_commit) {
+        *since = end;
+        return 0;
+    }
+    if (end <= asked->until && asked->allows_gaps && has_complete_snapshot(store, *since)) {
+        return 0;
+    }
+    char date[DATE_TEXT_BYTES];
+    return err_set(err, ERR_NO_HISTORY,
+                   "a recovery at %s may have lost changes in that period; only an undo or a diff "
+                   "to a complete snapshot can cross it",
+                   date_format(hlc_to_us(end) + 999999, date));
+}
+
 /* Finds the `since` from which the journal is complete enough for the request. */
 static int find_since(const Cairn__V1__JournalRequest *asked, const struct journal_keys *keys,
                       const struct store_replica *store, uint64_t *since, struct err *err)
@@ -87,10 +122,7 @@ static int find_since(const Cairn__V1__JournalRequest *asked, const struct journ
         return err_set(err, ERR_NO_HISTORY, "the history of these keys begins at %s or later",
                        date_format(hlc_to_us(earliest) + 999999, date));
     }
-    if (*since < asked->until && store_history_has_gap(store, *since, asked->until)) {
-        return err_set(err, ERR_NO_HISTORY, "a recovery may have lost changes in that period");
-    }
-    return 0;
+    return *since < asked->until ? judge_gap(asked, store, since, err) : 0;
 }
 
 /* Returns a copy with a NUL after it. Without memory it returns "" and notes that. */

@@ -43,8 +43,8 @@ bool store_history_keeps(const struct store_replica *replica, struct span key);
 
 struct history_rule_state {
     struct history_rule rule;
-    uint64_t since; /* the earliest time that this rule can answer */
-    uint64_t bytes; /* of the changes that it keeps, with the chunks that they replaced */
+    uint64_t since;        /* the earliest time that this rule can answer */
+    uint64_t bytes;        /* of the changes that it keeps, with the chunks that they replaced */
     uint64_t shared_bytes; /* the part of them below .cairn-links/ and .cairn-xattrs/ */
     /* The `since` that trimming by size or for space has left; 0 if there was none since the rule's
      * settings were last changed. */
@@ -101,8 +101,9 @@ uint64_t store_history_churn(const struct store_replica *replica);
  * The journal is complete for (since, until] if `since` is at least that and there is no gap. */
 uint64_t store_history_since(const struct store_replica *replica, struct span from, struct span to);
 uint64_t store_history_key_since(const struct store_replica *replica, struct span key);
-/* Whether the partition may have lost changes in (since, until]; see HISTORY_GAP. */
-bool store_history_has_gap(const struct store_replica *replica, uint64_t since, uint64_t until);
+/* If the partition may have lost changes in (since, until], returns the first time after that gap.
+ * Otherwise returns 0. See HISTORY_GAP. */
+uint64_t store_history_gap_end(const struct store_replica *replica, uint64_t since, uint64_t until);
 /* Whether the range can be read at `time`: by a rule, by a snapshot with that time, or by a pending
  * snapshot that is not younger. The journal then has at least each key's first change after
  * `time`. */

@@ -56,10 +56,10 @@ int store_history_refuse_excluded(struct err *err)
     return err_set(err, ERR_NO_HISTORY, "the history rule excludes this key, or did so then");
 }
 
-bool store_history_has_gap(const struct store_replica *replica, uint64_t since, uint64_t until)
+uint64_t store_history_gap_end(const struct store_replica *replica, uint64_t since, uint64_t until)
 {
     const struct history_table *table = replica->history;
-    return table && since < table->gap_before && until > table->gap_after;
+    return table && since < table->gap_before && until > table->gap_after ? table->gap_before : 0;
 }
 
 bool store_history_covers(const struct store_replica *replica, struct span from, struct span to,

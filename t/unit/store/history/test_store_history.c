@@ -256,8 +256,8 @@ static void times_in_a_gap_cannot_be_read(void **state)
     expect_status(fixture, "k", lost, ERR_NO_HISTORY);
     assert_true(store_history_snapshot(fixture->replica, 0)->is_complete);
     assert_false(store_history_snapshot(fixture->replica, 1)->is_complete);
-    assert_true(store_history_has_gap(fixture->replica, early, lost));
-    assert_false(store_history_has_gap(fixture->replica, 0, early));
+    assert_true(store_history_gap_end(fixture->replica, early, lost) > lost);
+    assert_int_equal(store_history_gap_end(fixture->replica, 0, early), 0);
 }
 
 static void a_snapshot_records_only_first_changes(void **state)
