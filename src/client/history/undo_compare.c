@@ -67,6 +67,12 @@ static bool needs_origin_value(struct undo_record *record)
     return may_be_same && !record->value.is_from_origin;
 }
 
+static bool is_latest_own(const struct undo *undo, const struct undo_record *record)
+{
+    return record->others.latest.commit.time != 0 &&
+           strcmp(record->others.latest.claim, undo->options.claim) == 0;
+}
+
 /* Returns whether the values must be read to tell if the record is as it was left. A key that
  * another author has created and deleted again is not, because that author wants it gone. */
 static bool needs_left_value(const struct undo *undo, struct undo_record *record)
@@ -78,9 +84,7 @@ static bool needs_left_value(const struct undo *undo, struct undo_record *record
         return false;
     }
     if (!record->current.exists) {
-        record->value.is_left_again = record->log.is_deleted &&
-                                      record->others.latest.commit.time != 0 &&
-                                      strcmp(record->others.latest.claim, undo->options.claim) == 0;
+        record->value.is_left_again = record->log.is_deleted && is_latest_own(undo, record);
         return false;
     }
     return record->log.left_size == record->current.meta.size ||
@@ -178,7 +182,15 @@ static int compare_with_left(struct undo *undo, struct undo_record *record,
     if (current->status != 0 || left->status != 0 || left->meta.size != record->current.meta.size) {
         return 0;
     }
-    return undo_attributes_differ(record, &left->meta, false)
+    /* An undo that replaces a hard link may have to add a mode (undo_removes_rights). */
+    struct cairn_meta expected = left->meta;
+    if (is_latest_own(undo, record) &&
+        (expected.attributes.mask & (CAIRN_ATTR_UID | CAIRN_ATTR_GID)) &&
+        (record->current.meta.attributes.mask & ~expected.attributes.mask & CAIRN_ATTR_MODE)) {
+        expected.attributes.mask |= CAIRN_ATTR_MODE;
+        expected.attributes.mode = UNDO_FILE_MODE;
+    }
+    return undo_attributes_differ(record, &expected, false)
                ? 0
                : compare_bytes(undo, current, left, &record->value.is_left_again);
 }

@@ -21,11 +21,7 @@
 #include "client/files/names.h"
 #include "client/undo_plan/undo_plan.h"
 
-enum {
-    OWNER = CAIRN_ATTR_UID | CAIRN_ATTR_GID,
-    DEFAULT_FILE_MODE = 0644,
-    DEFAULT_DIRECTORY_MODE = 0755,
-};
+enum { OWNER = CAIRN_ATTR_UID | CAIRN_ATTR_GID };
 
 void undo_plan_fini(struct undo_plan *plan)
 {
@@ -213,7 +209,7 @@ static void replace_leftovers(const struct undo_record *record, const struct cai
         owner = &record->current.target->current.meta.attributes;
     }
     if (left & CAIRN_ATTR_MODE) {
-        to->mode = undo_is_marker(record) ? DEFAULT_DIRECTORY_MODE : DEFAULT_FILE_MODE;
+        to->mode = undo_is_marker(record) ? UNDO_DIRECTORY_MODE : UNDO_FILE_MODE;
     }
     to->uid = left & CAIRN_ATTR_UID ? owner->uid : to->uid;
     to->gid = left & CAIRN_ATTR_GID ? owner->gid : to->gid;

@@ -16,6 +16,9 @@ enum undo_role { UNDO_KEY, UNDO_INODE, UNDO_XATTRS, UNDO_COUNT, UNDO_ROLES };
 
 enum undo_write { UNDO_NOTHING, UNDO_PUT, UNDO_SETATTR, UNDO_DELETE };
 
+/* What a record gets if it had no mode, and the undo cannot remove its present one. */
+enum { UNDO_FILE_MODE = 0644, UNDO_DIRECTORY_MODE = 0755 };
+
 /* A change that is not to be undone. */
 struct undo_change {
     struct cairn_commit commit; /* zero if unknown */
