@@ -47,6 +47,8 @@ for my $story (
     [ 'mv d/s/f f', 'mv d e', 1, 'e/g f' ],
     [ 'rm d/s/f', 'mv d e; mv e d', 0, 'd/g d/s/f' ],
     [ 'rm d/s/f', 'rmdir d/s', 0, 'd/g d/s/f' ],
+    [ 'rm d/s/f', 'mkdir e; mv -T e d/s', 0, 'd/g d/s/f' ],
+    [ 'rm d/s/f', q{mkdir e; perl -e 'syscall(316, -100, $ARGV[0], -100, $ARGV[1], 2) == 0 or die' d e}, 1, 'e/g' ],
 ) {
     my ($mistake, $later, $conflicts, $files) = @$story;
     for my $kind (qw(author transaction)) {

@@ -20,7 +20,7 @@ use Time::HiRes ();
 use Cairn::Mount qw(read_bytes write_bytes xattr);
 use Cairn::Past;
 use Cairn::Seed;
-use Cairn::Short qw(pick);
+use Cairn::Short qw(must_run pick);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -134,6 +134,49 @@ for my $round (1 .. ($ENV{ROUNDS} // 8) / 4) {
     operate() for 1 .. 40;
     undo(uniq map { $_->{transaction} } @{ json('log', "$top/", '--all', '--since', $point) });
     is(differences($before, describe('without times')), '', "round $round: all transactions are undone");
+    end_round('');
+}
+
+# Histories that such rounds have found, reduced to the commands before and after the point.
+sub shell {
+    my $functions = 'x() { setfattr -n user.a -v "$2" "$1"; }';
+    must_run([ qw(sh -ec), "$functions; cd \$0; $_[0]", $mount->path($top) ]);
+}
+
+sub tell_story {
+    my ($first, $then) = @_;
+    $top = 't/' . ++$count;
+    cairn(qw(history keep), "$top/", qw(--for 1h));
+    cairn('put', "$top/plain", 1);
+    shell($first);
+    cairn('put', "$top/point", 1);
+    my ($point, $before) = (last_transaction("$top/point"), describe('without times'));
+    shell($then);
+    return ($before, uniq map { $_->{transaction} } @{ json('log', "$top/", '--all', '--since', $point) });
+}
+
+for my $story (
+    [ 'echo 1 >a; x a 1',           'x a 2; rm a' ],
+    [ 'echo 1 >a; x a 1',           'setfattr -x user.a a; rm a' ],
+    [ 'echo 1 >a; ln a b',          'echo 2 >>a; rm a b' ],
+    [ 'echo 1 >c',                  'echo 2 >b; ln c a; mv b c; mv c a' ],
+    [ 'true',                       'chown 5:7 plain; ln plain b' ],
+    [ 'mkdir d f; echo 1 >f/b',     'mv f e; mkdir f; mv -T d f' ],
+    [ 'mkdir d f; touch d/a f/b',   'rm f/b; mv -T d f' ],
+) {
+    my ($before, @ids) = tell_story(@$story);
+    my ($exit, $out) = attempt('undo', @ids);
+    is($exit . differences($before, describe('without times')), '0', "all transactions are undone: $story->[1]") or diag $out;
+    end_round('');
+}
+
+{
+    my (undef, @ids) = tell_story('echo 1 >a; x a 1', 'x a 2; rm a');
+    as('bob', 'undo', shift @ids);
+    is((attempt('undo', @ids))[0], 4, 'a list that another author has restored is a conflict');
+    like((attempt('undo', '--overwrite-conflicts', @ids))[2], qr/undo the file's key/, 'which cannot be overwritten');
+    cairn('undo', "$top/a", '--to', "$ids[-1]~");
+    is(xattr($mount->path("$top/a"), 'user.a'), 1, 'but the advice works');
     end_round('');
 }
 
