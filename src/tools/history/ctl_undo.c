@@ -176,7 +176,8 @@ static int keep_way_back(struct ctl *ctl, struct job *job)
                                        .command = WAY_BACK_FROM_UNDO,
                                        .scope = job->scope,
                                        .target = job->options.to,
-                                       .is_large = job->options.in_parts };
+                                       .is_large = job->options.in_parts,
+                                       .undo = &job->options };
     return ctl_option(ctl, "to") && !job->options.is_dry_run ? way_back_begin(&job->way_back) : 0;
 }
 

@@ -10,7 +10,9 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "base/internal_key.h"
 #include "client/history/schedules.h"
+#include "client/undo_plan/undo_record.h"
 
 #define NAME_PATTERN "before-*-????????T??????.??????Z-????????"
 #define LIFE_US (24ULL * 3600 * 1000 * 1000)
@@ -74,11 +76,30 @@ static void review_earlier(struct way_back *way, const struct cairn_history_repo
         }
         if (!way->first[0] && strcmp(strrchr(snapshot->name, '-'), strrchr(way->point, '-')) == 0) {
             (void)snprintf(way->first, sizeof way->first, "%s", snapshot->name);
+            way->first_reach = snapshot->prefix_size;
         } else if (count-- > SNAPSHOTS_MAX && remove_snapshot(way->ctl, snapshot->name)) {
             ctl_warn("removed the snapshot %s, because a user keeps only %d of its kind",
                      snapshot->name, SNAPSHOTS_MAX);
         }
     }
+}
+
+/* W4. If the dry run fails, the undo itself will report why. */
+static size_t find_reach(const struct way_back *way)
+{
+    struct span keys = span_of_string(way->scope.text);
+    struct cairn_undo_options options = *way->undo;
+    struct cairn_undo_report *report;
+    options.is_dry_run = true;
+    int status = cairn_undo(ctl_open(way->ctl), &options, &report);
+    for (size_t i = 0; status == 0 && i < report->item_count; i++) {
+        struct span key = span_of(report->items[i].key, report->items[i].key_size);
+        while (!internal_key_is_inside(key) && !span_has_prefix(key, keys)) {
+            keys = undo_parent(keys);
+        }
+    }
+    free(report);
+    return keys.size;
 }
 
 /* Returns a status. Each run draws its name from the clock, so that a command which was printed for
@@ -95,6 +116,7 @@ static int take_snapshot(struct way_back *way, const struct cairn_history_report
     (void)snprintf(way->point, sizeof way->point, "before-%s-%.15s.%06dZ-%08" PRIx32,
                    way->command == WAY_BACK_FROM_UNDO ? "undo" : "restore", date,
                    (int)(now.tv_nsec / 1000), tag);
+    keys.size = way->reach;
     int status = snapshot_create_expiring(ctl_open(way->ctl), way->point, keys, LIFE_US, &report);
     if (status == 0) {
         CHECK(report->snapshot_count == 1);
@@ -140,7 +162,15 @@ int way_back_begin(struct way_back *way)
     struct cairn_history_report *catalog = NULL;
     struct past_point now;
     int status = cairn_history_rules(ctl_open(way->ctl), &options, &catalog);
+    size_t scope_size = way->reach = strlen(way->scope.text);
     if (status == 0 && needs_snapshot(way, catalog)) {
+        way->reach = way->undo ? find_reach(way) : scope_size;
+        status = take_snapshot(way, catalog);
+    }
+    if (is_refusal(status) && way->reach < scope_size) {
+        ctl_warn("the keys outside the prefix get no snapshot, so they may not all go back: %s",
+                 cairn_last_error(way->ctl->cairn));
+        way->reach = scope_size;
         status = take_snapshot(way, catalog);
     }
     free(catalog);
@@ -170,6 +200,22 @@ static void print_undo(const struct way_back *way, FILE *file, const char *what,
     (void)fputc('\n', file);
 }
 
+/* W4 */
+static void print_wider_undo(const struct way_back *way, FILE *file, const char *point,
+                             size_t reach)
+{
+    if (reach < strlen(way->scope.text)) {
+        char prefix[CAIRN_KEY_BYTES_MAX + 1];
+        (void)snprintf(prefix, sizeof prefix, "%.*s", (int)reach, way->scope.text);
+        (void)fprintf(file,
+                      "  or, to undo the outside keys too, and all later changes under this wider "
+                      "prefix: cairn undo --to %s%s -- ",
+                      point, way->is_large ? " --in-parts" : "");
+        past_write_word(file, prefix);
+        (void)fputc('\n', file);
+    }
+}
+
 void way_back_print(const struct way_back *way, FILE *file, bool may_change)
 {
     if (may_change && way->kind == WAY_BACK_SNAPSHOT) {
@@ -180,9 +226,11 @@ void way_back_print(const struct way_back *way, FILE *file, bool may_change)
     }
     if (may_change && way->time != 0) {
         print_undo(way, file, "this", way->point);
+        print_wider_undo(way, file, way->point, way->reach);
     }
     if (way->first[0]) {
         print_undo(way, file, "the earlier runs too", way->first);
+        print_wider_undo(way, file, way->first, way->first_reach);
     }
 }
 

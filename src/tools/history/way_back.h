@@ -7,7 +7,10 @@
  * W1  Every run takes its own snapshot, because others may have written since an interrupted run.
  * W2  The runs of one user with the same keys and target have the same tag in their snapshots' names.
  *     So a repetition finds the state before the first run, and never removes it.
- * W3  A user keeps at most 20 of these snapshots, so that a script cannot use up the user's share. */
+ * W3  A user keeps at most 20 of these snapshots, so that a script cannot use up the user's share.
+ * W4  An undo that reverses a rename also writes keys outside its scope. Its snapshot then covers the
+ *     directory that contains them all, unless the cluster refuses that. Going back with that
+ *     directory would also undo others' changes there, so it is printed as a second choice. */
 #ifndef TOOLS_WAY_BACK_H
 #define TOOLS_WAY_BACK_H
 
@@ -26,8 +29,9 @@ struct way_back {
     struct ctl *ctl;
     enum { WAY_BACK_FROM_UNDO, WAY_BACK_FROM_RESTORE } command;
     struct past_scope scope;
-    uint64_t target; /* the undo's commit time, or the backup's date */
-    bool is_large;   /* going back may need --in-parts */
+    uint64_t target;                       /* the undo's commit time, or the backup's date */
+    bool is_large;                         /* going back may need --in-parts */
+    const struct cairn_undo_options *undo; /* NULL for a restore */
 
     enum way_back_kind kind;
     /* The state before this run, as a commit time and as a WHEN. Both stay empty for an undo under a
@@ -35,6 +39,7 @@ struct way_back {
     uint64_t time;
     char point[WAY_BACK_NAME_BYTES];
     char first[WAY_BACK_NAME_BYTES]; /* the snapshot of the first earlier run (W2), or "" */
+    size_t reach, first_reach; /* the prefixes of the two snapshots, as bytes of scope.text (W4) */
 };
 
 /* If the cluster refuses the snapshot, a restore fails unless it has --force, and an undo asks on a
