@@ -7,6 +7,7 @@
  *   SHIM_STOP_AT=BYTES  the process stops itself when write, fwrite or fread first passes BYTES
  *   SHIM_STOP_LASTS=S   after that stop, time(2) is S seconds ahead
  *   SHIM_STOP_SEND=TEXT the process stops itself before the first sendmsg that contains TEXT
+ *   SHIM_SIGNAL_SEND=N  the process gets the signal SHIM_SIGNAL, a number, before its Nth sendmsg
  *   SHIM_LOG=PATH       gets a line for each such close, and for each fsync and rename
  *
  * The library replaces fclose too, because the C library calls its own close directly. */
@@ -180,6 +181,11 @@ size_t fread(void *ptr, size_t size, size_t n, FILE *stream)
 
 ssize_t sendmsg(int fd, const struct msghdr *message, int flags)
 {
+    static atomic_long sends;
+    const char *nth = getenv("SHIM_SIGNAL_SEND"), *number = getenv("SHIM_SIGNAL");
+    if (nth && number && ++sends == strtol(nth, NULL, 10)) {
+        kill(getpid(), (int)strtol(number, NULL, 10));
+    }
     const char *text = getenv("SHIM_STOP_SEND");
     for (size_t i = 0; text && i < message->msg_iovlen; i++) {
         const struct iovec *part = &message->msg_iov[i];
