@@ -38,6 +38,13 @@ static bool covers(const struct ask *ask, uint32_t cell)
     return ask->first <= cell && cell <= ask->last;
 }
 
+/* With SQLite's first lock, a mount may store the next one too. */
+static bool anticipates(const struct ask *ask, uint32_t cell)
+{
+    return ask->owner->area->has_sqlite_bytes && ask->level == LEVEL_SHARED &&
+           ask->last == PENDING && cell >= FIRST_PAGE;
+}
+
 struct owner *holds_new_owner(struct area *area, struct life *life, pid_t pid)
 {
     struct owner *owner = site_alloc(life->host->site, sizeof *owner);
@@ -148,7 +155,8 @@ static bool may_be_held(const struct ask *ask, uint32_t cell)
     LIST_FOR(link, &area->asks)
     {
         const struct ask *other = container_of(link, struct ask, link);
-        is_held |= other->owner != ask->owner && covers(other, cell) &&
+        is_held |= other->owner != ask->owner &&
+                   (covers(other, cell) || anticipates(other, cell)) &&
                    conflicts(other->level, ask->level);
     }
     return is_held;
@@ -276,6 +284,11 @@ void holds_end(struct ask *ask, int result)
     if (result == -EAGAIN || (result == -EINTR && site_now_us(site) > ask->began_us + BLOCKED_US &&
                               ask->began_us > site->quiet_us)) {
         check_refusal(ask);
+    }
+    for (uint32_t cell = 0; cell < LOCK_CELLS; cell++) {
+        if (result != -EAGAIN && anticipates(ask, cell)) {
+            owner->area->ended_us[cell][LEVEL_SHARED] = site_now_us(site);
+        }
     }
     site->turn++;
     for (uint32_t cell = ask->first; cell <= ask->last; cell++) {

@@ -444,6 +444,12 @@ static struct owner *get_owner(struct job *job, struct handle *handle)
 static struct flock range_of(const struct area *area, const struct ask *ask)
 {
     static const short types[LEVELS] = { F_UNLCK, F_RDLCK, F_WRLCK };
+    if (area->has_sqlite_bytes) {
+        static const off_t starts[LOCK_CELLS + 1] = { 0, 1, 2, 256, 512 };
+        return (struct flock){ .l_type = types[ask->level],
+                               .l_start = 0x40000000 + starts[ask->first],
+                               .l_len = starts[ask->last + 1] - starts[ask->first] };
+    }
     off_t cells = area->kind == AREA_RANGES ? ask->last - ask->first + 1 : 0;
     return (struct flock){ .l_type = types[ask->level],
                            .l_start = (off_t)ask->first * STAMP_BYTES,

@@ -388,10 +388,12 @@ static bool set_range(struct job *job, struct handle *handle, enum level level, 
 /* A transaction in SQLite's rollback mode, which never waits for a lock. */
 static bool use_like_sqlite(struct job *job, struct handle *handle)
 {
-    enum { PENDING, RESERVED, FIRST_PAGE, LAST_PAGE };
     bool is_well = set_range(job, handle, LEVEL_SHARED, PENDING, PENDING) &&
                    set_range(job, handle, LEVEL_SHARED, FIRST_PAGE, LAST_PAGE) &&
                    set_range(job, handle, LEVEL_NONE, PENDING, PENDING) && job_read(job, handle);
+    if (job->family->area->has_sqlite_bytes && one_in(job, 2)) {
+        return set_range(job, handle, LEVEL_NONE, PENDING, LAST_PAGE) && is_well; /* a short read */
+    }
     work(job);
     is_well = is_well && set_range(job, handle, LEVEL_EXCLUSIVE, RESERVED, RESERVED) &&
               set_range(job, handle, LEVEL_EXCLUSIVE, PENDING, PENDING) &&
@@ -487,7 +489,7 @@ static struct handle *reopen(struct job *job, struct handle *handle)
 static bool use_ranges(struct job *job)
 {
     struct handle *handle = job_open(job, job->family->area->data, O_RDWR);
-    if (handle && one_in(job, 5)) {
+    if (handle && one_in(job, job->family->area->has_sqlite_bytes ? 2 : 5)) {
         return use_like_sqlite(job, handle);
     }
     for (uint32_t left = 2 + draw_below(job, RANGE_STEPS_MAX); handle && left > 0; left--) {

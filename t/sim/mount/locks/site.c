@@ -140,6 +140,7 @@ static void draw_area(struct site *site, enum area_kind kind)
     area->kind = kind;
     area->uses_flock =
         kind != AREA_RANGES && random_percent(shape, kind == AREA_DATA_FILE ? 40 : 75);
+    area->has_sqlite_bytes = kind == AREA_RANGES && site->favorite_step % 3 == 0;
     list_init(&area->owners);
     list_init(&area->asks);
     snprintf(name, sizeof name, "data%u", site->area_count);

@@ -150,9 +150,13 @@ enum area_kind {
 };
 
 /* A lock, and the files that it protects. */
+/* What SQLite's sequence of locks uses the cells for. */
+enum { PENDING, RESERVED, FIRST_PAGE, LAST_PAGE };
+
 struct area {
     enum area_kind kind;
     bool uses_flock;                     /* else fcntl */
+    bool has_sqlite_bytes;               /* its cells are locked at SQLite's offsets */
     struct site_file *lock, *data, *log; /* `lock` may be `data`; `log` may be NULL */
     struct list owners, asks;
     uint64_t ended_us[LOCK_CELLS][LEVELS]; /* when somebody last stopped having that level */
