@@ -44,7 +44,8 @@ static void step(struct lock_object *object)
     uint64_t table_us = object_reconcile(object, now_us);
     object_check(object);
     object->due_us = queue_us < table_us ? queue_us : table_us;
-    if (!list_is_empty(&object->queue) || object->state != OBJECT_CURRENT) {
+    if (!list_is_empty(&object->queue) || object->state != OBJECT_CURRENT ||
+        object_has_spare(object)) {
         locks->hooks.wake_at(locks->arg, object->due_us);
     } else if (object->grants.table.count > 0) {
         list_remove(&object->in_active);

@@ -4,8 +4,8 @@
  * Two inodes share an object if their locks have the same place.
  *
  * No request writes the table. object_reconcile compares the mount's stored lines with those that
- * it wants, which are the granted locks plus the claim of the current request, and writes the
- * difference. So a request that fails or is cancelled only has to leave the queue.
+ * it wants, and writes the difference. It wants the granted locks, the claim of the current request,
+ * and any spare lines (spare.c). So a request that fails or is cancelled only has to leave the queue.
  *
  *              the lines differ                      any failure
  *     CURRENT <================> WRITING --------------------------------> STALE
@@ -117,7 +117,8 @@ bool object_may_announce(const struct lock_object *object)
 
 /* The granted locks, plus the current request's claim if it has reached `least`. A claim adds to
  * what its owner has, but takes nothing away. A local place stores none, so its table is never read
- * or written. The result is valid until the next call. */
+ * or written. Spare lines count like a claim in REQUEST_CLAIMING, because nobody relies on them. The
+ * result is valid until the next call. */
 static const struct lock_table *own_locks(const struct lock_object *object,
                                           enum request_state least)
 {
@@ -129,6 +130,10 @@ static const struct lock_table *own_locks(const struct lock_object *object,
         return own;
     }
     lock_table_copy(own, granted);
+    if (least == REQUEST_CLAIMING && object_has_spare(object) &&
+        is_own_line(object, &object->spare.owner)) {
+        spare_add_lines(object, own);
+    }
     if (claim != NULL && claim->verb == LOCK_TAKE && claim->state >= least &&
         claim->state != REQUEST_PUBLISHING && is_own_line(object, &claim->lock)) {
         lock_table_set(own, &claim->lock, false);

@@ -26,6 +26,12 @@ struct locks {
 /* object.c has the diagram. */
 enum object_state { OBJECT_CURRENT, OBJECT_READING, OBJECT_WRITING, OBJECT_STALE, OBJECT_KNOCKING };
 
+/* Lines that are stored beyond the granted locks (spare.c). */
+struct spare {
+    struct lock owner; /* its range does not count */
+    uint64_t until_us; /* monotonic; 0: there are none; UINT64_MAX: a call has its turn */
+};
+
 /* Times are monotonic. */
 struct lock_object {
     struct locks *locks;
@@ -33,6 +39,7 @@ struct lock_object {
     struct hashchain_node by_place;
     struct lock_place place;
     struct grants grants;
+    struct spare spare;
     struct list queue;            /* the oldest request first */
     struct lock_request *current; /* the one in REQUEST_CLAIMING or a later state; or NULL */
     uint64_t due_us;              /* of its next step */
@@ -59,6 +66,11 @@ struct lock_object {
 static inline bool object_is_busy(const struct lock_object *object)
 {
     return object->state != OBJECT_CURRENT && object->state != OBJECT_STALE;
+}
+
+static inline bool object_has_spare(const struct lock_object *object)
+{
+    return object->spare.until_us != 0;
 }
 
 static inline bool request_is_release(const struct lock_request *request)
@@ -114,6 +126,15 @@ bool waiters_include(const struct lock_object *object, const struct lock_request
 bool waiters_knock(const struct lock_object *object, uint64_t now_us, struct cairn_request *out);
 /* Takes in the attributes of the table that was just read. */
 void waiters_note_knock(struct lock_object *object, const struct cairn_meta *meta);
+
+/* --- spare.c */
+
+/* A lock or release is getting its turn. That begins, keeps or ends the spare lines. */
+void spare_note_turn(const struct lock_request *request);
+/* Ends them if they may not stay. Returns when it should be called again. */
+uint64_t spare_review(struct lock_object *object, uint64_t now_us);
+/* Adds them to the mount's locks. The object must have some. */
+void spare_add_lines(const struct lock_object *object, struct lock_table *own);
 
 /* --- cycles.c */
 

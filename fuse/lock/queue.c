@@ -169,6 +169,7 @@ static bool claim(struct lock_request *request, uint64_t now_us)
     if (would_overflow(request)) {
         return refuse(request, ENOLCK);
     }
+    spare_note_turn(request);
     enter(request, REQUEST_CLAIMING);
     return true;
 }
@@ -226,6 +227,7 @@ static bool begin_release(struct lock_request *request)
     if (request->verb == LOCK_RELEASE && would_overflow(request)) {
         return refuse(request, ENOLCK);
     }
+    spare_note_turn(request);
     prepare(request);
     return true;
 }
@@ -407,9 +409,10 @@ static uint64_t due_us(const struct lock_request *request, uint64_t now_us)
 
 uint64_t queue_serve(struct lock_object *object, uint64_t now_us)
 {
-    uint64_t next_us = UINT64_MAX;
+    uint64_t next_us = spare_review(object, now_us);
     while ((object->current != NULL ? advance(object->current, now_us) : choose(object, now_us)) ||
            expire_one(object, now_us)) {
+        next_us = spare_review(object, now_us);
         object_check(object);
     }
     LIST_FOR(link, &object->queue)

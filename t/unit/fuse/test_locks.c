@@ -12,6 +12,7 @@
 #include <time.h>
 #include <cmocka.h>
 
+#include "base/file_family.h"
 #include "fake_cairn.h"
 #include "fuse/inode/inode.h"
 #include "fuse/lock/locks.h"
@@ -711,6 +712,66 @@ static void test_the_end_of_the_mount_loses_the_locks(void **state)
     assert_int_equal(now(b, 1, 'w'), 0);
 }
 
+/* --- SQLite's reads with a rollback journal */
+
+static int now_shared(struct host *host, uint64_t owner, char what)
+{
+    return settle(ask_range(host, owner, what, SQLITE_SHARED_FIRST, SQLITE_SHARED_LAST));
+}
+
+static void begin_read(struct host *host, uint64_t owner)
+{
+    assert_int_equal(now_byte(host, owner, 'r', SQLITE_PENDING_BYTE), 0);
+    assert_int_equal(now_shared(host, owner, 'r'), 0);
+    assert_int_equal(now_byte(host, owner, 'u', SQLITE_PENDING_BYTE), 0);
+}
+
+static void test_a_read_costs_two_writes_and_leaves_nothing(void **state)
+{
+    assert_int_equal(now(a, 1, 't'), 0);
+    uint64_t before = count_requests(a);
+    begin_read(a, 1);
+    assert_int_equal(now(a, 1, 'u'), 0);
+    assert_int_equal(count_requests(a), before + 2);
+    assert_int_equal(count_lines("fcntl"), 0);
+}
+
+static void test_a_long_read_frees_the_pending_byte(void **state)
+{
+    begin_read(a, 1);
+    pass(15 * MS);
+    assert_int_equal(count_lines("fcntl"), 1);
+    assert_int_equal(now_byte(b, 1, 'w', SQLITE_PENDING_BYTE), 0);
+    assert_int_equal(now_shared(b, 1, 'w'), EAGAIN);
+}
+
+static void test_a_read_that_ends_early_leaves_nothing(void **state)
+{
+    assert_int_equal(now_byte(a, 1, 'r', SQLITE_PENDING_BYTE), 0);
+    assert_int_equal(now_byte(a, 1, 'u', SQLITE_PENDING_BYTE), 0);
+    assert_int_equal(count_lines("fcntl"), 0);
+}
+
+static void test_a_read_beside_a_writer_stores_only_its_locks(void **state)
+{
+    assert_int_equal(now_byte(b, 1, 'w', SQLITE_RESERVED_BYTE), 0);
+    begin_read(a, 1);
+    assert_int_equal(count_lines("read"), 1);
+    assert_int_equal(now(a, 1, 'u'), 0);
+    assert_int_equal(now_shared(b, 1, 'w'), 0);
+    assert_int_equal(now_byte(a, 1, 'r', SQLITE_PENDING_BYTE), 0);
+    assert_int_equal(count_lines("read"), 1);
+    assert_int_equal(now_shared(a, 1, 'r'), EAGAIN);
+}
+
+static void test_spare_lines_do_not_bind_their_own_mount(void **state)
+{
+    assert_int_equal(now_byte(a, 1, 'r', SQLITE_PENDING_BYTE), 0);
+    assert_int_equal(now_shared(a, 2, 'w'), 0);
+    assert_int_equal(count_lines("read"), 1);
+    assert_int_equal(now_shared(a, 1, 'r'), EAGAIN);
+}
+
 #define TEST(function) cmocka_unit_test_setup_teardown(function, set_up, tear_down)
 
 int main(void)
@@ -750,6 +811,11 @@ int main(void)
         TEST(test_a_lock_of_an_ended_session_is_not_granted),
         TEST(test_a_table_without_the_granted_locks_ends_the_session),
         TEST(test_the_end_of_the_mount_loses_the_locks),
+        TEST(test_a_read_costs_two_writes_and_leaves_nothing),
+        TEST(test_a_long_read_frees_the_pending_byte),
+        TEST(test_a_read_that_ends_early_leaves_nothing),
+        TEST(test_a_read_beside_a_writer_stores_only_its_locks),
+        TEST(test_spare_lines_do_not_bind_their_own_mount),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
