@@ -32,14 +32,37 @@ struct change {
     int flags; /* to_set, or the mode */
 };
 
-struct parked {
-    struct op op;
-    struct change change; /* it points to the copies below */
+struct change_copy {
+    struct change change; /* it points to the other members */
     struct fuse_file_info file;
     struct stat stat;
-    char *bytes;
+    char bytes[];
+};
+
+struct parked {
+    struct op op;
+    struct change *change; /* a copy */
     struct owner_check owners;
 };
+
+/* The caller frees the result. */
+static struct change *copy_change(const struct change *change)
+{
+    struct change_copy *copy = mem_alloc(sizeof *copy + change->size);
+    copy->change = *change;
+    if (change->file != NULL) {
+        copy->file = *change->file;
+        copy->change.file = &copy->file;
+    }
+    if (change->stat != NULL) {
+        copy->stat = *change->stat;
+        copy->change.stat = &copy->stat;
+    }
+    if (change->size > 0) {
+        copy->change.bytes = memcpy(copy->bytes, change->bytes, change->size);
+    }
+    return &copy->change;
+}
 
 static enum write_verdict judge(struct mount *mount, pid_t thread)
 {
@@ -120,45 +143,32 @@ static void note_failure(const struct change *change)
 
 static void parked_finish(struct op *op)
 {
-    free(OP_STATE(struct parked, op)->bytes);
+    free(OP_STATE(struct parked, op)->change);
 }
 
 static void parked_woken(struct op *op, int error)
 {
     struct parked *self = OP_STATE(struct parked, op);
-    enum write_verdict verdict = judge_change(op->mount, op->thread, &self->change);
+    enum write_verdict verdict = judge_change(op->mount, op->thread, self->change);
     if (error != 0 || verdict == WRITE_REFUSE) {
-        note_failure(&self->change);
+        note_failure(self->change);
         op_fail(op, error != 0 ? error : EIO);
     } else if (verdict == WRITE_WAIT) {
         op_queue_wait(op, &op->mount->fence.waiters, OP_UNTIL_DEADLINE, parked_woken);
     } else {
         struct parked copy = *self;
-        copy.change.file = copy.change.file != NULL ? &copy.file : NULL;
-        copy.change.stat = &copy.stat;
-        self->bytes = NULL;
+        self->change = NULL;
         fuse_req_interrupt_func(op->request, NULL, NULL);
         op_free(op);
-        handle(copy.op.request, copy.op.thread, &copy.change);
-        free(copy.bytes);
+        handle(copy.op.request, copy.op.thread, copy.change);
+        free(copy.change);
     }
 }
 
 static struct parked *park(fuse_req_t request, const struct change *change)
 {
     struct parked *self = OP_START(struct parked, request, parked_finish);
-    self->change = *change;
-    if (change->file != NULL) {
-        self->file = *change->file;
-        self->change.file = &self->file;
-    }
-    if (change->stat != NULL) {
-        self->stat = *change->stat;
-    }
-    if (change->size > 0) {
-        self->change.bytes = self->bytes = mem_alloc(change->size);
-        memcpy(self->bytes, change->bytes, change->size);
-    }
+    self->change = copy_change(change);
     self->op.locked[0] = change->kind == CHANGE_CREATE ? change->number : 0;
     return self;
 }
