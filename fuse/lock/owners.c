@@ -107,7 +107,8 @@ bool owner_is_exclusive_here(const struct inode *inode)
 {
     const struct lock_object *object = inode != NULL ? lockers_object(inode) : NULL;
     for (size_t i = 0; object != NULL && i < object->grants.table.count; i++) {
-        if (is_sqlite_lock(&object->grants.table.locks[i], OWNER_BY_EXCLUSIVE)) {
+        const struct lock *lock = &object->grants.table.locks[i];
+        if (is_sqlite_lock(lock, OWNER_BY_EXCLUSIVE) && !lock_is_mounts(lock)) {
             return true;
         }
     }

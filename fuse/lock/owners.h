@@ -47,7 +47,7 @@ struct owner_check {
 /* Where a mount locks its regions (shm/region.c) and its logs (shm/database.c). */
 void owner_region_place(struct cairn *cairn, uint64_t file_id, uint32_t number,
                         struct lock_place *out);
-/* Whether this mount has SQLite's exclusive lock on the inode, which may be NULL. */
+/* Whether a local process has SQLite's exclusive lock on the inode, which may be NULL. */
 bool owner_is_exclusive_here(const struct inode *inode);
 
 /* False for ordinary files, which need no check. */

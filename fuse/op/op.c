@@ -169,6 +169,12 @@ struct op *op_start(fuse_req_t request, size_t size, op_hook finish)
     return op;
 }
 
+void op_set_limit(struct op *op, uint64_t for_us)
+{
+    op->has_limit = true;
+    op->ends_us = op->started_us + for_us;
+}
+
 const struct label *op_label(struct op *op)
 {
     if (!op->knows_label) {
@@ -199,7 +205,7 @@ void op_fail(struct op *op, int error)
     if (error == EINTR && op->is_expired) {
         error = EIO;
     }
-    if (error == EIO && clock_now_us() + EARLY_US >= op->ends_us &&
+    if (error == EIO && !op->has_limit && clock_now_us() + EARLY_US >= op->ends_us &&
         op->started_us >= op->mount->resumed_us) {
         note_in_vain(op);
     }
@@ -371,7 +377,8 @@ static void reach_deadline(struct op *op, uint64_t now_us)
 {
     uint64_t idle_us = file_access_idle_us(op->mount->cairn);
     uint64_t limit_us = patience_us(op->mount, 0, now_us);
-    if (!op->is_expired && idle_us < limit_us && idle_us < now_us - op->started_us) {
+    bool has_moved = idle_us < limit_us && idle_us < now_us - op->started_us;
+    if (has_moved && !op->is_expired && !op->has_limit) {
         op->ends_us = now_us - idle_us + limit_us;
         return;
     }

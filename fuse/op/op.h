@@ -64,7 +64,8 @@ struct op {
     uint64_t wake_us;  /* when the step is due; or 0 */
     uint64_t outage_us; /* under `-o hard`: when to look at it again if it is still waiting */
     bool is_expired, is_interrupted, has_given_up;
-    bool is_dated; /* the reply to the current request carries the nodes' time */
+    bool has_limit; /* op_set_limit has set the deadline */
+    bool is_dated;  /* the reply to the current request carries the nodes' time */
     op_answer answer;
     op_outcome outcome;
     uint64_t request_id;
@@ -76,6 +77,9 @@ struct op {
 #define OP_START(type, request, finish) ((type *)op_start(request, sizeof(type), finish))
 #define OP_STATE(type, pointer) container_of(pointer, type, op)
 struct op *op_start(fuse_req_t request, size_t size, op_hook finish);
+/* Replaces the deadline, also under `-o hard`, for a wait that may be part of a deadlock. Moving
+ * data does not extend this one, and reaching it is no sign of an outage. */
+void op_set_limit(struct op *op, uint64_t for_us);
 /* Ends an operation after a fuse_reply_*(): calls the finish hook and frees the state. */
 void op_free(struct op *op);
 /* Replies with an errno, or with 0 for plain success, and ends the operation. */

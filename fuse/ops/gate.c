@@ -1,6 +1,7 @@
 /* Holds back the changes of processes whose lock is suspended, and refuses those of former holders
  * (op/fence.c). It also refuses to open for writing or to truncate a file that another mount owns
  * (lock/owners.c). A store would be refused too, but few programs notice an error from close.
+ * A change of a database that this mount only reads must first make it the owner (shm/database.c).
  *
  * The handlers here can change an open file in memory, and reply without asking the cluster. So a
  * request that must wait is copied and parked, and its handler sees it only afterwards. */
@@ -15,7 +16,9 @@
 #include "fuse/file/description.h"
 #include "fuse/file/former.h"
 #include "fuse/file/holder.h"
+#include "fuse/file/pages.h"
 #include "fuse/lock/owners.h"
+#include "fuse/shm/database.h"
 #include "handlers.h"
 
 enum change_kind { CHANGE_SETATTR, CHANGE_OPEN, CHANGE_CREATE, CHANGE_WRITE, CHANGE_FALLOCATE };
@@ -141,6 +144,53 @@ static void note_failure(const struct change *change)
     }
 }
 
+static void admit(fuse_req_t request, const struct change *change);
+
+static void ownership_granted(fuse_req_t request, struct shm_call *call)
+{
+    admit(request, call->change); /* the caller may have lost a lock meanwhile */
+    free(call->change);
+}
+
+static void ownership_refused(void *arg)
+{
+    struct change *change = arg;
+    note_failure(change);
+    if (change->kind == CHANGE_WRITE && change->file->writepage) {
+        const struct description *description = description_of(change->file);
+        pages_drop(description->data->mount, description->knode); /* the page has refused bytes */
+    }
+    free(change);
+}
+
+/* The working copy of the file whose bytes or size it changes; or NULL. */
+static const struct data *find_changed(struct mount *mount, const struct change *change)
+{
+    if (change->kind == CHANGE_OPEN && (change->file->flags & O_TRUNC)) {
+        const struct knode *knode = knode_find(mount, change->number);
+        return knode != NULL ? knode->inode->data : NULL;
+    }
+    bool keeps_bytes = change->kind == CHANGE_SETATTR && !(change->flags & FUSE_SET_ATTR_SIZE);
+    const struct inode *inode = keeps_bytes ? NULL : inode_of(mount, change);
+    return inode != NULL ? inode->data : NULL;
+}
+
+static void handle_as_owner(fuse_req_t request, pid_t thread, const struct change *change)
+{
+    struct ownership *ownership = database_find_unowned(find_changed(mount_of(request), change));
+    if (ownership == NULL) {
+        handle(request, thread, change);
+        return;
+    }
+    bool is_direct = change->kind == CHANGE_WRITE && !change->file->writepage &&
+                     description_of(change->file)->caching == CACHING_DIRECT;
+    struct shm_call call = { .handle = ownership_granted,
+                             .change = copy_change(change),
+                             .on_refused = ownership_refused,
+                             .holds_pages = !is_direct };
+    database_admit_change(request, &call, ownership);
+}
+
 static void parked_finish(struct op *op)
 {
     free(OP_STATE(struct parked, op)->change);
@@ -160,7 +210,7 @@ static void parked_woken(struct op *op, int error)
         self->change = NULL;
         fuse_req_interrupt_func(op->request, NULL, NULL);
         op_free(op);
-        handle(copy.op.request, copy.op.thread, copy.change);
+        handle_as_owner(copy.op.request, copy.op.thread, copy.change);
         free(copy.change);
     }
 }
@@ -174,7 +224,7 @@ static struct parked *park(fuse_req_t request, const struct change *change)
 }
 
 /* The kernel writes mapped pages back in nobody's name, so they count as their opener's. It drops a
- * page whose write fails, so they never wait here; the guard of their store does that. */
+ * page whose write fails, so they never wait for a suspended lock; the guard of their store does. */
 static void admit(fuse_req_t request, const struct change *change)
 {
     bool is_page = change->kind == CHANGE_WRITE && change->file->writepage;
@@ -187,7 +237,7 @@ static void admit(fuse_req_t request, const struct change *change)
     } else if (verdict == WRITE_WAIT && !is_page) {
         parked_woken(&park(request, change)->op, 0);
     } else {
-        handle(request, thread, change);
+        handle_as_owner(request, thread, change);
     }
 }
 

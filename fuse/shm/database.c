@@ -5,7 +5,7 @@
  * A lock on byte 128 of NAME-shm makes a description a member (ownership.c). The mount then keeps
  * that file's bytes and locks to itself. SQLite rebuilds the index from the log, as after a crash.
  *
- *            attach              a writer's or a checkpoint's lock
+ *            attach              a change, or a lock that announces one
  *     NEW ----------> READING -----------------------------------------> OWNING
  *                       ^ |  another mount has the database open           ^
  *             no retry  | v                                                |
@@ -32,6 +32,8 @@
  *     mounts find that lock through any hard link, and it makes their page faults fail (region.c).
  * D8  The reserved lock on NAME also covers NAME-journal, which stays open while a query is running.
  *     The journal is refreshed before that lock is granted, and stored before it is released.
+ * D9  While it has an index, the mount accepts a change of NAME or NAME-wal only as the owner, or
+ *     under a process's exclusive lock on NAME (D4). So D1 does not depend on the locks of NAME-shm.
  *
  * With locking_mode=EXCLUSIVE there may be no index. The first sync of the log then makes its
  * description a member in the stage BORROWING, which serves only D6 and D7. The same goes for a
@@ -145,6 +147,12 @@ void database_log_rival(const struct data *database, const struct lock *lock)
     mem_free(path);
 }
 
+/* The error of a call that another mount's lock has stopped. */
+static int busy_error(struct op *op)
+{
+    return HELD(op)->call.change != NULL ? ETXTBSY : EAGAIN;
+}
+
 /* --- Verifying the files (D6, D7) */
 
 static bool are_paired(const struct inode *database, const struct inode *log,
@@ -200,8 +208,8 @@ static void log_locked(struct op *op, int error)
         locks_log_holder(op->mount->locks, &HELD(op)->request.obstacle,
                          "file is shared memory on another host", path);
         mem_free(path);
-    }
-    if (error == EAGAIN || error == EIO || error == EINTR) {
+        op_fail(op, busy_error(op));
+    } else if (error == EIO || error == EINTR) {
         op_fail(op, error);
     } else {
         self->has_locked_log = true;
@@ -361,7 +369,7 @@ static void try_again(struct op *op, struct lock obstacle)
         op_sleep(op, READERS_POLL_US, own);
     } else {
         database_log_rival(self->database, &obstacle);
-        op_fail(op, EAGAIN);
+        op_fail(op, busy_error(op));
     }
 }
 
@@ -433,6 +441,35 @@ static bool is_for_writing(const struct shm_call *call)
     bool has_read = description->member != NULL && description->member->has_read;
     return flock->l_type == F_WRLCK && (flock->l_start == SQLITE_CHECKPOINT_BYTE ||
                                         (flock->l_start == SQLITE_WRITE_BYTE && has_read));
+}
+
+/* --- Changes (D9) */
+
+struct ownership *database_find_unowned(const struct data *file)
+{
+    struct ownership *self = file != NULL && file->databases > 0 ? ownership_find(file) : NULL;
+    bool is_shared = self != NULL && !self->is_lost &&
+                     (self->stage == STAGE_READING || self->stage == STAGE_CLAIMING);
+    return is_shared && file != self->memory && !owner_is_exclusive_here(self->database->inode)
+               ? self
+               : NULL;
+}
+
+/* No program repeats a failed write, so each one waits for short readers. */
+static void begin_change(struct op *op, int error)
+{
+    struct held_call *self = HELD(op);
+    if (self->ownership->stage == STAGE_OWNING) {
+        held_call_resume(op);
+    } else {
+        self->until_us = op->started_us + READERS_WAIT_US;
+        own(op, 0);
+    }
+}
+
+void database_admit_change(fuse_req_t request, struct shm_call *call, struct ownership *ownership)
+{
+    held_call_await_turn(&held_call_start(request, call, ownership)->placing.op, begin_change);
 }
 
 /* --- Attaching */

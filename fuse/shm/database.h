@@ -11,10 +11,10 @@
  *      own lock on `db`, and is then the *owner*. It also takes a lock of its own on `db-wal`.
  *   5. SQLite writes a frame and syncs `db-wal`, which is one write to the cluster.
  *
- * Ownership could instead begin at the first write to `db-wal`. But SQLite reports a failed write
- * as an I/O error, and retries a refused lock under its busy_timeout. A refused opener fails at its
- * first lock on `db`, before it has opened the log. So it cannot checkpoint or remove the log when
- * it closes.
+ * If the mount does not recognize the lock of step 4, the write of step 5 takes ownership. Step 4
+ * only serves to refuse politely: SQLite reports a failed write as an I/O error, but retries a
+ * refused lock under its busy_timeout. A refused opener fails at its first lock on `db`, before it
+ * has opened the log. So it cannot checkpoint or remove the log when it closes.
  *
  * A host that has given the database up cannot come back while a connection is open. The owner may
  * have checkpointed and removed the log, and SQLite would then find nothing wrong with its cached
@@ -35,6 +35,12 @@
 /* Passes a SETLK or GETLK to its handler, once the mount has what that lock needs. Otherwise it
  * replies with an error. */
 void database_admit(fuse_req_t request, struct shm_call *call);
+/* The ownership that must reach STAGE_OWNING before this file may change (D9), or NULL. Accepts
+ * NULL. */
+struct ownership *database_find_unowned(const struct data *file);
+/* Passes a change to its handler, once the mount is the owner. Otherwise it replies with an error,
+ * which is ETXTBSY if another mount has the database open. */
+void database_admit_change(fuse_req_t request, struct shm_call *call, struct ownership *ownership);
 /* Passes an FSYNC to its handler. For a log, it first stores that and verifies the files (D6). */
 void database_admit_sync(fuse_req_t request, struct shm_call *call);
 /* Call it before a lock of the description is released or downgraded (D4, D8). */

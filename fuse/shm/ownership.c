@@ -32,6 +32,8 @@
 #include "fuse/file/pages.h"
 #include "fuse/lock/link_tag.h"
 
+enum { PAGES_HELD_US = 2000 * 1000 };
+
 #define OWNERSHIP(link_) container_of(link_, struct ownership, link)
 
 static void count_in_files(struct ownership *self, bool is_counted)
@@ -207,7 +209,8 @@ void ownership_enter(struct ownership *self, enum ownership_stage stage)
     self->stage = stage;
     count_in_files(self, !self->is_lost);
     self->has_page_writes = false;
-    if (has_index(self)) {
+    /* A change of the database can still be waiting when the last member leaves. */
+    if (has_index(self) && !list_is_empty(&self->members)) {
         data_handle(self->memory, ON_MADE_LOCAL); /* M4 */
     }
     LIST_FOR(link, &self->members)
@@ -301,6 +304,9 @@ static void held_call_finish(struct op *op)
         op_queue_wake(&self->ownership->waiters);
         mount_tick_at(op->mount, 0); /* ownership_tick has skipped it */
     }
+    if (self->call.change != NULL) {
+        self->call.on_refused(self->call.change);
+    }
     if (self->ownership != NULL) {
         ownership_unref(self->ownership);
     }
@@ -311,6 +317,9 @@ struct held_call *held_call_start(fuse_req_t request, const struct shm_call *cal
 {
     struct held_call *self = OP_START(struct held_call, request, held_call_finish);
     self->call = *call;
+    if (call->holds_pages) {
+        op_set_limit(&self->placing.op, PAGES_HELD_US);
+    }
     if (ownership != NULL) {
         self->ownership = ownership_ref(ownership);
         self->placing.data = ownership->memory;
@@ -319,11 +328,18 @@ struct held_call *held_call_start(fuse_req_t request, const struct shm_call *cal
     return self;
 }
 
+/* A lock that is ahead in the file's queue may be waiting for the very pages that the call holds
+ * (ops/file_lock.c). So such a call has a deadline, even under `-o hard`. */
+static enum op_until limit_of(const struct held_call *self)
+{
+    return self->call.holds_pages ? OP_UNTIL_DEADLINE : OP_UNTIL_KILLED;
+}
+
 static void take_turn(struct op *op, int error)
 {
     struct held_call *self = HELD(op);
     if (error == 0 && self->ownership->is_busy) {
-        op_queue_wait(op, &self->ownership->waiters, OP_UNTIL_KILLED, take_turn);
+        op_queue_wait(op, &self->ownership->waiters, limit_of(self), take_turn);
     } else if (!op_failed(op, error != 0 ? error : self->ownership->is_lost ? EIO : 0)) {
         self->ownership->is_busy = self->has_turn = true;
         self->in_turn(op, 0);
@@ -366,7 +382,7 @@ void held_call_lock(struct op *op, struct locker *locker, const struct lock_plac
                                .patience_us = holder_patience_us(op->mount),
                                .prepare = prepare,
                                .done = locked };
-    op_wait(op, step, OP_UNTIL_KILLED, interrupt, NULL);
+    op_wait(op, step, limit_of(self), interrupt, NULL);
     locks_submit(locks, place, &self->request);
     locks_run(locks);
 }
@@ -380,6 +396,7 @@ void held_call_pass(struct op *op, shm_handler next)
 {
     fuse_req_t request = op->request;
     struct shm_call call = HELD(op)->call;
+    HELD(op)->call.change = NULL;
     fuse_req_interrupt_func(request, NULL, NULL);
     op_free(op);
     next(request, &call);

@@ -90,6 +90,9 @@ struct shm_call {
     off_t offset;
     struct flock flock; /* SETLK and GETLK */
     bool waits, is_test;
+    void *change; /* of a file's bytes or size, or NULL; `handle` or `on_refused` frees it */
+    void (*on_refused)(void *change);
+    bool holds_pages; /* the kernel may block invalidations of pages until the reply */
 };
 
 struct held_call {
