@@ -5,8 +5,11 @@
  * frames. It is read and written by system calls, because the model has no pages of mappings.
  * Without faults, some commits are not synced.
  *
+ * Half of the runs also have connections that lock in another way (enum locking).
+ *
  * Checks: a transaction reads at least the last acknowledged count, no count is acknowledged twice,
- * and after the faults every host can commit. */
+ * and after the faults every host can commit. A connection with SQLite's locks is refused at a lock,
+ * and never at a write, which SQLite would report as an I/O error. */
 #include <errno.h>
 #include <fcntl.h>
 
@@ -31,7 +34,15 @@ enum {
 static const char database_path[] = "/wal/db", log_path[] = "/wal/db-wal",
                   index_path[] = "/wal/db-shm";
 
+enum locking {
+    LOCKING_DEFAULT,  /* a writer takes its read mark, and then the writer's byte */
+    LOCKING_BLOCKING, /* SQLITE_ENABLE_SETLK_TIMEOUT: the byte comes first */
+    LOCKING_UNKNOWN,  /* it locks a wider range, which the mount does not take for a writer's */
+    LOCKINGS,
+};
+
 struct wal {
+    bool mixes_locking;
     uint32_t acknowledged, attempts;
     bool is_acknowledged[COUNT_MAX];
 };
@@ -40,6 +51,7 @@ struct connection {
     struct wal *wal;
     struct actor *actor;
     struct vfs_file *database, *log, *index; /* each may be NULL */
+    enum locking locking;
     bool is_attached;
 };
 
@@ -47,7 +59,12 @@ struct connection {
 
 static bool succeeds(struct connection *self, int result)
 {
-    bool is_excused = result == -EAGAIN || (result == -ESTALE && !self->actor->run->is_calm);
+    if (result == -ETXTBSY && self->locking != LOCKING_UNKNOWN) {
+        run_fail(self->actor->run, "wal: pid %d got its locks, but its change was refused",
+                 self->actor->process.pid);
+    }
+    bool is_excused = result == -EAGAIN || result == -ETXTBSY ||
+                      (result == -ESTALE && !self->actor->run->is_calm);
     return !is_excused && actor_expect(self->actor, result, "a call on a database");
 }
 
@@ -184,12 +201,23 @@ static bool commit(struct connection *self, uint32_t frames, uint32_t count)
     return true;
 }
 
+static bool lock_writer(struct connection *self)
+{
+    return lock(self, self->index, F_WRLCK, WRITER, self->locking == LOCKING_UNKNOWN ? 2 : 1);
+}
+
+static bool begin(struct connection *self, bool writes)
+{
+    if (writes && self->locking == LOCKING_BLOCKING) {
+        return lock_writer(self) && lock(self, self->index, F_RDLCK, READ_MARK, 1);
+    }
+    return lock(self, self->index, F_RDLCK, READ_MARK, 1) && (!writes || lock_writer(self));
+}
+
 static bool transact(struct connection *self, bool writes)
 {
     uint32_t least = self->wal->acknowledged, frames, count;
-    bool is_done = lock(self, self->index, F_RDLCK, READ_MARK, 1) &&
-                   (!writes || lock(self, self->index, F_WRLCK, WRITER, 1)) &&
-                   read_count(self, &frames, &count);
+    bool is_done = begin(self, writes) && read_count(self, &frames, &count);
     if (is_done && (count < least || count > self->wal->attempts)) {
         run_fail(self->actor->run, "wal: pid %d read %u; %u were acknowledged",
                  self->actor->process.pid, count, least);
@@ -201,10 +229,9 @@ static bool transact(struct connection *self, bool writes)
 
 static void checkpoint(struct connection *self)
 {
-    if (lock(self, self->index, F_WRLCK, CHECKPOINTER, 1) &&
-        lock(self, self->index, F_WRLCK, WRITER, 1) &&
-        lock(self, self->index, F_WRLCK, READ_MARK, 1) && copy_to_database(self) &&
-        succeeds(self, vfs_ftruncate(self->log, 0))) {
+    if ((self->locking == LOCKING_UNKNOWN || lock(self, self->index, F_WRLCK, CHECKPOINTER, 1)) &&
+        lock_writer(self) && lock(self, self->index, F_WRLCK, READ_MARK, 1) &&
+        copy_to_database(self) && succeeds(self, vfs_ftruncate(self->log, 0))) {
         write_number(self, self->index, 4, 0);
     }
     lock(self, self->index, F_UNLCK, WRITER, READ_MARK - WRITER + 1);
@@ -216,6 +243,9 @@ static void wal_step(void *state, struct actor *actor)
 {
     struct connection self = { .wal = state, .actor = actor };
     struct random *random = &actor->random;
+    if (self.wal->mixes_locking) {
+        self.locking = (enum locking)random_below(random, LOCKINGS);
+    }
     int attempts = random_one_in(random, 8) ? ATTEMPTS_MAX : 1;
     fiber_sleep(&actor->process.fiber, random_delay(random, 100 * 1000));
     for (uint64_t left = open_database(&self) ? random_between(random, 1, 5) : 0; left > 0;
@@ -239,7 +269,9 @@ static void *wal_prepare(struct actor *actor)
     actor_expect(actor,
                  actor_write_file(actor, database_path, O_WRONLY | O_CREAT, zero, sizeof zero),
                  "creating the database");
-    return MEM_NEW(struct wal);
+    struct wal *wal = MEM_NEW(struct wal);
+    wal->mixes_locking = random_one_in(&actor->random, 2);
+    return wal;
 }
 
 static void wal_verify(void *state, struct actor *actor)
