@@ -1140,7 +1140,8 @@ const struct ctl_command ctl_commands[] = {
             "matches afterwards. A merge does not write the keys that are unchanged, and sets a "
             "sequence back only with --key. It restores the other keys and exits with 4 if a name "
             "would be both a file and a directory, or if a unique index has duplicates.",
-        .examples = { "cairn restore --list ./backups", "cairn restore --exact --at 10m ./backups app/",
+        .examples = { "cairn restore --list ./backups",
+                      "cairn restore --exact --at 1 ./backups config/",
                       "cairn restore --merge --dry-run ./backups users/" },
     },
     {
