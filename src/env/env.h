@@ -46,6 +46,7 @@ enum env_job_class {
     ENV_JOB_LOG,
     ENV_JOB_FLUSH,
     ENV_JOB_READ,
+    ENV_JOB_WALK, /* long reads of the store, which must not hold up those of the log */
     ENV_JOB_FILE, /* the first of ENV_FILE_THREADS classes that write the log's chunk files */
     ENV_JOB_FETCH = ENV_JOB_FILE + ENV_FILE_THREADS, /* the first of those that read cold data */
     ENV_JOB_CLASSES = ENV_JOB_FETCH + ENV_FETCH_THREADS,
@@ -163,6 +164,7 @@ struct env {
     struct mem_gates *gates; /* NULL, but where allocations are refused on purpose */
     uint32_t file_block;     /* 0: ENV_FILE_BLOCK */
     struct page_cache *page_cache; /* env/page_cache.h; NULL if it cannot be asked */
+    uint64_t memory_bytes;         /* that a node may use (env/memory_fit.h); 0: ample */
 };
 
 /* What the disk writes in one piece, in bytes: a power of two, 512 at least. When the power fails it may lose the whole of a block that is

@@ -429,7 +429,8 @@ static const struct env_ops env_uv_ops = {
 
 static void env_uv_init_workers(struct env_uv *env)
 {
-    static const char *const names[ENV_JOB_FILE] = { "cairn-log", "cairn-flush", "cairn-read" };
+    static const char *const names[ENV_JOB_FILE] = { "cairn-log", "cairn-flush", "cairn-read",
+                                                     "cairn-walk" };
 
     env->trim = (struct env_job){ .work = trim_work, .done = trim_done };
     env->trim_class = ENV_JOB_CLASSES;

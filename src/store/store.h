@@ -395,7 +395,7 @@ uint64_t store_flush_paused_us(const struct store *store);
 int store_image_open(struct store_replica *replica, struct store_image **out, struct err *err);
 uint64_t store_image_index(const struct store_image *image); /* of the last entry that is in it */
 /* Appends to *out one chunk of about bytes_max bytes (one record may exceed it) that begins at `position`: empty, or what
- * store_stage_position says. Blocks on the disk: for a job (ENV_JOB_READ), one call at a time per image. Every record is verified:
+ * store_stage_position says. Blocks on the disk: for a job (ENV_JOB_WALK), one call at a time per image. Every record is verified:
  * ERR_CORRUPT (this replica is damaged: store_image_close marks it). ERR_BAD_REQUEST: no such position; ERR_CLOSED: the store was closed
  * meanwhile; ERR_IO. *out is as it was after an error. */
 int store_image_read(struct store_image *image, struct span position, size_t bytes_max, struct buf *out, struct err *err);
@@ -438,7 +438,7 @@ enum store_crowd store_crowd(const struct store *store);
  * store. All on the loop thread. What is wrong marks the replica as damaged. Pins LMDB's pages like an image. */
 /* ERR_BUSY: there is one; ERR_NOT_FOUND: nothing was flushed; ERR_CORRUPT: stopped, or just found damaged; ERR_IO. */
 int store_scrub_open(struct store_replica *replica, struct store_scrub **out, struct err *err);
-/* Reads about bytes_max bytes more (ENV_JOB_READ), then calls done(): 0, and go on unless complete; ERR_CORRUPT, ERR_FORMAT: damaged, says
+/* Reads about bytes_max bytes more (ENV_JOB_WALK), then calls done(): 0, and go on unless complete; ERR_CORRUPT, ERR_FORMAT: damaged, says
  * how; ERR_IO. One step at a time, none after an error but store_scrub_close. */
 void store_scrub_step(struct store_scrub *scrub, size_t bytes_max, store_stage_done *done, void *ctx);
 bool store_scrub_is_complete(const struct store_scrub *scrub);

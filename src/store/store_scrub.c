@@ -179,7 +179,7 @@ static int check_totals(struct store_scrub *scrub)
     return check_sessions(scrub);
 }
 
-/* On the read thread. */
+/* On the walk thread. */
 static void scrub_work(struct store_job *job)
 {
     struct store_scrub *scrub = container_of(job, struct store_scrub, job);
@@ -224,5 +224,5 @@ void store_scrub_step(struct store_scrub *scrub, size_t bytes_max, store_stage_d
     scrub->ctx = ctx;
     scrub->job.work = scrub_work;
     scrub->job.done = scrub_done;
-    store_job_start(&scrub->job, ENV_JOB_READ);
+    store_job_start(&scrub->job, ENV_JOB_WALK);
 }

@@ -501,7 +501,7 @@ static void read_if_due(struct sending *sending)
     sending->is_reading = true;
     sending->job.work = read_work;
     sending->job.done = read_done;
-    env_job_start(node->env, ENV_JOB_READ, &sending->job);
+    env_job_start(node->env, ENV_JOB_WALK, &sending->job);
 }
 
 /* Notes the position that the follower asks for, and returns whether it is stuck there: it cannot

@@ -3,7 +3,7 @@
  *
  * The walk takes one replica at a time: its active overlay, its frozen overlay, and then LMDB. Keys
  * move only in that direction, so none is missed. The overlays are in memory and are walked on the
- * loop. LMDB is walked by jobs on the read thread, each with a read transaction of its own, so the
+ * loop. LMDB is walked by jobs on the walk thread, each with a read transaction of its own, so the
  * loop never waits for the disk and no old state stays pinned.
  *
  * A replica becomes "known" when the walk has covered all its keys. Keys applied during the walk
@@ -128,7 +128,7 @@ static void walk_overlay(struct store_directories *directories, const struct ove
     }
 }
 
-/* On the read thread. Returns the job's status. */
+/* On the walk thread. Returns the job's status. */
 static int collect_names(struct directory_job *step, MDB_cursor *cursor)
 {
     struct directory_place *place = &step->place;
@@ -250,7 +250,7 @@ static void step_start(struct store *store)
     step->map = &store->map;
     step->place = directories->place;
     directories->step = step;
-    store_job_start(&step->job, ENV_JOB_READ);
+    store_job_start(&step->job, ENV_JOB_WALK);
 }
 
 /* Walks until a job has started, this tick's bytes are used up, or all replicas are known. */

@@ -85,7 +85,7 @@ void index_scrub_free(struct index_scrub *scrub)
     mem_free(scrub);
 }
 
-/* --- On the read thread */
+/* --- On the walk thread */
 
 static uint64_t entry_hash(struct span entry, struct span key)
 {

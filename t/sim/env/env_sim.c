@@ -352,6 +352,9 @@ void env_sim_heal_disk(struct env_sim *env)
 static void sim_job_start(struct env *base, enum env_job_class class, struct env_job *job)
 {
     struct env_sim *env = env_sim_of(base);
+    if (class == ENV_JOB_WALK && !base->page_cache) {
+        class = ENV_JOB_READ; /* one of the possible orders, and that of the recorded seeds */
+    }
     if (env->is_dead) {
         list_append(&env->jobs[class].waiting, &job->link); /* env_sim_reap ends it */
         return;

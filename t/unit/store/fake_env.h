@@ -56,7 +56,8 @@ static inline void fake_timer_start(struct env *env, struct env_timer *timer, ui
 
 static inline void fake_job_start(struct env *env, enum env_job_class class, struct env_job *job)
 {
-    CHECK(class == ENV_JOB_FLUSH || class == ENV_JOB_READ || class >= ENV_JOB_FETCH);
+    CHECK(class == ENV_JOB_FLUSH || class == ENV_JOB_READ || class == ENV_JOB_WALK ||
+          class >= ENV_JOB_FETCH);
     list_append(&((struct fake_env *)env)->jobs, &job->link);
 }
 
