@@ -9,7 +9,7 @@ use JSON::PP;
 use POSIX qw(:sys_wait_h);
 use Time::HiRes qw(sleep time);
 
-our @EXPORT_OK = qw(spawn reap end_children stop_children free_port run_text run_json at_end cpu_of anonymous_of bytes_written host_took settle);
+our @EXPORT_OK = qw(spawn reap end_children kill_children stop_children free_port run_text run_json at_end cpu_of anonymous_of bytes_written host_took settle);
 
 my %children;    # pid => 1
 my @last_wishes;
@@ -48,15 +48,19 @@ sub stop_children {
     kill KILL => map { -$_ } @left if @left;
     for (@left) { waitpid $_, 0; delete $children{$_} }
 }
+sub kill_children { kill KILL => grep { $children{$_} } @_ }
 sub end_children { stop_children(keys %children) }
 # Called before the end, also after a failure.
 sub at_end { push @last_wishes, @_ }
 
-$SIG{INT} = $SIG{TERM} = $SIG{HUP} = sub { exit 1 };
+$SIG{INT} = $SIG{TERM} = $SIG{HUP} = $SIG{PIPE} = sub { exit 1 };
 END {
     if ($$ == $owner) {
         my $status = $?;
-        $_->() for splice @last_wishes;
+        $SIG{$_} = sub { } for qw(INT TERM HUP PIPE);    # a second signal must not end the cleanup
+        for my $cleanup (splice @last_wishes) {
+            eval { $cleanup->(); 1 } or warn $@;
+        }
         end_children();
         $? = $status;
     }

@@ -52,6 +52,7 @@ sub start_nodes {
 
 sub load {
     my ($self) = @_;
+    $self->make_groups($self->{home}, bytes => 3 << 30);
     $self->start_nodes(qw(--log-bytes 64MiB));
     my $cairn = $self->in_shell . ' --timeout 60s';
     for my $order (qw(ordered random)) {

@@ -7,11 +7,14 @@ use parent 'Cold::System';
 use File::Path qw(remove_tree);
 use JSON::PP qw(decode_json);
 use List::Util qw(max sum0);
-use Bench::Process qw(anonymous_of run_text);
+use Bench::Process qw(anonymous_of kill_children run_text);
 use Cairn::Cluster qw(wait_until);
 use Figures::Common qw(output_of progress write_file);
 
 my ($MIB, $BATCH_KEYS) = (1 << 20, 5000);
+
+# The limit of a member while it loads and starts.
+my $START_BYTES = 4 << 30;
 
 sub store_bytes { return -s "$_[0]{home}/e0/member/snap/db" }
 
@@ -64,6 +67,7 @@ sub put_all {
 # Loads one member, and makes three of its file.
 sub load {
     my ($self) = @_;
+    $self->make_groups($self->{home}, bytes => $START_BYTES);
     $self->start_member(0, 'seed', 0);
     $self->find_leader;
     for my $order (qw(ordered random)) {
@@ -85,7 +89,7 @@ sub load {
 # etcd reads its whole file at the start, one page at a time, unless it is cached.
 sub start {
     my ($self) = @_;
-    $self->make_groups($self->{home});
+    $self->make_groups($self->{home}, bytes => $START_BYTES);
     for my $i (0 .. 2) {
         output_of($self, $self->{groups}[$i]->launcher, qw(dd bs=1M of=/dev/null), "if=$self->{home}/e$i/member/snap/db");
         $self->start_member($i, "e$i", 0 .. 2);
@@ -96,7 +100,7 @@ sub start {
 # A leader takes seconds to shut down in an orderly way.
 sub stop {
     my ($self) = @_;
-    kill KILL => @{ $self->{pids} };
+    kill_children(@{ $self->{pids} });
     $self->SUPER::stop;
 }
 
