@@ -38,8 +38,10 @@
 #include "daemon/local_token.h"
 #include "daemon/log_writer.h"
 #include "daemon/map_size.h"
+#include "daemon/memory_limit.h"
 #include "daemon/recover.h"
 #include "door/node_report.h"
+#include "env/memory_fit.h"
 #include "server/server.h"
 #include "wire/frame.h"
 #include "wire/tls_env.h"
@@ -303,6 +305,22 @@ static void host_pass_trust(void *ctx, const struct tls_trust *trust)
     }
 }
 
+static void host_fit_memory(struct host *host, struct node_config *config)
+{
+    if (host->config.memory_bytes == 0) {
+        host->config.memory_bytes = memory_limit_find("/proc/self") / host->daemon->count;
+    }
+    host->env->memory_bytes = host->config.memory_bytes;
+    memory_limit_apply(host->env, &host->config, config);
+    if (memory_is_small(host->env)) {
+        LOG_INFO(&host->logger,
+                 "event=small_memory memory-bytes=%lu flush-bytes=%lu overlay-bytes=%lu "
+                 "log-bytes=%lu watch-bytes=%lu: the buffers are reduced to fit the memory",
+                 host->config.memory_bytes, config->flush_bytes, config->overlay_bytes,
+                 config->log_bytes, config->watch_bytes);
+    }
+}
+
 static int host_start(struct host *host, struct err *err)
 {
     struct node_config config;
@@ -311,6 +329,7 @@ static int host_start(struct host *host, struct err *err)
         return status;
     }
     config_to_node(&host->config, &config);
+    host_fit_memory(host, &config);
     /* Nodes in one process share its address space, so they keep the store's own default. */
     if (config.map_bytes == 0 && !host->daemon->config.in_process) {
         config.map_bytes = map_size_default(host->env, config.data);

@@ -13,6 +13,7 @@
 #include "door/door.h"
 #include "door/node_report.h"
 #include "env/env_uv.h"
+#include "env/memory_fit.h"
 #include "wire/tls_env.h"
 #include "wire/tls_trust.h"
 
@@ -39,9 +40,11 @@ static void *thread_main(void *arg)
 }
 
 /* gRPC, watches and /v0 hold a large value whole before the gateway's buffer counts it. */
-static void limit_handle(struct cairn *cairn)
+static void limit_handle(void *ctx, struct cairn *cairn)
 {
-    whole_values_limit(cairn, LIMIT_HTTP_HELD_BYTES / 2);
+    const struct door_thread *thread = ctx;
+
+    whole_values_limit(cairn, memory_fit(thread->env, LIMIT_HTTP_HELD_BYTES) / 2);
 }
 
 static void door_stopped(void *ctx)
@@ -53,6 +56,7 @@ static void door_stopped(void *ctx)
 
 static int open_door(struct door_thread *thread, const struct config *config, struct err *err)
 {
+    thread->env->memory_bytes = config->memory_bytes;
     char *endpoint = config_own_endpoint(config);
     struct cairn_tls tls = { config->tls_ca, config->tls_cert, config->tls_key };
     struct tls_paths files = { config->tls_ca, config->tls_cert, config->tls_key,

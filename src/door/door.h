@@ -46,7 +46,7 @@ struct door_config {
     struct node_report *report; /* the local node's state; must outlive the gateway */
     struct share_limits shares;
     /* Called for each handle that the gateway opens, which is one for each user. May be NULL. */
-    void (*on_handle)(struct cairn *cairn);
+    void (*on_handle)(void *ctx, struct cairn *cairn);
     /* Called after door_stop, when all requests have been answered or the wait has timed out. */
     void (*on_stopped)(void *ctx);
     void *ctx;

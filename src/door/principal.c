@@ -127,7 +127,7 @@ int principal_open_handle(const struct door_principal *principal, struct cairn *
         return status;
     }
     if (door->config.on_handle) {
-        door->config.on_handle(*out);
+        door->config.on_handle(door->config.ctx, *out);
     }
     cairn_use_zone(*out, NULL); /* this host's zone is not the caller's */
     cairn_label(*out, NULL);    /* nor is this process's CAIRN_LABEL */

@@ -76,6 +76,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "env/memory_fit.h"
 
 /* --- What is wrong with the log */
 
@@ -214,7 +215,7 @@ static struct log *log_new(const struct log_config *config)
         log->config.segment_bytes = LIMIT_LOG_SEGMENT_BYTES;
     }
     if (log->config.cache_bytes == 0) {
-        log->config.cache_bytes = 64 << 20;
+        log->config.cache_bytes = memory_fit(log->config.env, 64 << 20);
     }
     uint64_t bytes = log->config.segment_bytes;
     log->directory = mem_strdup(config->directory);

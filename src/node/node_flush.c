@@ -4,6 +4,7 @@
  * written for a while; the flush begins when the log is durable to where the frozen generation
  * reaches; when it is done, every group tells its peers, and the log is cut below what all hold.
  * How much the log may hold meanwhile, log_budget.h says; how far it is cut without the peers, cut_level_of. */
+#include "env/memory_fit.h"
 #include "node/node_private.h"
 #include "store/compact/store_compact.h"
 
@@ -34,6 +35,8 @@ enum {
     FLUSH_BYTES_PER_US = 24,
     FLUSH_IN_PART = 2,
     FLUSH_IN_LOG_PART = 5,
+    /* Above this, the smallest overlay refuses the largest write. */
+    OVERLAY_FELT_PERCENT = 80,
 };
 
 /* --- Flushes */
@@ -83,9 +86,17 @@ uint64_t node_flush_us(const struct node *node)
     return age_us > node->flush_took_us ? age_us : node->flush_took_us;
 }
 
+/* A small node's overlay is full long before its log. */
+static bool lacks_memory(const struct node *node, unsigned percent)
+{
+    return memory_is_small(node->env) && !node->is_tight &&
+           store_overlay_exceeds(node->store, percent);
+}
+
 bool node_flush_is_felt(const struct node *node)
 {
-    return node->flush_began_us != 0 && node_log_is_full(node);
+    return node->flush_began_us != 0 &&
+           (node_log_is_full(node) || lacks_memory(node, OVERLAY_FELT_PERCENT));
 }
 
 /* Replicas are compared at a mark once all have flushed it: where little is written, that would take
@@ -304,6 +315,7 @@ void node_look_at_budget(struct node *node)
         .flush_looks = flush_ticks_left(node),
         .room = log_room(node->log),
         .segment_bytes = node_log_segment_bytes(node),
+        .lacks_memory = lacks_memory(node, 100),
     };
     bool was_refusing = node->is_refusing;
     log_budget_look(&node->budget, &view);

@@ -27,7 +27,9 @@
  *     of its group would wait, still goes, but what nobody can flush yet, as no majority holds it, does not use up all
  *     logs. A primary's own writes are refused by log_admit.
  *
- * B5  What is admitted between two looks is at most what was left at the first, and one write more. */
+ * B5  What is admitted between two looks is at most what was left at the first, and one write more.
+ *
+ * B6  A small node (env/memory_fit.h) cannot hold two budgets in its overlay. While that is full, it takes only trifles. */
 #include "replica/log_budget.h"
 
 #include "base/err.h"
@@ -81,6 +83,7 @@ void log_budget_look(struct log_budget *budget, const struct log_budget_view *vi
     stuck = max_i64(stuck, (int64_t)(view->budget / STUCK_BEYOND));
     int64_t entries = left_to(LIMIT_LOG_SLOW_PERCENT, view);
     entries = view->may_shrink ? entries : max_i64(entries, stuck);
+    entries = view->lacks_memory ? 0 : entries;
     budget->entries = min_i64(entries, room_but(view, ENTRIES_LEAVE));
     budget->trifles = min_i64(left_to(TRIFLES_PERCENT, view), room_but(view, TRIFLES_LEAVE));
     budget->sick = left_to(100, view);

@@ -37,6 +37,7 @@ struct log_budget_view {
     uint32_t flush_looks; /* in so many looks it will have ended, about */
     uint64_t room;     /* bytes that the log can take on a full disk, else UINT64_MAX */
     uint64_t segment_bytes; /* of the log */
+    bool lacks_memory;      /* B6 */
 };
 
 void log_budget_look(struct log_budget *budget, const struct log_budget_view *view);

@@ -11,11 +11,13 @@
 #include <stddef.h>
 
 #include "base/check.h"
+#include "env/memory_fit.h"
 
 enum {
     LATE_MS = 1500,
     APPLY_READ_BYTES = 1 << 20,
     APPLY_READ_ENTRIES = 4096,
+    APPLY_OVERLAY_PERCENT = 150, /* above the limits for new entries, so it is rarely reached */
 };
 
 /* Retries on the next tick after memory ran short, and requests that tick even if the group is
@@ -24,6 +26,14 @@ static void starve(struct replica *replica)
 {
     replica->is_starved = true;
     replica->host->quiet_until_ms[replica->group.group] = 0;
+}
+
+/* The log can hold more than a small node's memory, as after a restart. Applying then waits for a
+ * flush, unless the disk is nearly full: there, deletes must go on. */
+static bool lacks_memory(const struct replica_host *host)
+{
+    return memory_is_small(host->env) && !*host->is_tight &&
+           store_overlay_exceeds(host->store, APPLY_OVERLAY_PERCENT);
 }
 
 /* Whether the entries may have been committed long ago, so that a duration measured from now would
@@ -92,7 +102,8 @@ static bool apply_entry(struct replica *replica, struct blob *const *payloads, u
 static bool may_apply(const struct replica *replica)
 {
     return !replica->is_installing && !replica->failed && !replica->is_closing &&
-           !store_replica_is_stopped(replica->store) && !store_is_awaited(&replica->applying);
+           !store_replica_is_stopped(replica->store) && !store_is_awaited(&replica->applying) &&
+           !lacks_memory(replica->host);
 }
 
 /* Whether the next entry to apply is a hole (I6). */
@@ -158,7 +169,8 @@ void replica_apply_committed(struct replica *replica)
             uint64_t left = end - replica->applied;
             int status = log_read(replica->host->log, replica->group.group, next,
                                   left < APPLY_READ_ENTRIES ? (uint32_t)left : APPLY_READ_ENTRIES,
-                                  APPLY_READ_BYTES, apply_read_done, replica);
+                                  memory_fit(replica->host->env, APPLY_READ_BYTES), apply_read_done,
+                                  replica);
             replica->apply_is_reading = status == 0;
             if (status != 0) {
                 starve(replica);
@@ -168,6 +180,9 @@ void replica_apply_committed(struct replica *replica)
         if (!apply_entry(replica, &payload, 1)) {
             break;
         }
+    }
+    if (replica->applied < end && lacks_memory(replica->host)) {
+        starve(replica);
     }
     if (replica->applied != before) {
         replica->host->applied(replica->host->ctx, replica);

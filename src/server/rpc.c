@@ -13,6 +13,7 @@
 #include "base/check.h"
 #include "base/limits.h"
 #include "base/mem.h"
+#include "env/memory_fit.h"
 #include "node/membership/trust.h"
 #include "request/lock/row_locks.h"
 #include "request/request.h"
@@ -51,11 +52,17 @@ struct client {
     bool may_become_node; /* its certificate is for a host at which no member is known yet */
 };
 
+/* One request never fills a connection, because it may be waiting for the next one. */
+static bool has_too_many_bytes(const struct client *client)
+{
+    return client->origin.bytes > LIMIT_CONN_REQUEST_BYTES / 4 &&
+           client->origin.bytes > memory_fit(client->server->env, LIMIT_CONN_REQUEST_BYTES);
+}
+
 static void consider_pause(struct client *client)
 {
     bool is_full = client->origin.count - client->origin.waiting >= LIMIT_CONN_REQUESTS ||
-                   client->origin.bytes > LIMIT_CONN_REQUEST_BYTES ||
-                   conn_out_bytes(client->conn) > PAUSED_OUT_BYTES;
+                   has_too_many_bytes(client) || conn_out_bytes(client->conn) > PAUSED_OUT_BYTES;
     if (is_full != client->is_paused) {
         client->is_paused = is_full;
         conn_pause(client->conn, is_full);

@@ -1099,6 +1099,12 @@ static uint64_t overlay_bytes(const struct store *store)
     return store->active->bytes + (store->frozen ? store->frozen->bytes : 0);
 }
 
+bool store_overlay_exceeds(const struct store *store, unsigned percent)
+{
+    return store->full == 0 &&
+           overlay_bytes(store) > store->config.overlay_bytes_max * percent / 100;
+}
+
 int store_admit(const struct store *store, size_t bytes)
 {
     uint64_t overlay = overlay_bytes(store), overlay_max = store->config.overlay_bytes_max;

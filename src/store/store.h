@@ -383,6 +383,8 @@ bool store_flush_start(struct store *store);
 void store_flush_pace(struct store *store, uint64_t bytes);
 /* How long all flushes since store_open have paused so. */
 uint64_t store_flush_paused_us(const struct store *store);
+/* Whether the overlay exceeds this percentage of overlay_bytes_max, and a flush can change that. */
+bool store_overlay_exceeds(const struct store *store, unsigned percent);
 
 /* --- Images: what LMDB holds of a replica at its flushed index, as a stream of checked chunks. What was applied since then isn't in
  * it: the log still holds all of that, and follows the image.

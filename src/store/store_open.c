@@ -9,6 +9,7 @@
 #include "base/hash.h"
 #include "base/level.h"
 #include "base/limits.h"
+#include "env/memory_fit.h"
 #include "store/large/chunk_files.h"
 #include "store/store_format.h"
 
@@ -161,8 +162,9 @@ static void set_defaults(struct store_config *config)
     config->quota_bytes = config->quota_bytes ? config->quota_bytes : config->map_bytes / 10 * 9;
     config->overlay_bytes_max =
         config->overlay_bytes_max ? config->overlay_bytes_max : OVERLAY_BYTES_DEFAULT;
-    config->moment_bytes_max =
-        config->moment_bytes_max ? config->moment_bytes_max : MOMENT_BYTES_DEFAULT;
+    config->moment_bytes_max = config->moment_bytes_max
+                                   ? config->moment_bytes_max
+                                   : memory_fit(config->env, MOMENT_BYTES_DEFAULT);
     config->flush_transaction_bytes = config->flush_transaction_bytes
                                           ? config->flush_transaction_bytes
                                           : FLUSH_TRANSACTION_BYTES_DEFAULT;

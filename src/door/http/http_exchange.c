@@ -11,6 +11,7 @@
 #include "door/guard.h"
 #include "door/http/http_text.h"
 #include "door/node_report.h"
+#include "env/memory_fit.h"
 
 enum {
     REUSED_BYTES = 16 << 10, /* larger buffers are freed between requests */
@@ -138,12 +139,13 @@ void exchange_set_method(struct exchange *exchange, struct span name)
 bool exchange_has_room(const struct exchange *exchange, size_t size)
 {
     const struct door_principal *principal = exchange->principal;
+    const struct env *env = exchange->door->env;
     size_t total = exchange->door->buffered_bytes + size;
 
-    if (total <= LIMIT_HTTP_HELD_BYTES - RESERVE_BYTES) {
+    if (total <= memory_fit(env, LIMIT_HTTP_HELD_BYTES - RESERVE_BYTES)) {
         return true;
     }
-    return total <= LIMIT_HTTP_HELD_BYTES &&
+    return total <= memory_fit(env, LIMIT_HTTP_HELD_BYTES) &&
            (!principal || principal->buffered_bytes - exchange->buffered < LITTLE_BYTES ||
             !node_report_has_users(exchange->door->config.report));
 }
@@ -152,13 +154,14 @@ _Static_assert(LIMIT_HTTP_HELD_BYTES == 512 << 20 && LIMIT_VALUE_BYTES == 838860
                "the texts in this file name these limits");
 
 const char exchange_no_room_text[] =
-    "the requests and responses in progress fill this node's buffer limit of 512 MiB; retry later";
+    "the requests and responses in progress fill this node's buffer limit (512 MiB, or less "
+    "with little memory); retry later";
 
 int exchange_check_room(const struct exchange *exchange, size_t size, const char **detail)
 {
-    if (size > LIMIT_HTTP_HELD_BYTES) {
-        *detail = "the response would exceed this node's buffer limit of 512 MiB; GET /v1/kv/KEY "
-                  "on this port reads values of any size";
+    if (size > memory_fit(exchange->door->env, LIMIT_HTTP_HELD_BYTES)) {
+        *detail = "the response would exceed this node's buffer limit (512 MiB, or less with "
+                  "little memory); GET /v1/kv/KEY on this port reads values of any size";
         return ERR_VALUE_TOO_LARGE;
     }
     *detail = exchange_no_room_text;

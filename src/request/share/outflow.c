@@ -6,6 +6,7 @@
 #include "request/share/outflow.h"
 
 #include "base/check.h"
+#include "env/memory_fit.h"
 #include "request/request_private.h"
 
 enum {
@@ -35,6 +36,11 @@ static size_t backlog_of(struct request_origin *origin)
 }
 
 /* --- The bounds */
+
+static size_t fitted(const struct outflow *outflow, size_t bytes)
+{
+    return memory_fit(outflow->requests->host.env, bytes);
+}
 
 static size_t unsent_of(const struct outflow *outflow, const struct account *account)
 {
@@ -72,7 +78,8 @@ static bool has_memory(const struct outflow *outflow, const struct request_origi
 {
     size_t own = unsent_of(outflow, origin->account);
     size_t most = OUTFLOW_NODE_BYTES - (own > 0 ? OUTFLOW_RESERVE_BYTES : 0);
-    return origin->is_node || (own < OUTFLOW_USER_BYTES && outflow->unsent < most);
+    return origin->is_node ||
+           (own < fitted(outflow, OUTFLOW_USER_BYTES) && outflow->unsent < fitted(outflow, most));
 }
 
 /* O4 */
@@ -181,7 +188,7 @@ bool outflow_keep_fetched(struct request *request, size_t size)
 {
     struct outflow *outflow = outflow_of(request);
     struct account *account = request->account;
-    size_t own = request->fetched_bytes, most = OUTFLOW_FETCHED_BYTES;
+    size_t own = request->fetched_bytes, most = fitted(outflow, OUTFLOW_FETCHED_BYTES);
     if (size <= OUTFLOW_TINY_BYTES) {
         return true;
     }
@@ -239,7 +246,7 @@ static size_t measure(struct outflow *outflow, uint64_t now_us)
 /* O5. A connection with row locks is spared, because they would end with it. */
 static void close_stalled(struct outflow *outflow, const struct account *short_of, uint64_t now_us)
 {
-    bool is_any = unsent_of(outflow, short_of) < OUTFLOW_USER_BYTES;
+    bool is_any = unsent_of(outflow, short_of) < fitted(outflow, OUTFLOW_USER_BYTES);
     struct request_origin *last = NULL;
     LIST_FOR(link, &outflow->origins)
     {
