@@ -56,6 +56,11 @@ sub new {
     return $self;
 }
 
+sub is_available {
+    local $@;
+    return eval { system(Cairn::Cgroup->new(bytes => 1 << 30)->launcher, 'true') == 0 };
+}
+
 sub directories { return uniq grep {defined} @{ $_[0] }{qw(memory io)} }
 
 # The words to put before a command so that it starts in the group.

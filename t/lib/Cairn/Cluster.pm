@@ -269,6 +269,12 @@ sub program {
     $self->{programs}[$n] = $path;
 }
 
+# The words to put before a node's command, from its next start on.
+sub launcher {
+    my ($self, $n, @words) = @_;
+    $self->{launchers}[$n] = \@words;
+}
+
 # Starts one node; does not wait for it.
 sub start {
     my ($self, $n, @more) = @_;
@@ -277,6 +283,7 @@ sub start {
     my @command = ($self->{programs}[$n] // bin('cairnd'), '--name', "n$n", '--data', $self->folder($n), $self->listen_options($n), @how, @{ $self->{args} }, @more);
     push @command, @{ $self->{overrides} // [] };
     unshift @command, $self->{network}->enter($n) if $self->{network};
+    unshift @command, @{ $self->{launchers}[$n] // [] };
     $self->shim($n) if $self->{shims};
     my $pid = fork // die "fork: $!";
     if ($pid == 0) {

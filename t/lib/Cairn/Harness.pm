@@ -14,6 +14,7 @@ use strict;
 use warnings;
 use parent 'TAP::Harness';
 use File::Temp ();
+use Cairn::Cgroup ();
 use Cairn::Failures qw(summarize);
 use Cairn::Pages qw(read_page);
 use Cairn::Queue qw(record_times);
@@ -28,6 +29,7 @@ my @ALLOWED = (
     [qr/282_|817_/, qr/^needs root$/,           sub { $> != 0 }],
     [qr/112_|240_|811_/, qr/^no tmpfs can be mounted/, sub { !succeeds('unshare -m true') }],
     [qr/./,    qr/^no network namespaces here/, sub { !succeeds('unshare -n true') }],
+    [qr/115_/, qr/^no control groups here/,     sub { !Cairn::Cgroup::is_available() }],
 );
 
 sub succeeds {
