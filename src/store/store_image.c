@@ -53,6 +53,7 @@ struct store_image {
     struct store_name name;
     MDB_txn *txn;
     MDB_dbi data, sessions, state_dbi;
+    const struct store *store;
     const struct store_map *map;
     const struct chunk_files *files;
     struct store_meta meta;
@@ -120,6 +121,7 @@ int store_image_open(struct store_replica *replica, struct store_image **out, st
     image->data = replica->dbi;
     image->sessions = store->sessions;
     image->state_dbi = store->state;
+    image->store = store;
     image->map = &store->map;
     image->files = store->chunk_files;
     image->meta = meta;
@@ -242,6 +244,13 @@ static int add_item(struct packing *packing, enum store_chunk_kind kind, struct 
     return 0;
 }
 
+static void read_ahead(const struct packing *packing, enum store_database database, MDB_val from)
+{
+    const struct store_image *image = packing->image;
+    store_read_ahead(image->store, image->txn, &image->name, database, span_of_val(from),
+                     packing->bytes_max);
+}
+
 /* Takes records from `from` on until the chunk is full: then next is set. */
 static int pack_records(struct packing *packing, struct span from, struct err *err)
 {
@@ -251,6 +260,7 @@ static int pack_records(struct packing *packing, struct span from, struct err *e
         return store_lmdb_error(err, rc, "reading a replica snapshot");
     }
     MDB_val key = val_of(from), value;
+    read_ahead(packing, STORE_RECORDS, key);
     int code = 0;
     for (rc = mdb_cursor_get(cursor, &key, &value, from.size > 0 ? MDB_SET_RANGE : MDB_FIRST);
          rc == 0 && code == 0; rc = mdb_cursor_get(cursor, &key, &value, MDB_NEXT)) {
@@ -317,6 +327,9 @@ static int pack_shared(struct packing *packing, enum store_chunk_kind kind, stru
         return store_lmdb_error(err, rc, "reading a replica snapshot's sessions");
     }
     MDB_val key = val_of(span_of(packed, SESSION_KEY_PREFIX_BYTES + from.size)), value;
+    if (kind == STORE_CHUNK_STATE) {
+        read_ahead(packing, STORE_STATES, key);
+    }
     int code = 0;
     for (rc = mdb_cursor_get(cursor, &key, &value, MDB_SET_RANGE);
          rc == 0 && span_has_prefix(span_of_val(key), prefix);

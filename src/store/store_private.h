@@ -408,6 +408,12 @@ void store_probe_ahead(const struct store_way *way);
 /* For the first bytes of a file. It takes the path, and needs only store->may_miss. */
 int store_probe_file(struct store *store, char *path, uint64_t size, struct err *err);
 
+/* Loads the pages of about so many bytes of a replica's data, from the LMDB key `from` on. For
+ * records and state, an empty key is the replica's first. It is only a hint, and it blocks: call it
+ * on a job's thread, with that job's transaction. */
+void store_read_ahead(const struct store *store, MDB_txn *txn, const struct store_name *name,
+                      enum store_database database, struct span from, size_t bytes);
+
 /* --- store_directories.c */
 
 /* The replica's content is another one, or it is going. */

@@ -179,17 +179,24 @@ static int check_totals(struct store_scrub *scrub)
     return check_sessions(scrub);
 }
 
+static void read_ahead(struct store_scrub *scrub, enum store_database database, struct span from)
+{
+    store_read_ahead(scrub->store, scrub->txn, &scrub->name, database, from, scrub->bytes_max);
+}
+
 /* On the walk thread. */
 static void scrub_work(struct store_job *job)
 {
     struct store_scrub *scrub = container_of(job, struct store_scrub, job);
     int rc;
     if (!scrub->has_records) {
+        read_ahead(scrub, STORE_RECORDS, buf_span(&scrub->walk.last));
         rc = store_walk_step(&scrub->walk, scrub->txn, scrub->bytes_max, &scrub->err);
         scrub->has_records = rc == 0;
         rc = rc == 0 ? check_totals(scrub) : rc;
         rc = rc == 0 ? 1 : rc;
     } else if (!scrub->has_state) {
+        read_ahead(scrub, STORE_STATES, span_of(scrub->state.last, scrub->state.last_size));
         rc = store_state_walk_step(&scrub->state, scrub->txn, &scrub->name, &scrub->meta.states,
                                    scrub->bytes_max, &scrub->err);
         scrub->has_state = rc == 0;

@@ -72,19 +72,19 @@ static int compare_extents(const void *a, const void *b)
     return (left > right) - (left < right);
 }
 
-static void join_extents(struct fetch *fetch)
+size_t fetch_join_extents(struct extent *extents, size_t count)
 {
-    struct extent *last = fetch->extents;
-    qsort(fetch->extents, fetch->extent_count, sizeof *last, compare_extents);
-    for (size_t i = 1; i < fetch->extent_count; i++) {
-        struct extent next = fetch->extents[i];
+    struct extent *last = extents;
+    qsort(extents, count, sizeof *last, compare_extents);
+    for (size_t i = 1; i < count; i++) {
+        struct extent next = extents[i];
         if (next.offset > last->offset + last->size + GAP_BYTES) {
             *++last = next;
         } else if (next.offset + next.size > last->offset + last->size) {
             last->size = next.offset + next.size - last->offset;
         }
     }
-    fetch->extent_count = (size_t)(last - fetch->extents) + 1;
+    return (size_t)(last - extents) + 1;
 }
 
 static void fetch_work(struct env_job *job)
@@ -99,7 +99,7 @@ static void fetch_work(struct env_job *job)
         }
     }
     if (fetch->extent_count > 0) {
-        join_extents(fetch);
+        fetch->extent_count = fetch_join_extents(fetch->extents, fetch->extent_count);
         cache->load(cache, fetch->path, fetch->extents, fetch->extent_count);
     }
     for (size_t i = 0; i < fetch->file_count; i++) {

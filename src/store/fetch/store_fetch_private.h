@@ -3,6 +3,7 @@
  *   store_fetch.c         attempts, and when the store is wary
  *   store_probe.c         which pages a read will touch
  *   store_fetch_entry.c   which records a log entry needs
+ *   store_readahead.c     reading ahead for walks on other threads
  *   store_fetch_job.c     the queues and threads */
 #ifndef STORE_STORE_FETCH_PRIVATE_H
 #define STORE_STORE_FETCH_PRIVATE_H
@@ -77,8 +78,31 @@ bool fetcher_has_pages(struct fetcher *fetcher, uint64_t first, uint64_t count);
 int fetcher_conclude(struct fetcher *fetcher, bool is_cold, struct err *err);
 void fetcher_note_loaded(struct fetcher *fetcher, const char *path, uint64_t now_us);
 
+/* --- store_readahead.c */
+
+enum { AHEAD_EXTENTS_MAX = 1024 };
+
+/* One pass. It is not on the loop, so of the store it may use only the map and the config. */
+struct ahead {
+    const struct store *store;
+    MDB_txn *txn;
+    const struct store_name *name;
+    size_t count;
+    struct extent missing[AHEAD_EXTENTS_MAX];
+};
+
+/* Like fetcher_has_pages. */
+bool ahead_has_pages(struct ahead *ahead, uint64_t first, uint64_t count);
+
+/* --- store_probe.c */
+
+/* Calls ahead_has_pages for so many pages along the way, whose `replica` is not used. */
+void store_probe_walk(struct ahead *ahead, const struct store_way *way, uint64_t pages);
+
 /* --- store_fetch_job.c */
 
+/* Sorts one or more extents, and joins those that are close. Returns how many are left. */
+size_t fetch_join_extents(struct extent *extents, size_t count);
 /* Returns NULL if out of memory. */
 struct fetch *fetch_new(struct fetcher *fetcher);
 void fetch_free(struct fetch *fetch); /* NULL allowed */

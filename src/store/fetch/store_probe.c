@@ -32,11 +32,14 @@ enum {
 
 /* --- Trees */
 
-static void find_root(const struct store *store, const char *name, struct store_tree *tree)
+static void find_root(MDB_txn *txn, const struct store_name *name, enum store_database database,
+                      struct store_tree *tree)
 {
-    MDB_val key = val_of(span_of_string(name)), value;
-    *tree = (struct store_tree){ .view = store->views };
-    if (mdb_get(store->reader, MAIN_DATABASE, &key, &value) == 0 && value.mv_size == TREE_BYTES) {
+    static const char *const names[STORE_SHARED_TREES] = { "state", "index", "mirror" };
+    char own[STORE_NAME_BYTES];
+    store_name_database(name, own);
+    MDB_val key = val_of(span_of_string(database == STORE_RECORDS ? own : names[database])), value;
+    if (mdb_get(txn, MAIN_DATABASE, &key, &value) == 0 && value.mv_size == TREE_BYTES) {
         tree->root = get_u64((uint8_t *)value.mv_data + TREE_ROOT_AT);
         tree->depth = get_u16((uint8_t *)value.mv_data + TREE_DEPTH_AT);
     }
@@ -44,15 +47,13 @@ static void find_root(const struct store *store, const char *name, struct store_
 
 static const struct store_tree *tree_of(struct store_replica *replica, enum store_database database)
 {
-    static const char *const names[STORE_SHARED_TREES] = { "state", "index", "mirror" };
     struct store *store = replica->store;
     bool is_own = database == STORE_RECORDS;
     struct store_tree *tree = is_own ? &replica->tree : &store->fetcher->trees[database];
     if (tree->view != store->views) {
-        char text[STORE_NAME_BYTES];
         struct store_name name = store_replica_name(replica);
-        store_name_database(&name, text);
-        find_root(store, is_own ? text : names[database], tree);
+        *tree = (struct store_tree){ .view = store->views };
+        find_root(store->reader, &name, database, tree);
     }
     return tree;
 }
@@ -104,6 +105,7 @@ static uint64_t value_pages(const struct store_map *map, uint64_t size)
 
 struct descent {
     struct fetcher *fetcher;
+    struct ahead *ahead; /* replaces the fetcher on another thread */
     const struct store_map *map;
     uint64_t page_count; /* of the file */
     struct store_way way;
@@ -127,7 +129,8 @@ static bool has_pages(struct descent *descent, uint64_t first, uint64_t count)
     if (first >= descent->page_count || count > descent->page_count - first) {
         return false;
     }
-    bool is_cached = fetcher_has_pages(descent->fetcher, first, count);
+    bool is_cached = descent->ahead ? ahead_has_pages(descent->ahead, first, count)
+                                    : fetcher_has_pages(descent->fetcher, first, count);
     descent->is_cold |= !is_cached;
     return is_cached;
 }
@@ -144,8 +147,9 @@ static void visit_value(struct descent *descent, const uint8_t *page, struct spa
     if ((get_u16(node + NODE_FLAGS_AT) & NODE_OVERFLOWS) &&
         number + sizeof(uint64_t) <= page + descent->map->page_bytes) {
         uint64_t count = value_pages(descent->map, get_u32(node));
-        count = descent->fetcher->forecast.value_bytes > 0 ? count : 1;
-        has_pages(descent, get_u64(number), count <= (uint64_t)descent->budget ? count : 1);
+        count = descent->ahead || descent->fetcher->forecast.value_bytes > 0 ? count : 1;
+        bool is_whole = descent->ahead || count <= (uint64_t)descent->budget;
+        has_pages(descent, get_u64(number), is_whole ? count : 1);
         descent->budget -= (int64_t)count;
     }
 }
@@ -241,6 +245,20 @@ void store_probe_ahead(const struct store_way *way)
         pages += fetcher->forecast.is_bulk ? window_pages(store) : 2 * forecast_pages(way->replica);
     }
     descend(way, pages, true);
+}
+
+void store_probe_walk(struct ahead *ahead, const struct store_way *way, uint64_t pages)
+{
+    struct store_tree tree = { 0 };
+    find_root(ahead->txn, ahead->name, way->database, &tree);
+    struct descent descent = descent_of(ahead->store);
+    descent.ahead = ahead;
+    descent.way = *way;
+    descent.budget = (int64_t)pages;
+    descent.with_values = true;
+    if (tree.depth > 0 && tree.depth <= TREE_DEPTH_MAX) {
+        visit(&descent, tree.root, tree.depth, true);
+    }
 }
 
 /* --- Reads */

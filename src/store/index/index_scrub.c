@@ -22,6 +22,8 @@ struct scrub_part {
 
 struct index_scrub {
     MDB_dbi meta, records, entries, mirror;
+    const struct store *store;
+    struct store_name name;
     const struct store_map *map;
     size_t count, at;
     /* Of parts[at]. */
@@ -45,6 +47,8 @@ struct index_scrub *index_scrub_new(struct store_replica *replica)
     scrub->records = replica->dbi;
     scrub->entries = indexes->dbi;
     scrub->mirror = indexes->mirror;
+    scrub->store = replica->store;
+    scrub->name = store_replica_name(replica);
     scrub->map = &replica->store->map;
     for (size_t i = 0; i < indexes->count; i++) {
         if (replica->indexes[i].is_ready) {
@@ -165,8 +169,22 @@ static void end_phase(struct index_scrub *scrub, struct scrub_part *part, MDB_tx
     scrub->at++;
 }
 
+/* Only a phase that outlasts a step is worth it. */
+static void read_ahead(const struct index_scrub *scrub, MDB_txn *txn, size_t bytes)
+{
+    static const enum store_database databases[] = { [PHASE_RECORDS] = STORE_RECORDS,
+                                                     [PHASE_ENTRIES] = STORE_INDEXES,
+                                                     [PHASE_MIRROR] = STORE_MIRRORS };
+    struct err err;
+    if (scrub->cursor && scrub->rc == 0 && store_map_check(scrub->map, scrub->key, &err) == 0) {
+        store_read_ahead(scrub->store, txn, &scrub->name, databases[scrub->phase],
+                         span_of_val(scrub->key), bytes);
+    }
+}
+
 bool index_scrub_step(struct index_scrub *scrub, MDB_txn *txn, uint64_t applied, size_t bytes_max)
 {
+    read_ahead(scrub, txn, bytes_max);
     for (size_t bytes = 0; scrub->at < scrub->count && bytes < bytes_max;) {
         struct scrub_part *part = &scrub->parts[scrub->at];
         if (scrub->phase == PHASE_BEGIN) {

@@ -313,6 +313,7 @@ static uint64_t draw_job_delay(struct env_sim *env, int class)
 {
     uint64_t typical = class == ENV_JOB_READ    ? env->read_delay_us
                        : class == ENV_JOB_FLUSH ? env->flush_delay_us
+                       : class == ENV_JOB_WALK  ? env->read_delay_us
                        : class >= ENV_JOB_FETCH ? env->read_delay_us
                                                 : env->log_delay_us;
     uint64_t delay = random_delay(&env->timing, typical);

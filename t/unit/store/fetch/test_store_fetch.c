@@ -208,6 +208,31 @@ static void a_forecast_saves_fetches(void **state)
     assert_in_range(wakes, 1, unforecast / 2);
 }
 
+static void a_scrub_reads_ahead(void **state)
+{
+    struct store_scrub *scrub;
+    int status = store_scrub_open(fixture.replica, &scrub, NULL);
+    while (status == 0 && !store_scrub_is_complete(scrub)) {
+        evict();
+        store_scrub_step(scrub, 64 << 10, fixture_on_scrubbed, &status);
+        fake_env_settle(&fixture.env);
+    }
+    assert_int_equal(status, 0);
+    store_scrub_close(scrub);
+}
+
+static void a_replica_snapshot_reads_ahead(void **state)
+{
+    struct store_image *image;
+    struct buf chunk = { 0 };
+    assert_int_equal(store_image_open(fixture.replica, &image, NULL), 0);
+    evict();
+    assert_int_equal(store_image_read(image, span_of("", 0), 512 << 10, &chunk, NULL), 0);
+    assert_true(chunk.size >= 512 << 10);
+    buf_fini(&chunk);
+    store_image_close(image);
+}
+
 static void a_write_waits_for_its_old_record(void **state)
 {
     evict();
@@ -275,6 +300,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(reads_touch_no_missing_page),
         TEST(a_forecast_saves_fetches),
+        TEST(a_scrub_reads_ahead),
+        TEST(a_replica_snapshot_reads_ahead),
         TEST(a_write_waits_for_its_old_record),
         TEST(a_delayed_piece_counts_once),
         TEST(counting_keys_estimates),
