@@ -19,6 +19,9 @@ use Figures::Results qw(number paragraph table);
 
 my ($MIB, $READS, $PROBE_RATE) = (1 << 20, 3000, 500);
 
+# 0.4.0 can need many minutes for a whole backup.
+my $WHOLE_SECONDS = 45;
+
 # `kind` names the method work_KIND of a system, which gets `order`.
 our @ROWS = (
     { name => 'idle',          kind => 'idle',   title => 'nothing' },
@@ -32,7 +35,7 @@ our @ROWS = (
     { name => 'gets-500',      kind => 'gets',   title => 'gets, 500 reads/s', order => 'random', reads => 500 },
     { name => 'index',         kind => 'index',  title => 'index lookups',     order => 'random' },
     { name => 'index-500',     kind => 'index',  title => 'index lookups, 500 reads/s', order => 'random', reads => 500 },
-    { name => 'whole',         kind => 'backup', title => 'a whole backup, alone', is_whole => 1 },
+    { name => 'whole',         kind => 'backup', title => "a backup alone, up to $WHOLE_SECONDS s", is_whole => 1 },
     { name => 'scrub',         kind => 'scrub',  title => 'a scrub' },
     { name => 'repair',        kind => 'repair', title => 'a repair' },
 );
@@ -41,7 +44,7 @@ our @ROWS = (
 sub settings {
     my ($run) = @_;
     return { rows => \@ROWS, etcd => 1, alone => 0, mib => 150, data => $ENV{COLD_DATA} || "$run->{scratch}/data",
-        $run->{smoke} ? (keys => 10_000, large_mib => 9, seconds => 0.3) : (keys => 400_000, large_mib => 112, seconds => 4), %$run };
+        $run->{smoke} ? (keys => 10_000, large_mib => 9, seconds => 0.3) : (keys => 400_000, large_mib => 112, seconds => 3), %$run };
 }
 
 sub load_once {
@@ -79,7 +82,7 @@ sub start_work {
     my ($system, $work, $is_whole) = @_;
     my ($output, $log) = map {"$system->{scratch}/work.$_"} qw(out log);
     my $script  = $work->{script} // 'sleep 60';
-    my @limit   = $is_whole ? (600) : (qw(-s KILL), $system->{seconds});
+    my @limit   = (qw(-s KILL), $is_whole ? $WHOLE_SECONDS : $system->{seconds});
     my @command = $work->{command} ? @{ $work->{command} }
         : ('bash', '-c', 'exec 3>&1 2>>"$0"; timeout "$@" | wc -lc', $log, @limit, 'bash', '-c',
             $is_whole ? "$script || echo failed >&3" : "while :; do $script || echo failed >&3; done");
