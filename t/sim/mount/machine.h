@@ -21,6 +21,9 @@ struct machine {
     bool is_linux_6_1;
     size_t names_max;         /* in the cache */
     bool stages_transactions; /* as if they were large */
+    bool is_rescue_full;      /* so that one more waiting file stops writes */
+    uint32_t waiting_users;   /* a bit for each uid that has such a file */
+    uint64_t saved_count;
     struct random random;
     struct logger *logger;
     void (*violated)(void *ctx, const char *text);

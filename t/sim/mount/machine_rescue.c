@@ -1,4 +1,4 @@
-/* fuse/sys/rescuer.h and the slots of fuse/sys/spill.h, in memory. There is always room. */
+/* fuse/sys/rescuer.h and the slots of fuse/sys/spill.h, in memory. A checker can deny room. */
 #include "sim/mount/machine_rescue.h"
 
 #include <string.h>
@@ -55,11 +55,14 @@ void (*machine_on_rescue)(const struct machine *machine, const struct machine_sa
 
 bool rescue_is_congested(void)
 {
-    return false;
+    return machine_current()->waiting_users != 0;
 }
 
 struct rescue *rescue_begin(const char *path, uint64_t size, const char *reason)
 {
+    struct machine *machine = machine_current();
+    machine->saved_count++;
+    machine->waiting_users |= machine->is_rescue_full;
     struct rescue *rescue = MEM_NEW(struct rescue);
     rescue->saved = (struct machine_saved){ .path = mem_strdup(path),
                                             .reason = mem_strdup(reason),

@@ -450,6 +450,7 @@ static void run_files(struct run *run)
                 files_direct);
     run_expect(run, (uint64_t)FILES_MAX_S * SECOND_US, are_actors_done,
                "the checker for open files");
+    run_alone(&run->actors[run->actor_count - 1], reruns_direct);
 }
 
 static void run_scripts(struct run *run)

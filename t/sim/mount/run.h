@@ -136,6 +136,10 @@ void script_open_timed_files(struct fiber *fiber);
 
 void files_direct(struct fiber *fiber);
 
+/* --- shell/reruns.c: the same */
+
+void reruns_direct(struct fiber *fiber);
+
 /* --- locks/site.c */
 
 /* Draws the run, before the cluster is made. */

@@ -6,7 +6,7 @@
  * caches while the daemon is stopped. System calls block the calling fiber, and return a negative
  * errno on failure. Paths that begin with '/' start at the mount's root.
  *
- * Not modelled: permissions (all callers are root), following links, the pages of mappings,
+ * Not modelled: permissions (the kernel checks none), following links, the pages of mappings,
  * atime. */
 #ifndef SIM_MOUNT_VFS_H
 #define SIM_MOUNT_VFS_H
@@ -56,7 +56,9 @@ struct vfs_process {
     pid_t pid;
     struct vfs_process *leader; /* NULL: this thread */
     pid_t parent;               /* of a leader; 0: init */
+    uid_t uid;
     gid_t gid;
+    bool is_exiting;        /* it is closing its descriptors, and still has its children */
     struct vfs_dentry *cwd; /* NULL: none */
     /* Of a leader: its open files, and how many descriptors it has of each. */
     struct vfs_file *files[VFS_FILES_MAX];

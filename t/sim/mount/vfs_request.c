@@ -64,7 +64,8 @@ static void enqueue(struct vfs *vfs, struct fuse_req *request)
 int vfs_request(struct vfs_process *process, struct fuse_req *request)
 {
     request->waiter = &process->fiber;
-    request->ctx = (struct fuse_ctx){ .pid = process->pid, .gid = process->gid };
+    request->ctx =
+        (struct fuse_ctx){ .pid = process->pid, .uid = process->uid, .gid = process->gid };
     process->request = request;
     enqueue(process->vfs, request);
     if (process->is_signalled && !request->is_answered) {
