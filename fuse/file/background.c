@@ -93,7 +93,7 @@ void background_review(struct data *data)
 {
     if (!data_needs_commit(data)) {
         background_note_result(data, 0); /* a refresh may have stored the changes */
-        data->must_us = 0;
+        data->due_us = data->must_us = 0;
     } else if (data->must_us == 0 && data->failures > 0) {
         data->must_us = clock_now_us() + retry_pause_us(data->failures);
     } else if (data->must_us == 0 && data->role == DATA_WORKING_COPY) {
