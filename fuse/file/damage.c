@@ -1,6 +1,9 @@
 /* In `job >tmp && mv tmp report`, the shell ignores the close of `tmp`, so the rename must fail if
  * the job's output was not stored. The mount remembers such files by id, because it may forget
- * their inodes. Each has a file in the rescue directory, which costs far more than its id here. */
+ * their inodes.
+ *
+ * The directories above such a file cannot be renamed either, unless a limit has refused a write.
+ * The writer has then seen the error, and the stored file is as it was. */
 #include "damage.h"
 
 #include <errno.h>
@@ -10,20 +13,25 @@
 #include "base/mem.h"
 #include "description.h"
 
+struct damaged_file {
+    uint64_t id;
+    bool blocks_directories;
+};
+
 /* Sets *index to where the id is, or belongs. */
 static bool find(const struct damage *self, uint64_t id, size_t *index)
 {
     size_t low = 0;
     for (size_t high = self->count; low < high;) {
         size_t middle = low + (high - low) / 2;
-        if (self->ids[middle] < id) {
+        if (self->files[middle].id < id) {
             low = middle + 1;
         } else {
             high = middle;
         }
     }
     *index = low;
-    return low < self->count && self->ids[low] == id;
+    return low < self->count && self->files[low].id == id;
 }
 
 /* After a mere conflict, an older file has another host's version, which is whole. */
@@ -33,12 +41,16 @@ void damage_note(const struct data *data)
     bool is_incomplete =
         data_is_new(data) || data->changes.kind == DATA_REPLACED || data->store_error != 0;
     size_t index;
-    if (is_incomplete && data->inode->id != 0 && !find(self, data->inode->id, &index)) {
-        self->ids = mem_realloc(self->ids, (self->count + 1) * sizeof *self->ids);
-        memmove(&self->ids[index + 1], &self->ids[index],
-                (self->count++ - index) * sizeof *self->ids);
-        self->ids[index] = data->inode->id;
+    if (!is_incomplete || data->inode->id == 0) {
+        return;
     }
+    if (!find(self, data->inode->id, &index)) {
+        self->files = mem_realloc(self->files, (self->count + 1) * sizeof *self->files);
+        memmove(&self->files[index + 1], &self->files[index],
+                (self->count++ - index) * sizeof *self->files);
+        self->files[index] = (struct damaged_file){ .id = data->inode->id };
+    }
+    self->files[index].blocks_directories |= !data_has_hit_limit(data);
 }
 
 void damage_forget(struct mount *mount, const struct inode *inode)
@@ -46,12 +58,12 @@ void damage_forget(struct mount *mount, const struct inode *inode)
     struct damage *self = &mount->pool.damage;
     size_t index;
     if (find(self, inode->id, &index)) {
-        memmove(&self->ids[index], &self->ids[index + 1],
-                (--self->count - index) * sizeof *self->ids);
+        memmove(&self->files[index], &self->files[index + 1],
+                (--self->count - index) * sizeof *self->files);
     }
     if (self->count == 0) {
-        free(self->ids);
-        self->ids = NULL;
+        free(self->files);
+        self->files = NULL;
     }
 }
 
@@ -61,6 +73,13 @@ bool damage_is_known(const struct mount *mount, uint64_t id, const struct inode 
     size_t index;
     return find(&mount->pool.damage, id, &index) &&
            (inode == NULL || inode->data == NULL || !description_has_appender(inode->data));
+}
+
+bool damage_blocks_directories(const struct mount *mount, uint64_t id)
+{
+    size_t index;
+    return find(&mount->pool.damage, id, &index) &&
+           mount->pool.damage.files[index].blocks_directories;
 }
 
 int damage_refuse(const char *path)

@@ -4,7 +4,7 @@
 
 #include "data.h"
 
-/* The data's changes are saved instead of stored. */
+/* The data's changes will never be stored. */
 void damage_note(const struct data *data);
 /* This mount has replaced the file's contents, or has removed the file. */
 void damage_forget(struct mount *mount, const struct inode *inode);
@@ -13,6 +13,8 @@ void damage_forget(struct mount *mount, const struct inode *inode);
 int damage_check(const struct mount *mount, const struct inode *inode);
 /* Whether the file with this id is damaged. `inode` is that file's, or NULL if it has none. */
 bool damage_is_known(const struct mount *mount, uint64_t id, const struct inode *inode);
+/* Whether its damage also prevents renames of the directories above it. */
+bool damage_blocks_directories(const struct mount *mount, uint64_t id);
 /* Logs that a call is refused because of this damaged file, and returns EIO. */
 int damage_refuse(const char *path);
 

@@ -1058,15 +1058,24 @@ void data_outlive_lock(struct data *data)
 
 /* --- Changes that are not stored */
 
+/* Appends in the working copy may be those of other programs, which have seen no error. */
+bool data_has_hit_limit(const struct data *data)
+{
+    return (data->torn_error == EFBIG || data->torn_error == EDQUOT) &&
+           (data->role == DATA_DRAFT || data->changes.appends.count == 0);
+}
+
 void data_save(struct data *data, const char *reason)
 {
     bool has_bytes = data_size(data) > 0 && (data_has_bytes_to_store(data) || data_is_new(data));
-    if (has_bytes) {
+    if (has_bytes && !data_has_hit_limit(data)) {
         rescue_data(data, reason);
     } else {
         char *path = knode_find_path(data->mount, data->inode);
-        host_log(LOG_WARNING, "%s not stored path=%s reason=%s",
-                 data_has_bytes_to_store(data) ? "empty file" : "attributes", path, reason);
+        const char *what = has_bytes                       ? "incomplete file"
+                           : data_has_bytes_to_store(data) ? "empty file"
+                                                           : "attributes";
+        host_log(LOG_WARNING, "%s not stored path=%s reason=%s", what, path, reason);
         mem_free(path);
     }
     if (has_bytes || data->torn_error != 0) {

@@ -18,7 +18,7 @@ struct backlog {
 
 /* damage.c */
 struct damage {
-    uint64_t *ids; /* ascending */
+    struct damaged_file *files; /* by ascending id */
     size_t count;
 };
 

@@ -242,7 +242,7 @@ int tree_check_damage(const struct tree *tree, struct mount *mount, const struct
         const struct tree_item *item = tree->items[i];
         const struct cairn_meta *meta = &item->meta;
         uint64_t id = cairn_file_id(item->bytes, item->key_size, meta);
-        if (damage_is_known(mount, id, NULL)) {
+        if (damage_blocks_directories(mount, id)) {
             char *file = path_of(tree, path, item);
             const struct inode *inode =
                 meta_is_name(meta) ? find_linked(mount, meta)

@@ -77,6 +77,18 @@ $sparse = opened('sparse', O_WRONLY | O_TRUNC, 'new');
 truncate $sparse, 1 << 39;
 ok(truncate($sparse, 4) && close $sparse, 'unless the program settles for another size');
 
+mkdir "$H/dumps" or die "mkdir: $!";
+make_file('dumps/f');
+my $dump = opened('dumps/f', O_WRONLY | O_TRUNC, 'new');
+sysseek $dump, 1 << 41, 0;
+is(error_of(sub { syswrite $dump, 'x' }), 'EFBIG', 'a rewrite passes the largest size');
+close $dump;
+wait_until('its end', sub { $here->log_text =~ m{incomplete file not stored path=dumps/f} });
+ok(rename("$H/dumps", "$H/archive"), 'its directory can be renamed');
+is(rename_error('archive/f'),  'EIO', 'but the file cannot');
+is(read_bytes("$T/archive/f"), 'old', 'it has its old contents');
+unlike($here->log_text, qr/changes saved/, 'and the fragment is not saved');
+
 # The writes are accepted before the quota is exceeded.
 mkdir "$T/$_" or die "mkdir: $!" for 'q', map {"q/$_"} @kinds;
 make_file($_) for 'q/first', map { ("q/$_/f", "$_-lock") } @kinds;

@@ -60,7 +60,7 @@ static int tear_down(void **state)
     assert_int_equal(world->mount.pool.budget.bytes, 0);
     knode_table_fini(&world->mount);
     inode_table_fini(&world->mount.inodes);
-    free(world->mount.pool.damage.ids);
+    free(world->mount.pool.damage.files);
     free(world->mount.cache); /* it was never enabled, so it holds nothing */
     free(world);
     return 0;

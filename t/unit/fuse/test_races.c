@@ -837,7 +837,7 @@ static void release_single(struct host *host, struct fuse_file_info *file)
 static void end_single(struct host *host)
 {
     stop_host(host);
-    free(host->mount.pool.damage.ids);
+    free(host->mount.pool.damage.files);
     LIST_FOR_SAFE(loss, &host->mount.pool.writeback.losses)
     {
         free(loss); /* the link is its first member */
