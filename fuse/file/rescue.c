@@ -23,7 +23,7 @@ void rescue_data(struct data *data, const char *reason)
         return;
     }
     char *path = knode_find_path(data->mount, data->inode);
-    struct rescue *rescue = rescue_begin(path, buffer->size, reason);
+    struct rescue *rescue = rescue_begin(path, buffer->size, reason, data->writer);
     mem_free(path);
     if (buffer->content != NULL) {
         content_local_visit(buffer->content, add_part, rescue);

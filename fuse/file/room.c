@@ -5,7 +5,7 @@
  * - the nodes have refused the file's last commit for a quota; or
  * - the file alone would be larger than a quota.
  *
- * Every write fails while the rescue directory is so full that the mount could not save it.
+ * It also fails while the rescue directory is congested, if a file of its user is waiting there.
  *
  * The limits come with the figures of statfs, which are fetched while long files are written. A
  * write waits for them only if old ones would refuse it, because the quota may have been raised. */
@@ -92,7 +92,7 @@ int room_check(struct data *data, uint64_t size)
 {
     const struct inode *inode = data->inode;
     bool adds_bytes = data_is_unstored(data) || (inode->has_meta && size > inode->meta.size);
-    if (rescue_is_congested()) {
+    if (rescue_is_congested(data->writer)) {
         return ENOSPC;
     }
     int error = adds_bytes ? check_quotas(data, size) : 0;

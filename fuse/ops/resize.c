@@ -212,6 +212,7 @@ static void resize(struct op *op, int error)
     if (reaches_drafts(self) && carry_begin(&self->carry, op, self->data, resize) == EAGAIN) {
         return;
     }
+    self->data->writer = op->uid;
     error = change_size(self);
     if (error == EAGAIN) {
         op_data_progress(op, self->data, resize);
@@ -220,7 +221,6 @@ static void resize(struct op *op, int error)
     if (has_failed(self, error)) {
         return;
     }
-    self->data->writer = op->uid;
     self->changed_us = clock_now_us();
     data_set_attributes(self->data, &self->set);
     pages_note_change(self->data, self->knode, true);

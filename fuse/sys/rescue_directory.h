@@ -20,6 +20,7 @@ struct rescue {
     char *path; /* as it is */
     char *text; /* the path with control characters and backslashes as \0ooo */
     char *reason;
+    uid_t user; /* who wrote it */
     uint64_t size;
     uint64_t time_us; /* wall clock */
     struct rescue_range *ranges;

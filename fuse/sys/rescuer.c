@@ -2,7 +2,8 @@
  *
  * A saved version is never removed to make room, because the log has told somebody that it is
  * there. A version that finds no room waits, and is tried again every few seconds. It is given up
- * only when the mount ends. While too much is waiting, the mount accepts no writes.
+ * only when the mount ends. While too much is waiting, the mount accepts no writes from the
+ * users whose versions are among it.
  *
  * Invariant: each version is logged as either saved or lost before rescue_close returns. */
 #include "rescuer.h"
@@ -41,6 +42,8 @@ static struct {
     pthread_cond_t changed;
     struct list queue;
     uint64_t memory_bytes;
+    uid_t *waiting_users;
+    size_t waiting_user_count;
     bool is_running, is_closing, has_lost;
 
     atomic_bool is_congested;
@@ -170,6 +173,33 @@ static const char *save(const struct rescue *rescue)
     return first_error;
 }
 
+/* The caller holds the mutex. */
+static bool is_waiting(uid_t user)
+{
+    for (size_t i = 0; i < state.waiting_user_count; i++) {
+        if (state.waiting_users[i] == user) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void note_waiting_users(const struct list *versions)
+{
+    pthread_mutex_lock(&state.mutex);
+    state.waiting_user_count = 0;
+    LIST_FOR(link, versions)
+    {
+        uid_t user = container_of(link, struct rescue, link)->user;
+        if (!is_waiting(user)) {
+            size_t count = ++state.waiting_user_count;
+            state.waiting_users = mem_realloc(state.waiting_users, count * sizeof user);
+            state.waiting_users[count - 1] = user;
+        }
+    }
+    pthread_mutex_unlock(&state.mutex);
+}
+
 /* Tries the new versions, and with `is_retry` all, oldest first. Leaves those in the list that may
  * wait. Returns whether any was given up. */
 static bool save_all(struct list *versions, bool is_retry, bool is_last_try)
@@ -198,6 +228,7 @@ static bool save_all(struct list *versions, bool is_retry, bool is_last_try)
             rescue_free(rescue);
         }
     }
+    note_waiting_users(versions);
     bool is_congested = waiting >= WAITING_MAX || waiting_bytes >= WAITING_BYTES_MAX;
     if (!atomic_exchange(&state.is_congested, is_congested) && is_congested) {
         host_log(LOG_ERR,
@@ -208,9 +239,15 @@ static bool save_all(struct list *versions, bool is_retry, bool is_last_try)
     return has_lost;
 }
 
-bool rescue_is_congested(void)
+bool rescue_is_congested(uid_t user)
 {
-    return atomic_load_explicit(&state.is_congested, memory_order_relaxed);
+    if (!atomic_load_explicit(&state.is_congested, memory_order_relaxed)) {
+        return false;
+    }
+    pthread_mutex_lock(&state.mutex);
+    bool is_refused = is_waiting(user);
+    pthread_mutex_unlock(&state.mutex);
+    return is_refused;
 }
 
 static void *work(void *unused)
@@ -279,12 +316,13 @@ static char *escape(const char *path)
     return text;
 }
 
-struct rescue *rescue_begin(const char *path, uint64_t size, const char *reason)
+struct rescue *rescue_begin(const char *path, uint64_t size, const char *reason, uid_t user)
 {
     struct rescue *rescue = mem_alloc(sizeof *rescue);
     *rescue = (struct rescue){ .path = mem_strdup(path),
                                .text = escape(path),
                                .reason = mem_strdup(reason),
+                               .user = user,
                                .size = size,
                                .time_us = clock_host_us() };
     return rescue;

@@ -20,13 +20,14 @@ struct spill_slot;
 const char *rescue_open(const char *directory, uint64_t bytes_max, const char *mountpoint);
 /* Call it after mounting, with the mount's st_dev. Logs a reminder if the directory has files. */
 void rescue_note_mounted(dev_t device);
-/* Whether so many versions are waiting for room that the mount must accept no more bytes. */
-bool rescue_is_congested(void);
+/* Whether the mount must accept no more bytes from this user: too many versions are waiting for
+ * room, and one of them is the user's. */
+bool rescue_is_congested(uid_t user);
 /* Waits until every version is saved or given up. Returns false if any was given up. */
 bool rescue_close(void);
 
 /* Begins a version of `size` bytes. `path` is relative to the mount point. Copies both strings. */
-struct rescue *rescue_begin(const char *path, uint64_t size, const char *reason);
+struct rescue *rescue_begin(const char *path, uint64_t size, const char *reason, uid_t user);
 /* Both add a range of the version. Ranges come in ascending order, and may leave gaps where the
  * bytes are unknown. The first copies `bytes`; NULL stands for zeroes. The second takes a reference
  * of its own to the slot. */

@@ -108,7 +108,7 @@ subtest 'a full directory' => sub {
 };
 
 subtest 'a directory that stays full' => sub {
-    my $mount = mount('rescue_max=1MiB');
+    my $mount = mount('rescue_max=1MiB' . ($> == 0 ? ',allow_other' : ''));
     small_conflict($mount, 'filler', 'f' x 1_040_000);
     my $filler = saved($mount, 1);
     my $count = 0;
@@ -116,6 +116,14 @@ subtest 'a directory that stays full' => sub {
     ok(wait_until('the refusal', sub { $mount->log_text =~ /writes refused waiting=1000/ }), 'a thousand versions wait');
     open my $file, '>', $mount->path('more') or die "open: $!";
     ok(!defined syswrite($file, 'x') && $!{ENOSPC}, 'then write fails');
+  SKIP: {
+        skip 'another user needs root', 1 if $> != 0;
+        write_bytes($mount->path('public'), '');
+        chmod oct 666, $mount->path('public') or die "chmod: $!";
+        open my $public, '>>', $mount->path('public') or die "open: $!";
+        local $> = 65534;
+        ok(syswrite($public, 'x') && close $public, 'but not for a user who has no waiting file');
+    }
     my $drain = sub { unlink glob $filler =~ s{[^/]*$}{*}r; $mount->log_text =~ /changes saved path=f1000 / };
     ok(wait_until('the versions to be saved', $drain), 'all are saved once there is room');
     ok(wait_until('writes to work', sub { syswrite $file, 'x' }), 'and write works again');

@@ -53,16 +53,16 @@ struct rescue {
 
 void (*machine_on_rescue)(const struct machine *machine, const struct machine_saved *saved);
 
-bool rescue_is_congested(void)
+bool rescue_is_congested(uid_t user)
 {
-    return machine_current()->waiting_users != 0;
+    return (machine_current()->waiting_users >> user) & 1;
 }
 
-struct rescue *rescue_begin(const char *path, uint64_t size, const char *reason)
+struct rescue *rescue_begin(const char *path, uint64_t size, const char *reason, uid_t user)
 {
     struct machine *machine = machine_current();
     machine->saved_count++;
-    machine->waiting_users |= machine->is_rescue_full;
+    machine->waiting_users |= (uint32_t)machine->is_rescue_full << user;
     struct rescue *rescue = MEM_NEW(struct rescue);
     rescue->saved = (struct machine_saved){ .path = mem_strdup(path),
                                             .reason = mem_strdup(reason),

@@ -63,7 +63,7 @@ static int open_saved(const char *pattern)
 static void save_by_default(const char *pattern)
 {
     assert_null(rescue_open("", MIB, "/nonexistent"));
-    struct rescue *rescue = rescue_begin("a/b", 1, "conflict");
+    struct rescue *rescue = rescue_begin("a/b", 1, "conflict", 0);
     rescue_add(rescue, 0, "x", 1);
     rescue_end(rescue);
     assert_true(rescue_close());
@@ -85,7 +85,7 @@ static void test_zeroes_take_no_room(void **state)
     char info[100] = "";
     struct stat file;
     assert_null(rescue_open(top, MIB, "/nonexistent"));
-    struct rescue *rescue = rescue_begin("sparse", size + 1, "conflict");
+    struct rescue *rescue = rescue_begin("sparse", size + 1, "conflict", 0);
     for (uint64_t at = 0; at < size; at += MIB) {
         rescue_add(rescue, at, NULL, MIB);
     }
@@ -109,7 +109,7 @@ static void test_more_than_waits_in_memory(void **state)
     setenv("TMPDIR", top, 1);
     spill_open();
     assert_null(rescue_open(top, 2ULL * MIBS * MIB, "/nonexistent"));
-    struct rescue *rescue = rescue_begin("large", (uint64_t)MIBS * MIB, "conflict");
+    struct rescue *rescue = rescue_begin("large", (uint64_t)MIBS * MIB, "conflict", 0);
     for (int i = 0; i < MIBS; i++) {
         rescue_add(rescue, (uint64_t)i * MIB, memset(bytes, i + 1, MIB), MIB);
     }
@@ -130,7 +130,7 @@ static void test_lock_on_a_readable_directory(void **state)
     assert_int_equal(fchmod(fd, 0755), 0);
     assert_int_equal(flock(fd, LOCK_EX), 0);
     assert_null(rescue_open(top, MIB, "/nonexistent"));
-    struct rescue *rescue = rescue_begin("locked", 1, "conflict");
+    struct rescue *rescue = rescue_begin("locked", 1, "conflict", 0);
     rescue_add(rescue, 0, "x", 1);
     rescue_end(rescue);
     alarm(60);
