@@ -20,6 +20,7 @@
 #include "description.h"
 #include "fuse/names/locate.h"
 #include "loose_list.h"
+#include "orphans.h"
 #include "task.h"
 
 enum {
@@ -30,6 +31,7 @@ enum {
     RETRY_DOUBLINGS_MAX = 4,
     PID_FILE_QUIET_US = 500 * 1000,
     PID_FILE_BYTES_MAX = 4095,
+    ORPHANS_EVERY_US = 1000 * 1000,
     REST_PER_1000_FILES_US = 2000,
     CHECK_EVERY_US = 60 * 1000 * 1000,
 };
@@ -79,6 +81,8 @@ static void schedule(struct data *data, uint64_t append_after_us)
         data->due_us = clock_now_us() + PID_FILE_QUIET_US;
     } else if (may_be_partial(data) && (data->due_us == 0 || due_us < data->due_us)) {
         data->due_us = due_us;
+    } else if (data->custody != CUSTODY_OPENER && data->due_us == 0) {
+        data->due_us = clock_now_us() + ORPHANS_EVERY_US;
     }
     wake_at(data->mount, data->due_us);
 }
@@ -195,6 +199,7 @@ static void commit_if_due(struct data *data)
     } else if (data->due_us != 0) {
         data->due_us = 0;
         is_due = may_be_partial(data) || is_pid_file(data);
+        orphans_finish(data); /* this sets the timer again if a descendant has the draft */
     }
     /* If it is not stored now, it stays due for the next review. */
     if (data->must_us > now_us) {

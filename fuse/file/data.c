@@ -857,6 +857,9 @@ static int prepare_change(struct data *data, enum data_change kind, uint64_t siz
     if (data->task != NULL && (data->task->resume != NULL || data_is_dropping(data))) {
         return EAGAIN;
     }
+    if (data->task != NULL && data->custody == CUSTODY_ORPHANS) {
+        return EAGAIN; /* a change during its commit would keep it a draft */
+    }
     int error = size > data_size(data) && !data_is_local(data) ? room_check(data, size) : 0;
     error = error != 0 ? error : choose_form(data, kind, size);
     if (error != 0) {

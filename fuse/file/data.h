@@ -60,6 +60,7 @@ struct data {
     enum data_mtime_source mtime_source;
     enum data_disposal disposal;
     enum data_store_health store_health;
+    enum data_custody custody;
     bool is_in_doubt;      /* the nodes have forgotten the outcome of a put of the changes */
     bool is_in_background; /* a commit that no program waits for is queued or running */
     bool is_covered;       /* by -o writeback: the close of the new file need not wait */
@@ -100,7 +101,7 @@ struct data {
     uint64_t seen_version; /* the only one that they, or those in doubt, may replace; 0: none */
 
     /* background.c; times are monotonic, and 0 is never */
-    uint64_t due_us;   /* when a log, a new file or a pid file is stored */
+    uint64_t due_us;   /* when a log, a new file or a pid file is stored, or orphans.c looks */
     uint64_t must_us;  /* when any other change is, or a failed commit is repeated */
     int store_error;   /* of the last commit */
     unsigned failures; /* of commits, in a row */

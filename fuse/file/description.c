@@ -8,6 +8,7 @@
  *     copy is made in the drafts too, unless it belongs to another replacement (carry.c). An empty
  *     draft gives way to any other draft or file, and to other hosts' writes since its open.
  * O3  Only its writer finishes a draft: by the last close, by fsync, or by its own unlock or rename.
+ *     A draft that only orphans hold has lost its writer, and is finished too (orphans.c).
  * O4  A read-only description reads one version and what is appended to it, until it takes a lock.
  *     A lock brings any description up to date, but never to a file that took the name.
  * O5  Attributes and lookups do not wait for unstored data (ops/attr.c), and appends are stored
@@ -378,22 +379,23 @@ static struct held_file as_held_file(const struct description *description)
     };
 }
 
-bool description_may_have_copies(const struct description *description, pid_t closing)
+pid_t description_find_copy(const struct description *description, pid_t closing, pid_t ancestor)
 {
     const struct data *data = description->data;
     bool is_replacement = data->changes.kind == DATA_REPLACED;
     if (description->is_hidden) {
-        return is_replacement && data_size(data) == 0;
+        return is_replacement && data_size(data) == 0 ? -1 : 0;
     }
     /* /proc cannot tell a copy from another writer. Only a replacement must not be stored early. */
     if (data->writers > 1 && !is_replacement) {
-        return false;
+        return 0;
     }
     struct held_file file = as_held_file(description);
     file.is_rewritten = is_replacement && !data_is_new(data);
     file.is_openers_only = is_replacement && !file.is_only_writer &&
                            !may_have_rival(description, description->holders.process);
-    return holders_remain(&description->holders, closing, &file);
+    file.ancestor = ancestor;
+    return holders_find_copy(&description->holders, closing, &file);
 }
 
 bool description_is_inherited(const struct description *description, pid_t thread)

@@ -123,8 +123,10 @@ void description_note_lock(struct description *description);
 
 /* --- Copies of the descriptor, as far as /proc shows them */
 
-/* Whether any may be left after the close by this thread. */
-bool description_may_have_copies(const struct description *description, pid_t closing);
+/* Returns a process that has one after the close by this thread (0: nobody is closing), or 0 if none
+ * is left. Unless `ancestor` is 0, only that process and its descendants count. Returns -1 if a
+ * hidden process may have one. */
+pid_t description_find_copy(const struct description *description, pid_t closing, pid_t ancestor);
 /* Whether the thread's process, or one of its ancestors, has one. */
 bool description_is_inherited(const struct description *description, pid_t thread);
 

@@ -11,6 +11,7 @@
 #include "base/check.h"
 #include "description.h"
 #include "fuse/inode/meta.h"
+#include "orphans.h"
 #include "pages.h"
 #include "task.h"
 
@@ -28,7 +29,7 @@ static struct data *find_by(const struct inode *inode, pid_t caller,
         if (!data_is_dirty(draft)) {
             continue;
         }
-        if (draft->writers == 0 || draft->closes > 0) {
+        if (draft->writers == 0 || draft->closes > 0 || orphans_hold(draft)) {
             return draft; /* it is being stored, and its writer may have told others so */
         }
         LIST_FOR(link, &draft->descriptions)

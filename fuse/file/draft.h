@@ -13,6 +13,7 @@ struct inode;
 /* The part of a struct data that only a replacement uses. Zeroed at first. */
 struct draft {
     bool has_own_bytes; /* its writers have filled it; other bytes were carried into it */
+    pid_t descendant;   /* with CUSTODY_DESCENDANT */
     /* The record that a truncating open found, or what this mount has made of that since. It is
      * also used with -o inplace. The version is 0 after any other truncation. */
     struct cairn_meta truncated;

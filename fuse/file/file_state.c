@@ -14,6 +14,7 @@
  * S7. A description that appends or cannot read bypasses the pages.
  * S8. Only a truncating writer is hidden. An appender follows the name, and is never superseded.
  * S9. A writer stays with an old version only if it is superseded, and so cannot change it.
+ * S10. Only a draft passes from its opener to other processes.
  */
 #include "file_state.h"
 
@@ -88,6 +89,11 @@ static const struct move mtime_moves[] = {
     { ON_UNLOADED, ANY, MTIME_FROM_RECORD },
 };
 
+static const struct move custody_moves[] = {
+    { ON_LEFT_TO_DESCENDANT, CUSTODY_OPENER, CUSTODY_DESCENDANT },
+    { ON_LEFT_TO_ORPHANS, ANY, CUSTODY_ORPHANS },
+};
+
 /* The moves that depend on other fields, and those of the booleans. */
 static void move_data(struct data *data, enum data_event event)
 {
@@ -156,6 +162,7 @@ static void check_data(const struct data *data)
     CHECK((data->store_health == STORE_FAILING) == (data->store_error != 0));               /* S5 */
     CHECK((data->store_health == STORE_FAILING) == (data->failures > 0));
     CHECK(data->is_covered ? !data_is_exclusive(data) : !data_is_promised(data)); /* S6 */
+    CHECK(data->custody == CUSTODY_OPENER || data->role == DATA_DRAFT);           /* S10 */
 }
 
 void data_handle(struct data *data, enum data_event event)
@@ -165,6 +172,7 @@ void data_handle(struct data *data, enum data_event event)
     data->provenance = NEXT(provenance_moves, event, data->provenance);
     data->freshness = NEXT(freshness_moves, event, data->freshness);
     data->mtime_source = NEXT(mtime_moves, event, data->mtime_source);
+    data->custody = NEXT(custody_moves, event, data->custody);
     move_data(data, event);
     check_data(data);
 }

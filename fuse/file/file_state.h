@@ -57,6 +57,13 @@ enum data_store_health {
     STORE_FAILING, /* the last commit has failed with store_error */
 };
 
+/* Who has the descriptor that began a draft (orphans.c). */
+enum data_custody {
+    CUSTODY_OPENER,
+    CUSTODY_DESCENDANT, /* draft.descendant, but not the opener */
+    CUSTODY_ORPHANS,    /* so the draft is finished, although it is not stored yet */
+};
+
 enum data_event {
     /* The name */
     ON_LINKED,
@@ -91,6 +98,9 @@ enum data_event {
     ON_STORED, /* data->changes has those that came after the put */
     ON_DISCARDED,
     ON_DROPPED, /* for drop_reason; a task delays that until its end */
+    /* A draft's descriptors */
+    ON_LEFT_TO_DESCENDANT,
+    ON_LEFT_TO_ORPHANS,
     /* Commits */
     ON_BACKGROUND_STARTED,
     ON_BACKGROUND_ENDED,

@@ -4,7 +4,7 @@
  * for each redirection, and every child closes those that it has inherited. Only the last FLUSH
  * commits, so that a file that several commands write appears whole. /proc shows whether it is the
  * last (sys/holders.c). RELEASE follows the last close for certain, but no program waits for it, so
- * it stores only what a FLUSH has left.
+ * it stores only what a FLUSH has left. Orphans do not keep a draft open (file/orphans.c).
  *
  * A thread cannot know that another one is starting a child, which has a copy of every descriptor
  * until its exec. So a FLUSH waits for such copies to go, and then for the commit.
@@ -23,6 +23,7 @@
 #include "fuse/file/backlog.h"
 #include "fuse/file/damage.h"
 #include "fuse/file/description.h"
+#include "fuse/file/orphans.h"
 #include "fuse/file/pages.h"
 #include "fuse/file/pause.h"
 #include "fuse/file/writeback.h"
@@ -182,12 +183,17 @@ void ops_flush(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *fil
     if (lock_flush(request, file)) {
         return;
     }
-    if (data_needs_commit(description->data) && !description->is_stale &&
-        description_may_have_copies(description, fuse_req_ctx(request)->pid)) {
+    const struct data *data = description->data;
+    /* An empty draft that was dropped begins again with its next write. */
+    bool is_unfinished = data_needs_commit(data) || data->role == DATA_DRAFT;
+    pid_t holder = is_unfinished && !description->is_stale
+                       ? description_find_copy(description, fuse_req_ctx(request)->pid, 0)
+                       : 0;
+    if (holder != 0) {
         description_handle(description, FD_COPY_CLOSED);
     }
     description->holders.descriptors = 0; /* a second FLUSH proves that there were copies */
-    if (description->closing == CLOSING_ALL) {
+    if (holder == 0 || orphans_note_close(description, holder) || !data_needs_commit(data)) {
         commit(request, description, true);
     } else if (may_be_spawning(description, fuse_req_ctx(request)->pid)) {
         struct sync *self = OP_START(struct sync, request, NULL);

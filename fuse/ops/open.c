@@ -7,6 +7,7 @@
 #include <fcntl.h>
 
 #include "client/file_access.h"
+#include "fuse/file/orphans.h"
 #include "fuse/file/pages.h"
 #include "fuse/inode/known.h"
 #include "fuse/names/name_cache.h"
@@ -237,6 +238,7 @@ void ops_open(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file
 {
     struct knode *knode = mount_knode(request, number);
     if (knode != NULL) {
+        orphans_finish_within(mount_of(request), knode->inode); /* before a later draft begins */
         struct open *self = OP_START(struct open, request, open_finish);
         self->op.knode = self->knode = knode;
         self->file = *file;

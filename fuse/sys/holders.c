@@ -1,6 +1,6 @@
 /* Searches /proc for descriptors of a file. A close counts as the last only if no copy can be left.
  * What /proc shows but cannot identify therefore counts as a copy. has_no_more_descriptors and the
- * last round of younger_holds bound the cost, and are no proof.
+ * last round of find_younger bound the cost, and are no proof.
  *
  * Descriptors are inherited by fork, so only the opener and processes younger than the open can have
  * one. Pids rise, and /proc/loadavg shows the last. If that has not changed, nothing was inherited,
@@ -238,7 +238,8 @@ static bool may_have_inherited(pid_t process)
 static bool holds(pid_t process, const struct held_file *file, unsigned lookalikes)
 {
     struct copies copies = { file, lookalikes, .has_position = has_no_rival(file) };
-    return search(process, is_copy, &copies) && may_have_inherited(process);
+    return search(process, is_copy, &copies) && may_have_inherited(process) &&
+           (file->ancestor == 0 || holders_stay_family(file->ancestor, process));
 }
 
 /* A thread can have descriptors of its own (unshare(2)), so the opening thread goes first. */
@@ -251,15 +252,15 @@ static bool opener_holds(const struct holders *holders, const struct held_file *
     return holds(has_thread ? holders->opener : holders->process, &own, file->lookalikes);
 }
 
-static bool any_other_holds(const struct holders *holders, const struct held_file *file)
+static pid_t find_any_other(const struct holders *holders, const struct held_file *file)
 {
-    bool is_found = false;
+    pid_t found = 0;
     DIR *processes = opendir("/proc");
-    for (pid_t process; !is_found && (process = next_number(processes)) > 0;) {
-        is_found = process != holders->process && holds(process, file, 0);
+    for (pid_t process; found == 0 && (process = next_number(processes)) > 0;) {
+        found = process != holders->process && holds(process, file, 0) ? process : 0;
     }
     close_listing(processes);
-    return is_found;
+    return found;
 }
 
 /* Whether all pids given out since the open are above holders->last_pid, and at most `last`. */
@@ -277,12 +278,13 @@ static bool are_few(uint32_t searched, uint32_t last)
 /* A process may fork and close its copy just before it is searched, as a daemon does. So the search
  * goes on with the pids that were given out meanwhile. If the host forks faster than that, /proc
  * counts as blind: the mount must neither stall, nor answer a last close without storing. */
-static bool younger_holds(const struct holders *holders, const struct held_file *file)
+static pid_t find_younger(const struct holders *holders, const struct held_file *file)
 {
     uint32_t searched = holders->last_pid, last = read_last_pid();
     if (!pids_have_risen(holders, last) || !are_few(searched, last)) {
-        if (any_other_holds(holders, file)) {
-            return true;
+        pid_t found = find_any_other(holders, file);
+        if (found != 0) {
+            return found;
         }
         searched = last;
         last = read_last_pid();
@@ -291,13 +293,13 @@ static bool younger_holds(const struct holders *holders, const struct held_file 
          round++) {
         for (uint32_t pid = searched + 1; pid <= last; pid++) {
             if (!is_thread_of(holders->process, (pid_t)pid) && holds((pid_t)pid, file, 0)) {
-                return true;
+                return (pid_t)pid;
             }
         }
         searched = last;
         last = read_last_pid();
     }
-    return false;
+    return 0;
 }
 
 /* Reading a descriptor takes about 7 microseconds, and a server can have thousands. So they are not
@@ -320,17 +322,20 @@ static bool is_redirected(pid_t thread, const struct held_file *file)
            is_copy(&copies, thread, 2, proc_read(thread, "fdinfo/2", fdinfo, sizeof fdinfo));
 }
 
-bool holders_remain(const struct holders *holders, pid_t closing, const struct held_file *file)
+pid_t holders_find_copy(const struct holders *holders, pid_t closing, const struct held_file *file)
 {
     if (holders->opener <= 0) {
-        return false;
+        return 0;
     }
     bool is_opener = closing == holders->opener || is_thread_of(holders->process, closing);
     bool has_copy = is_opener && has_no_more_descriptors(holders, closing, file)
                         ? file->is_rewritten && is_redirected(closing, file)
                         : opener_holds(holders, file);
-    return has_copy || (!is_opener && closing > 0 && holds(closing, file, 0)) ||
-           younger_holds(holders, file);
+    if (has_copy) {
+        return holders->process;
+    }
+    bool has_own = !is_opener && closing > 0 && holds(closing, file, 0);
+    return has_own ? closing : find_younger(holders, file);
 }
 
 /* The directory has two links, and one for each thread. */
@@ -348,7 +353,7 @@ bool holders_may_be_spawning(const struct holders *holders, pid_t closing,
     struct held_file lasting = *file;
     lasting.must_survive_exec = true;
     return is_thread_of(holders->process, closing) && has_several_threads(holders->process) &&
-           !opener_holds(holders, file) && !younger_holds(holders, &lasting);
+           !opener_holds(holders, file) && find_younger(holders, &lasting) == 0;
 }
 
 /* --- Other questions */
@@ -407,6 +412,38 @@ bool holders_are_family(pid_t process, pid_t asking)
         asking = parent_of(asking);
     }
     return process > 0 && asking == process;
+}
+
+static bool has_descriptor_table(pid_t thread)
+{
+    char status[512];
+    return proc_number(proc_read(thread, "status", status, sizeof status), "\nFDSize:", 10) > 0;
+}
+
+/* Each exiting thread gives up the table of descriptors, and the last one then closes them. */
+static bool is_exiting(pid_t process)
+{
+    bool has_table = has_descriptor_table(process);
+    DIR *threads = has_table ? NULL : open_listing(process, "task");
+    for (pid_t thread; !has_table && (thread = next_number(threads)) > 0;) {
+        has_table = has_descriptor_table(thread);
+    }
+    close_listing(threads);
+    return !has_table;
+}
+
+bool holders_stay_family(pid_t process, pid_t asking)
+{
+    if (process == asking || is_thread_of(process, asking)) {
+        return true;
+    }
+    for (int i = 0; i < GENERATIONS_MAX && asking > 1 && asking != process; i++) {
+        asking = parent_of(asking);
+        if (asking == 0 || is_exiting(asking)) {
+            return false;
+        }
+    }
+    return asking == process;
 }
 
 bool holders_have_heir(const struct holders *holders, pid_t asking, const struct held_file *file)

@@ -35,6 +35,7 @@ struct held_file {
     bool is_openers_only;   /* the same within the opener's process */
     bool is_rewritten;      /* readers must not get a part of it, which is worth a longer search */
     bool must_survive_exec; /* descriptors with FD_CLOEXEC do not count */
+    pid_t ancestor;         /* not 0: only this process and its descendants count */
     unsigned lookalikes;    /* other descriptions with these flags that the opener certainly has */
 };
 
@@ -51,9 +52,10 @@ void holders_note(struct holders *holders, pid_t opener);
 /* Whether /proc shows this thread's descriptors. It does not across PID namespaces, or without the
  * right to trace the thread. One that has ended hides nothing. */
 bool holders_are_visible(pid_t thread);
-/* Whether the closing process, the opener, or a process forked since the open has another writable
- * descriptor of the file. Takes a few microseconds if nothing was forked. */
-bool holders_remain(const struct holders *holders, pid_t closing, const struct held_file *file);
+/* Returns a process that has another writable descriptor of the file, or 0. It tries the opener, the
+ * closing thread (0: none), and the processes that were forked since the open. Takes a few
+ * microseconds if nothing was forked. */
+pid_t holders_find_copy(const struct holders *holders, pid_t closing, const struct held_file *file);
 /* Whether any remaining descriptors may be only those of children that other threads of the opener
  * are starting: the opener has closed its last one, and all others end with an exec. */
 bool holders_may_be_spawning(const struct holders *holders, pid_t closing,
@@ -64,6 +66,9 @@ void holders_list(pid_t thread, const struct held_file *file, void (*each)(void 
                   void *arg);
 /* Whether the asking thread belongs to the process or to one of its descendants. */
 bool holders_are_family(pid_t process, pid_t asking);
+/* The same, but a process that is exiting has no descendants. The kernel gives its children a new
+ * parent only after its last FLUSH. */
+bool holders_stay_family(pid_t process, pid_t asking);
 /* Whether the asking thread's process, or an ancestor, has inherited a descriptor of the file. This
  * finds the descendants of an opener that has exited. */
 bool holders_have_heir(const struct holders *holders, pid_t asking, const struct held_file *file);

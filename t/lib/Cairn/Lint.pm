@@ -300,7 +300,7 @@ our %RULES = (
 
     'only fuse/file/file_state.c changes the state of an open file' => sub {
         my ($tree) = @_;
-        my $states = join '|', qw(naming creation provenance freshness mtime_source disposal store_health
+        my $states = join '|', qw(naming creation provenance freshness mtime_source disposal store_health custody
             is_in_doubt is_in_background is_overwritten owns_xattrs writing closing memory_use is_hidden
             is_stale is_superseded has_locked is_expelled);
         my $changes = qr/(?:->(?:$states)|data->is_covered)\s*[|&]?=(?!=)|->pending = PENDING_/;

@@ -42,8 +42,8 @@ my @cases    = (
     [   ended_thread => 'a draft belongs to the process of the thread that opened it',
         "((b'previous', b'new', b'new'), b'new')", "((b'previous', b'new', b'new'), b'new')"
     ],
-    [   daemon => 'and to a daemon whose parent opened it',
-        qq{("(b'new', b'new')", b'previous', b'previous', 'None', b'new')}
+    [   daemon => 'a daemon whose parent opened it continues in place',
+        qq{("(b'new', b'new')", b'', b'', 'None', b'new')}
     ],
     [ chrooted                      => 'a copy is found in a chroot', $whole ],
     [ new_mount_namespace           => 'in a new mount namespace', $whole ],

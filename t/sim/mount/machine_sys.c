@@ -176,17 +176,18 @@ static unsigned count_copies(const struct vfs_process *leader, const struct held
     return vfs_count_descriptors(leader, &file->shown, flags_of(file), (off_t)file->position);
 }
 
-bool holders_remain(const struct holders *holders, pid_t closing, const struct held_file *file)
+pid_t holders_find_copy(const struct holders *holders, pid_t closing, const struct held_file *file)
 {
     const struct vfs *vfs = machine_current()->vfs;
     for (const struct vfs_process *at = NULL; (at = vfs_next_leader(vfs, at)) != NULL;) {
         bool is_opener = at->pid == holders->process;
         if ((is_opener || at == find_leader(closing) || at->pid > (pid_t)holders->last_pid) &&
-            count_copies(at, file) > (is_opener ? file->lookalikes : 0)) {
-            return true;
+            count_copies(at, file) > (is_opener ? file->lookalikes : 0) &&
+            (file->ancestor == 0 || holders_stay_family(file->ancestor, at->pid))) {
+            return at->pid;
         }
     }
-    return false;
+    return 0;
 }
 
 /* No simulated descriptor has FD_CLOEXEC. */
@@ -244,6 +245,15 @@ bool holders_are_family(pid_t process, pid_t asking)
         at = find_leader(at->parent);
     }
     return process == asking || at;
+}
+
+bool holders_stay_family(pid_t process, pid_t asking)
+{
+    const struct vfs_process *at = find_leader(asking);
+    while (at && !at->is_exiting && at->pid != process) {
+        at = find_leader(at->parent);
+    }
+    return at && !at->is_exiting;
 }
 
 /* --- notifier.h */
