@@ -110,12 +110,30 @@ void description_move(struct description *description, struct data *data)
 
 /* --- Changes */
 
+/* In the first run of `job >f 2>f`, the file's creator or a descendant truncates it again. A draft
+ * would have no old contents to preserve, and would wipe the creator's output at its close. */
+static bool has_just_created(const struct data *working, pid_t process)
+{
+    if (!data_is_new(working) || data_size(working) > 0 || process <= 0) {
+        return false;
+    }
+    LIST_FOR(link, &working->descriptions)
+    {
+        const struct description *at = DESCRIPTION(link);
+        if (at->writing == WRITING_POSTPONED && !at->has_locked &&
+            holders_are_family(at->holders.process, process)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* A caller in another PID namespace could not be recognized when it opens its draft again. A
  * program that asks to read what it writes is likely to do that, so it gets none. */
 bool description_needs_draft(const struct data *working, int flags, pid_t opener)
 {
     return (flags & O_TRUNC) && !working->mount->is_inplace &&
-           (opener > 0 || (flags & O_ACCMODE) != O_RDWR);
+           (opener > 0 || (flags & O_ACCMODE) != O_RDWR) && !has_just_created(working, opener);
 }
 
 void description_truncate(struct description *description, bool is_opening)
