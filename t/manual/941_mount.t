@@ -44,7 +44,7 @@ mount() {
     read -r source target type options _ < <(grep " $1 " "$top/fstab")
     "$top/mount.$type" "$source" "$target" -o "$options"
 }
-make-report() { echo new; tail -f /dev/null & leftover=$!; }
+make-report() ( echo new; tail -f /dev/null 2>&1 & echo $! >"$top/leftover" )
 SH
 
 sub stored { return ($cluster->cairn('get', "app/$_[0]"))[1] }
@@ -72,7 +72,8 @@ write_bytes($other->path($_), "old\n") for qw(report report.tmp);
 $examples->run('make-report', check => sub {
     is(stored('report'), "new\n", 'the report is stored, despite an old report.tmp and a process that still has the output');
 });
-$shell->run('kill $leftover');
+$shell->run('kill $(cat "$top/leftover")');
+$examples->run('tee log', check => sub { is(stored('log'), "new\n", 'the log is stored when tee ends') });
 
 write_bytes($other->path('count'), "0\n");
 my $increment = commands_with('flock');
