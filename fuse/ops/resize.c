@@ -224,6 +224,9 @@ static void resize(struct op *op, int error)
     self->changed_us = clock_now_us();
     data_set_attributes(self->data, &self->set);
     pages_note_change(self->data, self->knode, true);
+    if (pages_would_show_padding(self->knode, self->data)) {
+        pages_drop(op->mount, self->knode); /* or a lookup shows the old size (file/pages.c, P6) */
+    }
     if (description != NULL) {
         description_note_change(description, DATA_EDITED);
     } else {
