@@ -4,7 +4,7 @@
  * An uncontended flock takes these steps:
  *
  *   1. file/lock_place.c finds the file's *place*, which gives the key of its lock table.
- *   2. The request joins the queue of that place's *lock object*, and gets its turn (queue.c).
+ *   2. The request joins the queue of that place's *lock object*, and is served (queue.c).
  *   3. The object writes a table that has the lock, on the condition that there was none
  *      (object.c).
  *   4. The handler reloads the file (ops/file_lock.c).

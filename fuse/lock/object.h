@@ -29,7 +29,7 @@ enum object_state { OBJECT_CURRENT, OBJECT_READING, OBJECT_WRITING, OBJECT_STALE
 /* Lines that are stored beyond the granted locks (spare.c). */
 struct spare {
     struct lock owner; /* its range does not count */
-    uint64_t until_us; /* monotonic; 0: there are none; UINT64_MAX: a call has its turn */
+    uint64_t until_us; /* monotonic; 0: there are none; UINT64_MAX: a call is being served */
 };
 
 /* Times are monotonic. */
@@ -129,8 +129,8 @@ void waiters_note_knock(struct lock_object *object, const struct cairn_meta *met
 
 /* --- spare.c */
 
-/* A lock or release is getting its turn. That begins, keeps or ends the spare lines. */
-void spare_note_turn(const struct lock_request *request);
+/* A lock or release is about to be served. That begins, keeps or ends the spare lines. */
+void spare_note_start(const struct lock_request *request);
 /* Ends them if they may not stay. Returns when it should be called again. */
 uint64_t spare_review(struct lock_object *object, uint64_t now_us);
 /* Adds them to the mount's locks. The object must have some. */

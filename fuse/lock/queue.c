@@ -1,6 +1,6 @@
-/* The requests for one file: lock, test, unlock, FLUSH and RELEASE. They take their turns in the
+/* The requests for one file: lock, test, unlock, FLUSH and RELEASE. They are served in the
  * order of arrival, one at a time. A request that cannot be granted steps aside, and is examined
- * again before each turn. A release never steps aside, so nothing overtakes it.
+ * again before the next one. A release never steps aside, so nothing overtakes it.
  *
  *                  +--> READING   it needs a table that was read after its arrival
  *                  +--> BLOCKED   a process of this mount has the lock
@@ -49,7 +49,7 @@ static void enter(struct lock_request *request, enum request_state state)
     }
 }
 
-/* --- Whose turn it is. These return true if the request has got the turn, or has ended. */
+/* --- The next request. These return true if the request is now served, or has ended. */
 
 static bool refuse(struct lock_request *request, int error)
 {
@@ -169,7 +169,7 @@ static bool claim(struct lock_request *request, uint64_t now_us)
     if (would_overflow(request)) {
         return refuse(request, ENOLCK);
     }
-    spare_note_turn(request);
+    spare_note_start(request);
     enter(request, REQUEST_CLAIMING);
     return true;
 }
@@ -227,7 +227,7 @@ static bool begin_release(struct lock_request *request)
     if (request->verb == LOCK_RELEASE && would_overflow(request)) {
         return refuse(request, ENOLCK);
     }
-    spare_note_turn(request);
+    spare_note_start(request);
     prepare(request);
     return true;
 }
@@ -435,7 +435,7 @@ bool queue_refuse_write(struct lock_object *object, int error)
 {
     struct lock_request *request = object->current;
     if (request == NULL || request->exchange == object->exchanges) {
-        return false; /* the write is older than the request's turn */
+        return false; /* the write is older than the request's start */
     }
     bool is_claim = request->state == REQUEST_CLAIMING;
     if (is_claim) {

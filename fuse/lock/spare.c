@@ -8,11 +8,11 @@
  *     unlock all                                                         yes
  *
  * The lines are ordinary read locks of that owner, so released mounts need not know of this. They
- * grant nothing: each call still takes its turn, and is checked and prepared as usual.
+ * grant nothing: each call is still queued, checked and prepared as usual.
  *
  * S1  An object has spare lines for at most one owner, and only while that owner has or claims one
  *     of SQLite's bytes. So its last unlock returns only after all its lines are gone.
- * S2  They end when any other lock or release gets its turn, or 10 ms after the last of these calls.
+ * S2  They end when any other lock or release is served, or 10 ms after the last of these calls.
  * S3  There are none while the table shows a writer. So they never conflict with a stored lock, and
  *     a writer, which takes the reserved byte first, finds the pending byte free as often as it
  *     would without them. A mount's own lock counts too, because that mount may want to write.
@@ -74,15 +74,15 @@ static bool continues_read(const struct lock_request *request)
              has_any(object, &request->lock, SQLITE_SHARED_FIRST)));
 }
 
-void spare_note_turn(const struct lock_request *request)
+void spare_note_start(const struct lock_request *request)
 {
     bool has_spare = begins_read(request) || continues_read(request);
     request->object->spare =
         (struct spare){ .owner = request->lock, .until_us = has_spare ? UINT64_MAX : 0 };
 }
 
-/* Nothing ends during a turn, because its request would have to wait for that write. If a newer
- * table is read before the claim is stored, the turn ends (queue_reconsider). */
+/* Nothing ends while a request is served, because it would have to wait for that write. If a newer
+ * table is read before the claim is stored, the request steps aside (queue_reconsider). */
 uint64_t spare_review(struct lock_object *object, uint64_t now_us)
 {
     struct spare *spare = &object->spare;

@@ -230,7 +230,7 @@ static void lock_log(struct op *op, int error)
     }
 }
 
-/* The caller has the turn. */
+/* The call is serialized (held_call_serialize). */
 static void verify(struct op *op, int error)
 {
     struct held_call *self = HELD(op);
@@ -306,7 +306,7 @@ void database_admit_sync(fuse_req_t request, struct shm_call *call)
     }
     struct op *op = &held_call_start(request, call, self)->placing.op;
     if (!self->has_locked_log) {
-        held_call_await_turn(op, sync_first);
+        held_call_serialize(op, sync_first);
         return;
     }
     if (!data_is_current(self->database) && data_can_be_stored(self->log)) {
@@ -469,7 +469,7 @@ static void begin_change(struct op *op, int error)
 
 void database_admit_change(fuse_req_t request, struct shm_call *call, struct ownership *ownership)
 {
-    held_call_await_turn(&held_call_start(request, call, ownership)->placing.op, begin_change);
+    held_call_serialize(&held_call_start(request, call, ownership)->placing.op, begin_change);
 }
 
 /* --- Attaching */
@@ -695,7 +695,7 @@ void database_admit(fuse_req_t request, struct shm_call *call)
         fuse_reply_err(request, error);
     } else if (is_lock && self != NULL &&
                (self->stage == STAGE_NEW || (is_for_writing(call) && !is_verified(self)))) {
-        held_call_await_turn(&held_call_start(request, call, self)->placing.op, begin);
+        held_call_serialize(&held_call_start(request, call, self)->placing.op, begin);
     } else {
         call->handle(request, call);
     }

@@ -299,7 +299,7 @@ void ownership_tick(struct mount *mount, uint64_t now_us)
 static void held_call_finish(struct op *op)
 {
     struct held_call *self = HELD(op);
-    if (self->has_turn) {
+    if (self->is_serialized) {
         self->ownership->is_busy = false;
         op_queue_wake(&self->ownership->waiters);
         mount_tick_at(op->mount, 0); /* ownership_tick has skipped it */
@@ -335,21 +335,21 @@ static enum op_until limit_of(const struct held_call *self)
     return self->call.holds_pages ? OP_UNTIL_DEADLINE : OP_UNTIL_KILLED;
 }
 
-static void take_turn(struct op *op, int error)
+static void serialize(struct op *op, int error)
 {
     struct held_call *self = HELD(op);
     if (error == 0 && self->ownership->is_busy) {
-        op_queue_wait(op, &self->ownership->waiters, limit_of(self), take_turn);
+        op_queue_wait(op, &self->ownership->waiters, limit_of(self), serialize);
     } else if (!op_failed(op, error != 0 ? error : self->ownership->is_lost ? EIO : 0)) {
-        self->ownership->is_busy = self->has_turn = true;
-        self->in_turn(op, 0);
+        self->ownership->is_busy = self->is_serialized = true;
+        self->serialized(op, 0);
     }
 }
 
-void held_call_await_turn(struct op *op, op_step step)
+void held_call_serialize(struct op *op, op_step step)
 {
-    HELD(op)->in_turn = step;
-    take_turn(op, 0);
+    HELD(op)->serialized = step;
+    serialize(op, 0);
 }
 
 static void interrupt(struct op *op)

@@ -99,8 +99,8 @@ struct held_call {
     struct placing placing; /* begins with the operation */
     struct shm_call call;
     struct ownership *ownership; /* a reference; or NULL */
-    op_step in_turn;
-    bool has_turn;
+    op_step serialized;
+    bool is_serialized;
     uint64_t until_us; /* monotonic: it tries again until then */
     struct lock_request request;
 };
@@ -110,8 +110,8 @@ struct held_call {
 /* `ownership` may be NULL. The place is that of its mapped file. */
 struct held_call *held_call_start(fuse_req_t request, const struct shm_call *call,
                                   struct ownership *ownership);
-/* Waits until no other call is changing the ownership. The turn lasts until the operation ends. */
-void held_call_await_turn(struct op *op, op_step step);
+/* Waits until no other call is changing the ownership. Others wait until the operation ends. */
+void held_call_serialize(struct op *op, op_step step);
 /* Takes the lock for the mount, or tests it if `locker` is NULL. It does not wait for holders. A
  * test for an ownership ignores the mounts that have one too. The step gets an error of struct
  * lock_request; after EAGAIN, request.obstacle is set. */

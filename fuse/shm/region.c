@@ -29,7 +29,7 @@
  * Berkeley DB takes no file lock, so the only sign of its mapping is a request for a page, whose
  * caller `/proc/TID/syscall` shows in a fault. The mount does not read `/proc/PID/maps`, because
  * that can wait for the very fault that it is serving. R1 takes the lock before the first page is
- * served, so that two short programs take turns too.
+ * served, so that two short programs alternate too.
  *
  * Keeping the pages coherent between hosts would not be enough. A futex wakes no process on another
  * host, and LMDB also maps its data file. */
@@ -307,7 +307,7 @@ static void admit_use(fuse_req_t request, struct shm_call *call)
         call->handle(request, call);
     } else {
         description_handle(description, FD_FAULTED);
-        held_call_await_turn(&held_call_start(request, call, self)->placing.op, begin);
+        held_call_serialize(&held_call_start(request, call, self)->placing.op, begin);
     }
 }
 
