@@ -180,6 +180,13 @@ for my $story (
     end_round('');
 }
 
+for my $then ('mv d in/; echo 2 >d', 'mv plain in/; mkdir plain') {
+    my (undef, @ids) = tell_story('mkdir in d; echo 1 >d/a', $then);
+    like(join(' ', attempt('undo', "$top/in/", '--to', "$ids[-1]~")), qr/\A4 .*is in the way/s,
+        "no outside name becomes both a file and a directory: $then");
+    end_round('');
+}
+
 # Returns the contents of the regular files whose keys match. Each write has its own text.
 sub texts {
     my ($pattern) = @_;

@@ -3,8 +3,8 @@
  *
  * Other programs use the keys "a" and "a/b" together on purpose. So a name is an obstacle only if
  * it is not both now, and was not both before the undone changes. The step runs only if others'
- * changes or excluded keys stay. It does not notice an obstacle that appears after the read
- * snapshot.
+ * changes or excluded keys stay, or if a key returns to the outside. It does not notice an obstacle
+ * that appears after the read snapshot.
  *
  *   RIVALS   reads the name of each absent directory that gets keys, to see if it is a new file
  *   PRESENT  scans below those directories, and below the files that return
@@ -12,7 +12,7 @@
  *
  * A scan asks every partition, so a file is spared one if a log has shown no new key below it.
  *
- * An undo of everyone's changes looks for obstacles only if it would delete a marker and a rule for
+ * In an undo of everyone's changes, excluded keys matter if it would delete a marker and a rule for
  * its keys has or had exclusions, because excluded keys can then keep that directory. Skipping a
  * conflict can leave a key that is in the way of another one, so these steps repeat until they find
  * nothing new. */
@@ -181,10 +181,21 @@ static int scan_below_file(struct undo *undo, struct undo_record *file)
     return 0;
 }
 
+static bool returns_outside(const struct undo_plan *plan)
+{
+    for (size_t i = 0; i < plan->count; i++) {
+        if (plan->records[i]->log.is_outside && undo_returns(plan->records[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
 int undo_find_obstacles(struct undo *undo)
 {
     struct undo_plan *plan = &undo->plan;
-    if (!undo_is_selective(&undo->options) && !plan->may_skip_keys) {
+    if (undo->phase == BEGIN && !undo_is_selective(&undo->options) && !plan->may_skip_keys &&
+        !returns_outside(plan)) {
         return 0;
     }
     for (size_t i = 0; undo->phase == BEGIN && i < plan->count; i++) {

@@ -155,6 +155,7 @@ sub state {
     my (%state, %names);
     for my $key (stored_keys()) {
         my $path = $self->{mount}->path($key);
+        $path .= '/%V' if $key !~ m{/$} && -d $path;    # after an overwritten `obstructed` conflict
         my ($file, $mode, $links, $uid, $gid, $time) = (Time::HiRes::lstat($path))[ 1 .. 5, 9 ] or die "$key: $!";
         my $bytes = -d _ ? undef : -l _ ? readlink $path : slurp($path);
         $state{$key}{text} = sprintf '%o %d:%d %s', $mode, $uid, $gid, xattr($path, 'user.a') // '-';
