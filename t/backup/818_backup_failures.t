@@ -75,6 +75,7 @@ for my $way (
     [ 'cannot use --at nightly', [ 'backup', $directory ], [qw(--at nightly)], [] ],
     [ 'history',                 [ 'backup', $directory ], [qw(--at 1h)],      [] ],
     [ 'to far: no route',        \@copy, [ qw(sh -c), 'echo no route; false' ], ['true'] ],
+    [ 'to far: GET .*: refused', \@copy, [ qw(sh -c), 'printf "GET %0400d: refused" 0; false' ], ['true'] ],
     [ 'absent: No such file',    \@copy, ["$top/absent"],                       ['true'] ],
 ) {
     my ($cause, $command, $bad, $good) = @$way;

@@ -10,6 +10,19 @@
 
 #include "base/check.h"
 
+/* A long line loses its middle, because a chain of errors such as rclone's ends with the reason. */
+static void keep_line(struct err *err, const char *line)
+{
+    enum { HEAD_BYTES = 60, TAIL_BYTES = 160 };
+    int size = (int)strcspn(line, "\n");
+    if (size < (int)sizeof err->text) {
+        err_set(err, ERR_FAILED, "%.*s", size, line);
+    } else {
+        err_set(err, ERR_FAILED, "%.*s ... %.*s", HEAD_BYTES, line, TAIL_BYTES,
+                line + size - TAIL_BYTES);
+    }
+}
+
 int helper_program_run(const char *const *arguments, FILE *echo, struct err *err)
 {
     int ends[2], result = -1;
@@ -32,7 +45,7 @@ int helper_program_run(const char *const *arguments, FILE *echo, struct err *err
             fputs(line, echo);
         }
         if (line[0] != '\n') {
-            err_set(err, ERR_FAILED, "%.*s", (int)strcspn(line, "\n"), line);
+            keep_line(err, line);
         }
     }
     fclose(output);
