@@ -10,6 +10,7 @@ use Test::More;
 use Cwd qw(abs_path);
 use File::Path qw(remove_tree);
 use File::Temp qw(tempdir);
+use POSIX qw(strftime);
 use Cairn::Cluster qw(wait_until);
 use Cairn::FileShim qw(start_held);
 use Cairn::Follow;
@@ -84,6 +85,24 @@ for my $way (
     must($cluster, @$command, @$good);
     health_becomes($is_ok, 'until it is repeated');
 }
+
+sub copy_record { return (grep { $_->{copy} } records())[0] }
+
+my @watched = (qw(backups copy --every 1s), $directory, qw(far --));
+must($cluster, @watched, 'true');
+my $copied = copy_record();
+sleep 2;    # the date of a state is approximate
+my $between = strftime('%FT%T', gmtime);
+sleep 1;
+must($cluster, @$_) for [qw(put k 2)], [ 'backup', $directory ];
+mkdir "$top/uploading";
+my $upload = Cairn::Standby->start($cluster, @watched, qw(sh -c), "while [ -e $top/uploading ]; do sleep 0.1; done");
+ok(eval { wait_until('a report', sub { copy_record()->{reported_at} ne $copied->{reported_at} }, 60) }, 'a long upload goes on reporting');
+cmp_ok(copy_record()->{state_at}, 'lt', $between, 'but claims no newer state');
+rmdir "$top/uploading";
+is($upload->stop, 0, 'it ends');
+cmp_ok(copy_record()->{state_at}, 'gt', $between, 'and only then has that state');
+must($cluster, qw(backups forget), $copied->{name});
 
 must($cluster, 'mput', { input => join '', map { "many/$_\t" . 'x' x 4000 . "\n" } 1 .. 3000 });
 my $held = start_held($cluster, "$directory/*.values*", 100_000, 'backup', $directory);

@@ -1,10 +1,60 @@
 /* `cairn backups copy`: runs a program that copies a backup directory, and reports the outcome. The
- * cluster is contacted only afterwards, because the copy matters most when the cluster is down. */
+ * program never waits for the cluster, because the copy matters most when the cluster is down.
+ *
+ * While it runs, the last good report is repeated in every interval, so that a long upload does not
+ * count as silent. That ends after a day, so that a program which hangs does. */
+#include <errno.h>
+#include <pthread.h>
+#include <time.h>
+
 #include "base/level.h"
 #include "tools/backup/backup_step.h"
 #include "tools/history/ctl_past.h"
 #include "tools/protect/helper_program.h"
 #include "tools/protect/protect.h"
+
+enum { PATIENCE_S = 24 * 3600 };
+
+struct copy {
+    const char *const *arguments;
+    struct err *err;
+};
+
+static void *run_program(void *arg)
+{
+    const struct copy *copy = arg;
+    helper_program_run(copy->arguments, stderr, copy->err);
+    return NULL;
+}
+
+/* A failure stays in the record until a copy has succeeded. */
+static void repeat_report(const struct backup_source *source)
+{
+    struct backup_record last;
+    if (source_find_record(source, &last) == 0 && last.troubles == BACKUP_COPY) {
+        (void)source_report(source, last.time, BACKUP_COPY, NULL);
+    }
+}
+
+static void run_copy(const struct backup_source *source, struct copy *copy)
+{
+    time_t every_s = (time_t)((source->every_us + 999999) / 1000000);
+    pthread_t thread;
+    if (every_s == 0 || pthread_create(&thread, NULL, run_program, copy) != 0) {
+        run_program(copy);
+        return;
+    }
+    for (time_t waited_s = 0; waited_s < PATIENCE_S; waited_s += every_s) {
+        struct timespec deadline;
+        clock_gettime(CLOCK_REALTIME, &deadline);
+        deadline.tv_sec += every_s;
+        if (pthread_timedjoin_np(thread, NULL, &deadline) != ETIMEDOUT) {
+            return;
+        }
+        repeat_report(source);
+    }
+    pthread_join(thread, NULL);
+}
 
 static int report(struct backup_source *source, const struct backup_set *set, const struct err *err)
 {
@@ -37,7 +87,7 @@ int ctl_backups_copy(struct ctl *ctl)
         const char **arguments = (const char **)mem_zalloc((size_t)ctl->argc * sizeof *arguments);
         memcpy((void *)arguments, (void *)(ctl->argv + 2),
                (size_t)(ctl->argc - 2) * sizeof *arguments);
-        helper_program_run(arguments, stderr, &err);
+        run_copy(&source, &(struct copy){ arguments, &err });
         mem_free((void *)arguments);
     }
     if (source_describe_error(&source, report(&source, &set, &err), &unreported) != 0) {

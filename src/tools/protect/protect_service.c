@@ -63,7 +63,8 @@ static void forget(struct protect *protect, const char *name)
     (void)backup_record_forget(cairn, setup_text(&protect->files, "%s (pruning)", name));
 }
 
-/* There is no deadline, because a first backup may take hours. */
+/* There is no deadline, because a first backup may take hours. A report counts only if it has a
+ * new state, because a copy that is still running repeats the old one. */
 static int start_and_await(struct protect *protect, const struct protect_service *service,
                            bool *is_interrupted)
 {
@@ -86,7 +87,8 @@ static int start_and_await(struct protect *protect, const struct protect_service
             exit_code = ctl_fail(CAIRN_FAILED, "%s has failed: %s", unit, cause);
         } else if (!is_active) {
             exit_code = ctl_fail(CAIRN_FAILED, "%s has stopped; its log says why", unit);
-        } else if (now.time > BACKUP_TIME_NONE && now.reported_us != before.reported_us &&
+        } else if (now.time > BACKUP_TIME_NONE && now.time != before.time &&
+                   now.reported_us != before.reported_us &&
                    !(now.troubles & (BACKUP_FAILED | BACKUP_DAMAGED))) {
             break;
         }
