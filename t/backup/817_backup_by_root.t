@@ -32,6 +32,9 @@ is((run_command([ @owner, qw(--timeout 30s), $_, $directory ]))[0], 0, "the owne
 ok(eval { wait_until('health', sub { ($cluster->cairn('health'))[1] =~ /stopped reporting/ }) },
     'health notices that the service has not come back');
 
+chown 0, 0, $directory and chmod 0700, $directory or die "$directory: $!";
+like((run_command([ @owner, qw(restore --list), $directory ]))[2], qr/Permission denied.*sudo/, 'another user is told to use sudo');
+
 chown 0, $NOBODY, $directory and chmod 0770, $directory or die "$directory: $!";
 must($cluster, 'backup', $directory);
 is((run_command([ @owner, 'verify', $directory ]))[0], 0, 'a service that writes through its group gets the files too');

@@ -32,6 +32,7 @@ my %replace = (
     'sudo make install' => "$make install DESTDIR=$dir/root",
     'cairn init n1'     => 'cairn init n1 --set partitions=4',
     '~/.config/cairn'   => 'n1',
+    'sudo cairn restore' => 'cairn restore',
     '/backup/cairn'     => "$dir/backup",
     '--at 41'           => '--at 1',
     'alice.crt'         => 'alice/client.crt',

@@ -339,6 +339,10 @@ int backup_set_read(struct backup_set *set, const char *directory, bool is_new, 
 {
     struct buf names = { 0 };
     set->readers = backup_io_open(directory, O_RDONLY | O_DIRECTORY);
+    if (set->readers < 0 && errno == EACCES) {
+        return err_set(err, ERR_IO, "opening %s: %s; run the command as its owner, or with sudo",
+                       directory, strerror(errno));
+    }
     if (set->readers < 0) {
         return fail(err, "opening", directory);
     }

@@ -1,7 +1,6 @@
 /* What `cairn protect` prints: the cluster's backups and copies, the prefixes that have history, and
  * the old series in this machine's backup directories. */
 #include <stdlib.h>
-#include <unistd.h>
 
 #include "base/units.h"
 #include "health/cluster_view.h"
@@ -19,7 +18,7 @@ static json_t *measure_old_series(const struct backup_source *source, const char
     struct err err;
     json_t *sizes = json_object();
     if (backup_set_read(&set, directory, true, &err) != 0) {
-        ctl_warn("cannot look for old series: %s%s", err.text, geteuid() ? "; use sudo" : "");
+        ctl_warn("cannot look for old series: %s", err.text);
     }
     for (size_t i = 0; i < set.count; i++) {
         const struct backup_layer *layer = &set.layers[i];
