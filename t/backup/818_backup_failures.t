@@ -70,7 +70,9 @@ for my $way (@ways) {
 # --- Single runs and copies
 
 mkdir $parent;
+unlike(said(qw(undo app/ --to 10m)), qr/cairn restore/, 'an undo without history suggests no restore');
 must($cluster, 'backup', $directory);
+like(said(qw(undo app/ --to 10m)), qr/\A7 .*\Q$directory\E.*cairn restore --exact/s, 'unless there is a backup');
 my @copy = (qw(backups copy), $directory, qw(far --));
 for my $way (
     [ 'cannot use --at nightly', [ 'backup', $directory ], [qw(--at nightly)], [] ],

@@ -7,6 +7,8 @@
 
 #include "base/hlc.h"
 #include "base/units.h"
+#include "client/history/schedules.h"
+#include "cluster/backup_report.h"
 
 int past_resolve(struct ctl *ctl, const char *when, struct past_point *out)
 {
@@ -156,6 +158,23 @@ static bool overlaps_argument(const struct ctl *ctl, struct span prefix)
     return ctl->argc == 0;
 }
 
+/* Names the backup that has reported last. Ordinary users see none. */
+static void suggest_restore(const struct history_extras *extras)
+{
+    for (size_t i = extras->backup_count; i-- > 0;) {
+        const struct backup_record *backup = &extras->backups[i];
+        char name[4 * BACKUP_NAME_BYTES_MAX + 1];
+        if (backup->time != BACKUP_TIME_NONE &&
+            !(backup->troubles & (BACKUP_COPY | BACKUP_RESTORING))) {
+            fprintf(stderr,
+                    "cairn: the backups in %s may have that state; try: cairn restore --exact "
+                    "--dry-run --at TIME DIR PREFIX\n",
+                    ctl_escape(backup->name, strlen(backup->name), name, sizeof name));
+            return;
+        }
+    }
+}
+
 void past_explain(struct ctl *ctl)
 {
     enum { RULES_SHOWN = 5 };
@@ -172,6 +191,9 @@ void past_explain(struct ctl *ctl)
                     past_date_since(rule->since_us, date));
             shown++;
         }
+    }
+    if (catalog && strcmp(ctl->command->name, "undo") == 0) {
+        suggest_restore(history_extras_of(catalog));
     }
     free(catalog);
 }
