@@ -382,7 +382,7 @@ static inline bool store_probes(struct store *store, int steps)
     return store->steps_to_look < 0 ? store_fetch_look(store) : store->is_wary;
 }
 
-enum store_database { STORE_STATES, STORE_INDEXES, STORE_MIRRORS, STORE_RECORDS };
+enum store_database { STORE_STATES, STORE_INDEXES, STORE_MIRRORS, STORE_METAS, STORE_RECORDS };
 enum { STORE_SHARED_TREES = STORE_RECORDS };
 /* Where a cursor of LMDB is going. Empty spans are open ends. */
 struct store_way {

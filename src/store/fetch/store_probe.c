@@ -35,7 +35,7 @@ enum {
 static void find_root(MDB_txn *txn, const struct store_name *name, enum store_database database,
                       struct store_tree *tree)
 {
-    static const char *const names[STORE_SHARED_TREES] = { "state", "index", "mirror" };
+    static const char *const names[STORE_SHARED_TREES] = { "state", "index", "mirror", "meta" };
     char own[STORE_NAME_BYTES];
     store_name_database(name, own);
     MDB_val key = val_of(span_of_string(database == STORE_RECORDS ? own : names[database])), value;

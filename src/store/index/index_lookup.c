@@ -369,6 +369,9 @@ static int walk_replica(struct search *search, struct store_replica *replica, si
                         MDB_cursor *lmdb, MDB_cursor *mirrored)
 {
     const struct replica_index *build = &replica->indexes[position];
+    if (build->memo.view != replica->store->views && index_state_is_cold(replica, build->number)) {
+        return ERR_COLD;
+    }
     int status = check_state(replica, position) ? 0 : ERR_NOT_FOUND;
     struct index_cursor mirror = {
         .replica = replica, .build = build, .layer = INDEX_LAYER_LMDB, .lmdb = mirrored

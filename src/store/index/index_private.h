@@ -175,6 +175,8 @@ bool index_node_is_current(const struct overlay_node *node, const struct overlay
 /* MDB_NOTFOUND: nothing is stored. MDB_INVALID: the record is damaged or of another format.
  * out->applied is the end of the chain, if that includes the state (X7). */
 int index_state_read(MDB_txn *txn, MDB_dbi meta, uint32_t number, struct index_state *out);
+/* Whether that would miss a page (fetch/store_fetch.h). */
+bool index_state_is_cold(struct store_replica *replica, uint32_t number);
 /* Without a state, it writes an invalid record. */
 int index_state_write(MDB_txn *txn, MDB_dbi meta, uint32_t number, const struct index_state *state);
 int index_state_delete(MDB_txn *txn, MDB_dbi meta, uint32_t number);

@@ -95,6 +95,18 @@ int index_state_read(MDB_txn *txn, MDB_dbi meta, uint32_t number, struct index_s
     return rc;
 }
 
+bool index_state_is_cold(struct store_replica *replica, uint32_t number)
+{
+    uint8_t room[KEY_BYTES + 1];
+    if (!store_probes(replica->store, STORE_SEARCH_STEPS)) {
+        return false;
+    }
+    int state = store_probe_get(replica, STORE_METAS, span_of_val(state_key(room, number)), NULL);
+    int chain =
+        store_probe_get(replica, STORE_METAS, span_of_val(chain_key(room, replica->group)), NULL);
+    return state != 0 || chain != 0;
+}
+
 static int write_record(MDB_txn *txn, MDB_dbi meta, MDB_val key, const struct index_state *state)
 {
     uint8_t at[HEAD_BYTES + LIMIT_KEY_BYTES];
