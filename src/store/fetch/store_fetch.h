@@ -15,6 +15,9 @@
  *   F4  store_apply returns ERR_COLD only while it may also return ERR_NO_MEMORY: the entry is not
  *       applied, and must be tried again.
  *
+ * Some small reads are made outside attempts: LMDB's list of databases, settings, the oldest entry of
+ * history, and the notes of replaced large values. Regular use tends to keep them in memory.
+ *
  * Asking costs a system call, so a store asks only while it is *wary*: for ten seconds after a miss
  * or a major fault of the loop, and for the first reads after a rest. A busy node whose data is
  * cached pays only for a look at its count of faults every millisecond. */
