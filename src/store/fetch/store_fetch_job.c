@@ -2,8 +2,9 @@
  *
  *   J1  Large fetches have at most LARGE_THREADS, so a get never queues behind a scan. Each queue
  *       is served in order, and a waiter has one fetch at most.
- *   J2  The window for reading ahead follows the speed of the disk, so that no page of a scan waits
- *       for more than a fraction of a second.
+ *   J2  The window for reading ahead follows the speed of the disk. In a larger one, more pages are
+ *       neighbours in the file. But scattered pages can follow adjacent ones at any time, so a bulk
+ *       fetch gives up when it has taken too long, and the next attempt has the smallest window.
  *   J3  What a bulk fetch has brought in is released once two more windows have been fetched. A
  *       backup therefore evicts its own pages, and not those that other clients use. */
 #include "store/fetch/store_fetch_private.h"
@@ -15,8 +16,9 @@
 enum {
     LARGE_BYTES = 256 << 10,
     LARGE_THREADS = 4,
-    QUICK_US = 150 * 1000, /* J2 */
-    SLOW_US = 600 * 1000,
+    QUICK_US = 700 * 1000, /* J2 */
+    SLOW_US = 1500 * 1000,
+    SLICE_EXTENTS = 128, /* between two looks at the clock; the smallest window has no more */
     /* Cloud volumes limit the number of reads, so reading this much in vain is cheaper than one
      * more read. */
     GAP_BYTES = 32 << 10,
@@ -87,6 +89,18 @@ size_t fetch_join_extents(struct extent *extents, size_t count)
     return (size_t)(last - extents) + 1;
 }
 
+static void load_extents(const struct fetch *fetch)
+{
+    for (size_t at = 0; at < fetch->extent_count; at += SLICE_EXTENTS) {
+        if (at > 0 && fetch->is_bulk && env_now_us(fetch->env) > fetch->queued_us + SLOW_US) {
+            return; /* J2 */
+        }
+        size_t left = fetch->extent_count - at;
+        fetch->cache->load(fetch->cache, fetch->path, fetch->extents + at,
+                           left < SLICE_EXTENTS ? left : SLICE_EXTENTS);
+    }
+}
+
 static void fetch_work(struct env_job *job)
 {
     struct fetch *fetch = container_of(job, struct fetch, job);
@@ -100,7 +114,7 @@ static void fetch_work(struct env_job *job)
     }
     if (fetch->extent_count > 0) {
         fetch->extent_count = fetch_join_extents(fetch->extents, fetch->extent_count);
-        cache->load(cache, fetch->path, fetch->extents, fetch->extent_count);
+        load_extents(fetch);
     }
     for (size_t i = 0; i < fetch->file_count; i++) {
         cache->load(cache, fetch->files[i].path, &(struct extent){ 0, fetch->files[i].size }, 1);
@@ -113,8 +127,8 @@ static void fetch_work(struct env_job *job)
 static void adapt_window(struct fetcher *fetcher, const struct fetch *fetch, uint64_t took_us)
 {
     uint64_t window = fetcher->window_bytes;
-    if (took_us > SLOW_US && window > FETCH_WINDOW_BYTES_MIN) {
-        fetcher->window_bytes /= 2;
+    if (took_us > SLOW_US) {
+        fetcher->window_bytes = FETCH_WINDOW_BYTES_MIN;
     } else if (took_us * window < QUICK_US * fetch->bytes && window < FETCH_WINDOW_BYTES_MAX) {
         fetcher->window_bytes *= 2;
     }
@@ -161,6 +175,7 @@ struct fetch *fetch_new(struct fetcher *fetcher)
     if (fetch) {
         fetch->job = (struct env_job){ .work = fetch_work, .done = fetch_done };
         fetch->fetcher = fetcher;
+        fetch->env = config->env;
         fetch->cache = config->env->page_cache;
         fetch->map = store_map_page(&fetcher->store->map, 0);
         fetch->is_bulk = fetcher->forecast.is_bulk;

@@ -30,6 +30,7 @@ struct fetch {
     struct list link;        /* in a queue, or among the used ones */
     struct fetcher *fetcher; /* NULL: the store was closed */
     struct store_wait *wait; /* NULL: nobody waits any more */
+    struct env *env;
     struct page_cache *cache;
     struct extent *extents; /* of LMDB's file */
     size_t extent_count, extent_capacity;

@@ -22,7 +22,7 @@ static struct fixture fixture;
 static struct store_wait waiter;
 static bool is_missing[PAGES_MAX];
 static bool loads_fail;
-static unsigned wakes;
+static unsigned wakes, releases, load_us;
 
 /* --- The page cache */
 
@@ -50,11 +50,18 @@ static bool has(struct page_cache *cache, const void *mapped, size_t size)
 static void load(struct page_cache *cache, const char *path, const struct extent *extents,
                  size_t count)
 {
+    fixture.env.now_us += load_us;
     for (size_t i = 0; i < count && fixture.store; i++) {
         size_t bytes = fixture.store->map.page_bytes;
         set_missing(extents[i].offset / bytes, (extents[i].offset + extents[i].size) / bytes,
                     false);
     }
+}
+
+static void release(struct page_cache *cache, const void *mapped, size_t size)
+{
+    assert_in_range(page_of(mapped), META_PAGES, PAGES_MAX);
+    releases++;
 }
 
 static uint64_t major_faults(struct page_cache *cache)
@@ -97,7 +104,7 @@ static void on_ready(struct store_wait *wait)
 /* The even numbers below 2 * KEYS are keys. */
 static int setup(void **state)
 {
-    static struct page_cache cache = { .has = has, .load = load, .major_faults = major_faults };
+    static struct page_cache cache = { has, load, release, major_faults };
     fixture_init(&fixture);
     fixture.config.level = LEVEL_0_4;
     fixture.env.env.page_cache = &cache;
@@ -109,7 +116,7 @@ static int setup(void **state)
     fixture_flush(&fixture);
     waiter = (struct store_wait){ .ready = on_ready };
     loads_fail = false;
-    wakes = 0;
+    wakes = releases = load_us = 0;
     return 0;
 }
 
@@ -233,6 +240,26 @@ static void a_replica_snapshot_reads_ahead(void **state)
     store_image_close(image);
 }
 
+static void scan_often(bool is_bulk)
+{
+    struct store_forecast forecast = { 1, KEYS, 4 << 20, is_bulk };
+    for (int i = 0; i < 3; i++) {
+        evict();
+        expect_scan(0, false, KEYS, forecast);
+    }
+}
+
+/* The slow disk shrinks the window, so that these few pages fill several (J2, J3). */
+static void only_bulk_reads_release_their_pages(void **state)
+{
+    load_us = 2000000;
+    scan_often(true);
+    assert_true(releases > 0);
+    releases = 0;
+    scan_often(false);
+    assert_int_equal(releases, 0);
+}
+
 static void a_write_waits_for_its_old_record(void **state)
 {
     evict();
@@ -302,6 +329,7 @@ int main(void)
         TEST(a_forecast_saves_fetches),
         TEST(a_scrub_reads_ahead),
         TEST(a_replica_snapshot_reads_ahead),
+        TEST(only_bulk_reads_release_their_pages),
         TEST(a_write_waits_for_its_old_record),
         TEST(a_delayed_piece_counts_once),
         TEST(counting_keys_estimates),
