@@ -1,12 +1,14 @@
 #!/usr/bin/perl
 # Shows that a file is written and read through mounts, repaired on a node that has lost its store,
-# backed up and restored, all in memory that does not depend on its size. A sparse file of 10 GiB
-# goes along, to show that no offset is cut to 32 bits.
+# backed up, removed and restored, all in memory that does not depend on its size. A sparse file of
+# 10 GiB goes along, to show that no offset is cut to 32 bits.
 #
 # HUGE_MIB lists the sizes to run, and each step prints its rate. With CAIRN_TIMING=1, the last size
 # must keep two thirds of the first one's rates. This run needs 39 GiB in /tmp or CAIRN_TEST_DATA:
 #
 #   HUGE_MIB='1024 10240' CAIRN_TIMING=1 prove -vIt/lib t/large/121_huge_file.t
+#
+# HUGE_NODES=1 leaves out the repair and the restore. Then HUGE_MIB='1024 20480' needs 46 GiB.
 #
 # Tier: gate
 use strict;
@@ -26,8 +28,9 @@ use Cairn::Timing qw(timing_ok);
 
 my $MIB   = 1 << 20;
 my @SIZES = split ' ', $ENV{HUGE_MIB} // 96;
+my $NODES = $ENV{HUGE_NODES} // 3;
 my ($CLIENT_MIB_MAX, $NODE_MIB_MAX) = (80, 256);
-my @ARGS  = qw(--image-bytes-per-second 1GiB);
+my @ARGS  = qw(--image-bytes-per-second 1GiB --keep-replaced 1s --flush-idle-ms 500);
 my %MARKS = ((1 << 32) - 3 => 'across', (10 << 30) - 3 => 'end');    # of the sparse file
 my ($noise, %rates);
 $noise .= pack 'N', rand 2**32 for 1 .. $MIB / 4 - 1;
@@ -92,11 +95,11 @@ sub step {
     cmp_ok($node,   '<', $NODE_MIB_MAX,   'and so do the nodes');
 }
 
-# Three copies, the mount's copies of chunks, and the logs.
+# The nodes' copies or the backup, the mount's copies of chunks, and the logs.
 sub check_space {
     my ($mib) = @_;
     my $root   = Cairn::Cluster::data_root();
-    my $needed = 3 * $mib + min($mib, 4096) + 3 * min($mib + 128, 1536);
+    my $needed = max($NODES, 2) * $mib + min($mib, 4096) + $NODES * min($mib + 128, 1536);
     my ($free) = `df -m --output=avail $root` =~ /(\d+)/;
     die "$root has $free MiB free, and $needed MiB are needed\n" if $free < $needed;
 }
@@ -105,7 +108,7 @@ sub write_and_read {
     my ($cluster, $mib) = @_;
     my ($writer, $reader) = map { Cairn::Mount->new(source => $cluster->endpoints) } 1, 2;
     step('written', $mib, $cluster, $writer, sub { write_blocks($writer->path('file'), $mib) });
-    step('read', $mib, $cluster, $reader, sub { check_blocks($mib, '<:raw', $reader->path('file')) });
+    step('read', $mib, $cluster, $reader, sub { check_blocks($mib, '<:unix', $reader->path('file')) });
     write_sparse($writer->path('sparse'));
     is($_->unmount, 0, 'unmounted') for $writer, $reader;
 }
@@ -122,21 +125,23 @@ sub repair {
     });
 }
 
-for my $mib (@SIZES) {
-    check_space($mib);
-    my $backup  = tempdir(DIR => Cairn::Cluster::data_root(), CLEANUP => 1);
-    my $cluster = Cairn::Cluster->new(nodes => 3, args => [ @ARGS, '--partitions', 16 ]);
-    write_and_read($cluster, $mib);
-    repair($cluster, $mib);
+sub stored_mib { return ($_[0]->node_status($NODES) =~ /"store_chunk_file_bytes":\s*(\d+)/)[0] / $MIB }
 
-    # The backup takes the place of one copy, and reads a part of the chunks from the repaired one.
-    $cluster->stop(1);
-    remove_tree($cluster->folder(1));
-    step('backed up', $mib, $cluster, undef,
-        sub { exec cairn_command($cluster, '--timeout', '60s', 'backup', $backup) or die $! });
-    $cluster->destroy;
+sub remove {
+    my ($cluster, $mib) = @_;
+    my $mount = Cairn::Mount->new(source => $cluster->endpoints);
+    Cairn::Cluster::wait_until('the chunks to be flushed', sub { stored_mib($cluster) >= $mib }, 120);
+    step('removed', $mib, $cluster, $mount, sub {
+        unlink $mount->path('file') or die "unlink: $!";
+        sleep 0.2 while stored_mib($cluster) > 8;
+    });
+    delete $rates{removed};    # most of that time is a fixed delay
+    is($mount->unmount, 0, 'unmounted');
+}
 
-    $cluster = Cairn::Cluster->new(standalone => 1, args => [ @ARGS, '--partitions', 16 ]);
+sub restore {
+    my ($backup, $mib) = @_;
+    my $cluster = Cairn::Cluster->new(standalone => 1, args => [ @ARGS, '--partitions', 16 ]);
     step('restored', $mib, $cluster, undef,
         sub { exec cairn_command($cluster, '--timeout', '60s', 'restore', $backup) or die $! });
     ok(eval { check_blocks($mib, '-|', cairn_command($cluster, qw(get file))); 1 }, 'with all bytes')
@@ -146,6 +151,25 @@ for my $mib (@SIZES) {
         is(($cluster->cairn(qw(get sparse --range), $range))[1], $MARKS{$at}, "sparse at $at");
     }
     $cluster->destroy;
+}
+
+for my $mib (@SIZES) {
+    check_space($mib);
+    my $backup  = tempdir(DIR => Cairn::Cluster::data_root(), CLEANUP => 1);
+    my $cluster = Cairn::Cluster->new(nodes => $NODES, args => [ @ARGS, '--partitions', 16 ]);
+    write_and_read($cluster, $mib);
+    if ($NODES > 1) {
+        repair($cluster, $mib);
+
+        # The backup takes the place of one copy, and reads some chunks from the repaired one.
+        $cluster->stop(1);
+        remove_tree($cluster->folder(1));
+    }
+    step('backed up', $mib, $cluster, undef,
+        sub { exec cairn_command($cluster, '--timeout', '60s', 'backup', $backup) or die $! });
+    remove($cluster, $mib);
+    $cluster->destroy;
+    restore($backup, $mib) if $NODES > 1;
     remove_tree($backup);
 }
 for my $name (@SIZES > 1 ? sort keys %rates : ()) {
