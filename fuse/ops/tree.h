@@ -9,7 +9,8 @@
 #include "fuse/lock/owners.h"
 
 enum {
-    TREE_KEYS_MAX = 32768,
+    /* Each key takes two writes, and a cluster of one partition accepts 400,000 (txn/stage.c). */
+    TREE_KEYS_MAX = 120000,
     TREE_BYTES_MAX = 64 << 20, /* of keys and values */
     TREE_TOO_MANY_BYTES = E2BIG, /* an errno that never reaches the kernel */
     PLAN_SPARE_WRITES = 2,

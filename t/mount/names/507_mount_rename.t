@@ -294,16 +294,13 @@ is(sh('rm -r inside "by path" race; ls'), '', 'nothing else is left');
     $cluster->cairn('del', '--prefix', 'still/');
 }
 
-# --- Many files, and too many
+# --- Many files; 594_mount_rename_many.t has too many
 {
     fill('many', 10000);
     my $start = time;
     ok(rename("$root/many", "$root/moved"), 'are renamed with their folder') or diag $!;
     diag sprintf '10,000 files were renamed in %.2f s', time - $start;
     is(sh('find $N/moved -type f | wc -l; cat $N/moved/3/10; ls $N'), "10000\nvalue 10moved\n", 'to the last');
-    fill('moved/more', 24000);
-    is(error_of(sub { rename "$root/moved", "$root/again" }), 'EFBIG', 'more than 32,768 are refused, so that mv does not copy them');
-    is(names($root), 'moved', 'and stay');
 }
 
 # --- Nodes are killed meanwhile: renames take longer, but their results are accurate
