@@ -265,7 +265,7 @@ bool row_store(const struct table *table, const struct stored_row *row, const bo
     return true;
 }
 
-/* The nodes' default limit, 1 GiB, is a few bytes more than a field of PostgreSQL holds. */
+/* The library's default limit, 1 GiB, is a few bytes more than a field of PostgreSQL holds. */
 static void refuse_oversized(const struct stored_row *row)
 {
     if (!AllocSizeIsValid((Size)row->value_size + VARHDRSZ)) {

@@ -666,7 +666,7 @@ void cairn_load_abandon(struct cairn_load *load);
 
 /* --- Large values
  *
- * A value can be as large as the nodes' --value-bytes allows (1 GiB by default). A large value is
+ * A value can be as large as the nodes' --value-bytes allows (256 GiB by default). A large value is
  * stored as chunks, and its record holds a *reference* that lists them.
  *
  * cairn_call reads a large value like any other, whole and in memory. A *content* (struct
@@ -675,7 +675,7 @@ void cairn_load_abandon(struct cairn_load *load);
  * values, which it stores in the ordinary way.
  *
  * Writes fail with CAIRN_VALUE_TOO_LARGE above the nodes' limit, or if a node is too old for large
- * values. */
+ * values. So do gets, scans and watches at a value over 1 GiB, unless --value-bytes is set. */
 
 /* Returns the nodes' limit on the size of a value (the highest, if they differ), or 0 if no node
  * has reported it yet. It does not block. Use it to refuse an oversized value early. */

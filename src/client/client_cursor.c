@@ -170,17 +170,21 @@ void client_cursor_end_inode(struct client_cursor *cursor)
 
 /* --- Large values */
 
-int client_cursor_begin_value(struct client_cursor *cursor, const void *reference, size_t size)
+int client_cursor_begin_value(struct client_cursor *cursor, struct span key, struct span reference,
+                              uint64_t size)
 {
     struct value_read *large = &cursor->large;
     CHECK(!large->content && !large->value);
-    int status = core_content_open(cursor->cairn->core, span_of(NULL, 0), span_of(reference, size),
-                                   true, &large->content);
+    struct core *core = cursor->cairn->core;
+    int status = whole_values_allow(core, size)
+                     ? core_content_open(core, span_of(NULL, 0), reference, true, &large->content)
+                     : whole_values_refuse(core, key, size);
     if (status != 0) {
         return status;
     }
-    large->size = (size_t)core_content_size(large->content);
-    large->value = whole_values_alloc(cursor->cairn->core, NULL, large->size);
+    CHECK(size <= core_content_size(large->content));
+    large->size = (size_t)size;
+    large->value = whole_values_alloc(core, NULL, large->size);
     if (!large->value) {
         client_cursor_end_value(cursor);
         return ERR_NO_MEMORY;

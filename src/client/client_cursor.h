@@ -66,9 +66,10 @@ int client_cursor_begin_inode(struct client_cursor *cursor, const struct cairn_r
 /* Abandons that read, or frees its result. */
 void client_cursor_end_inode(struct client_cursor *cursor);
 
-/* Start and continue the read of a large value. They return 1 when the value is complete, ERR_BUSY,
- * or another error. */
-int client_cursor_begin_value(struct client_cursor *cursor, const void *reference, size_t size);
+/* Start and continue the read of the first `size` bytes of a large value. They return 1 when those
+ * are complete, ERR_BUSY, or another error. */
+int client_cursor_begin_value(struct client_cursor *cursor, struct span key, struct span reference,
+                              uint64_t size);
 int client_cursor_read_value(struct client_cursor *cursor);
 /* Abandons that read, or frees its value. */
 void client_cursor_end_value(struct client_cursor *cursor);

@@ -791,6 +791,7 @@ struct core {
     uint32_t readers_ahead; /* contents without a key that read ahead (content.c) */
     struct {
         uint64_t bytes, bytes_max; /* see large/whole_values.h; a limit of 0 is none */
+        uint64_t value_bytes_max;  /* of one value, from the latest greeting */
     } held;
     size_t frame_bytes, piece_bytes; /* of these: larger ones do; and what a piece holds, about */
     struct slots calls; /* by id */

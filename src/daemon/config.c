@@ -18,6 +18,7 @@
 #include "base/limits.h"
 #include "base/mem.h"
 #include "base/units.h"
+#include "base/value_limits.h"
 #include "daemon/config_private.h"
 
 const struct config_row config_rows[CONFIG_PARAMS] = {
@@ -313,6 +314,8 @@ void config_to_node(const struct config *config, struct node_config *out)
         .move_bytes_per_second = config->move_bytes_per_second,
         .watch_bytes = config->watch_bytes,
         .value_bytes = config->value_bytes,
+        .whole_bytes =
+            config->sources[CONFIG_value_bytes] == CONFIG_DEFAULT ? VALUE_WHOLE_BYTES : 0,
         .keep_replaced_ms = config->keep_replaced_ms,
         .scrub_interval_ms = config->scrub_interval_ms,
         .reserve_bytes = config->reserve_bytes,

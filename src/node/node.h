@@ -54,6 +54,7 @@ struct node_config {
     struct share_limits shares;
     struct gateway_clients gateway; /* zeroed if the node has no HTTP gateway */
     uint64_t value_bytes;      /* largest value that clients may store */
+    uint64_t whole_bytes;      /* largest value that clients read into memory; 0: any */
     uint64_t keep_replaced_ms; /* how long the bytes of large values stay when they were replaced or deleted */
     uint64_t upload_ms;        /* how long a client may leave an upload alone; 0: an hour; shorter for tests and the simulator */
     uint32_t chunk_file_bytes; /* chunks of this size and more get files; 0: 256 KiB; smaller for the simulator */
@@ -104,6 +105,7 @@ const uint8_t *node_cluster_id(const struct node *node);
 uint64_t node_id(const struct node *node);
 uint64_t node_boot_id(const struct node *node);
 uint64_t node_value_bytes(const struct node *node); /* the most that it takes */
+uint64_t node_whole_bytes(const struct node *node);
 const char *node_name(const struct node *node);
 uint64_t node_epoch(const struct node *node);
 size_t node_cluster_size(const struct node *node); /* 0 until the cluster is formed */

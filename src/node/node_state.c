@@ -21,6 +21,11 @@ uint64_t node_id(const struct node *node)
     return node->id;
 }
 
+uint64_t node_whole_bytes(const struct node *node)
+{
+    return node->config.whole_bytes;
+}
+
 uint64_t node_value_bytes(const struct node *node)
 {
     return node->config.value_bytes;

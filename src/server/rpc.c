@@ -149,6 +149,7 @@ static void answer_hello(struct client *client, const struct frame *frame, struc
     hello.epoch = node_epoch(node);
     hello.time = node_time(node);
     hello.value_bytes = node_value_bytes(node);
+    hello.whole_bytes = node_whole_bytes(node);
     hello.certificate = (ProtobufCBinaryData){ revoked.size, (uint8_t *)revoked.data };
     if (node_cluster_id(node)) {
         hello.cluster_id = (ProtobufCBinaryData){ 16, (uint8_t *)node_cluster_id(node) };

@@ -10,6 +10,7 @@
  * buffer. The operation owns everything else, and call.c frees it with gather_abandon. */
 #include <stdlib.h>
 
+#include "base/reference.h"
 #include "client/large/content.h"
 #include "client/large/whole_values.h"
 #include "client/core_private.h"
@@ -51,6 +52,11 @@ static void go_on(void *arg)
 
 bool gather_begin(struct core *core, struct operation *operation, struct span reference)
 {
+    uint64_t size = reference_size(reference);
+    if (!whole_values_allow(core, size)) {
+        operation_finish(core, operation, whole_values_refuse(core, operation->key, size));
+        return true;
+    }
     struct gathering *gathering = MEM_TRY_NEW(core->gate, struct gathering);
     if (!gathering ||
         core_content_open(core, span_of(NULL, 0), reference, true, &gathering->content) != 0) {

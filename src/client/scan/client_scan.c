@@ -5,9 +5,11 @@
 #include <string.h>
 
 #include "base/level.h"
+#include "base/reference.h"
 #include "client/client_cursor.h"
 #include "client/core_private.h"
 #include "client/cursor.h"
+#include "client/large/whole_values.h"
 #include "client/scan/client_query.h"
 #include "client/scan/scan_numbers.h"
 #include "client/scan/scan_query.h"
@@ -226,7 +228,20 @@ static int next_entry(struct cairn_scan *scan, struct cairn_entry *entry)
     }
 }
 
-/* Returns the next entry with its whole value. */
+/* A filter reads only the start of a value that is too large to be read whole. */
+static int begin_value(struct cairn_scan *scan)
+{
+    enum { PEEK_BYTES = 4096 };
+    const struct cairn_entry *entry = &scan->entry;
+    struct span reference = span_of(entry->value, entry->value_size);
+    uint64_t size = reference_size(reference);
+    bool peeks =
+        scan->has_filter && size > PEEK_BYTES && !whole_values_allow(scan->base.cairn->core, size);
+    return client_cursor_begin_value(&scan->base, span_of(entry->key, entry->key_size), reference,
+                                     peeks ? PEEK_BYTES : size);
+}
+
+/* Returns the next entry with its whole value; but see judge_start. */
 static int next_resolved(struct cairn_scan *scan, struct cairn_entry *entry)
 {
     struct value_read *large = &scan->base.large;
@@ -244,7 +259,7 @@ static int next_resolved(struct cairn_scan *scan, struct cairn_entry *entry)
             return status;
         }
         scan->entry = *entry;
-        status = client_cursor_begin_value(&scan->base, entry->value, entry->value_size);
+        status = begin_value(scan);
     }
     if (status < 0 && status != ERR_BUSY) {
         cursor_fail(scan->base.inner, status);
@@ -280,6 +295,18 @@ static bool is_fetch_useless(const struct cairn_scan *scan)
            !json_may_be_object(span_of(large->value, large->filled));
 }
 
+/* The entry has only the start of its value. Returns 0 if no filter can match it, or an error. */
+static int judge_start(struct cairn_scan *scan, const struct cairn_entry *entry)
+{
+    if (!json_may_be_object(span_of(entry->value, entry->value_size))) {
+        return 0;
+    }
+    int status = whole_values_refuse(scan->base.cairn->core, span_of(entry->key, entry->key_size),
+                                     entry->meta.size);
+    cursor_fail(scan->base.inner, status);
+    return status;
+}
+
 static int next_of_query(struct cairn_scan *scan, struct cairn_entry *entry)
 {
     int status = 0;
@@ -290,6 +317,8 @@ static int next_of_query(struct cairn_scan *scan, struct cairn_entry *entry)
             status = 0;
         } else if (status != 1) {
             return status;
+        } else if (scan->base.large.value && entry->value_size < entry->meta.size) {
+            status = judge_start(scan, entry);
         } else if (scan->has_filter) {
             status = apply_filter(scan, entry);
         }

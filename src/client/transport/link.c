@@ -440,6 +440,7 @@ static int hello_judge(struct core *core, struct link *link, const struct frame 
     if (hello->value_bytes > core->value_bytes) {
         core->value_bytes = hello->value_bytes;
     }
+    core->held.value_bytes_max = hello->whole_bytes;
     if (hello->time > core->time) {
         core->time = hello->time;
     }

@@ -5,6 +5,7 @@
 #include "client/watch/client_watch.h"
 
 #include "base/name.h"
+#include "base/reference.h"
 #include "client/client_cursor.h"
 
 struct cairn_watch {
@@ -61,6 +62,9 @@ static int next_change(struct cairn_watch *watch, struct cairn_change *change)
         return ask_for_change(watch);
     }
     const struct cairn_result *result = &inode->result;
+    if (result->status == ERR_VALUE_TOO_LARGE) {
+        return result->status;
+    }
     inode->state = INODE_RETURNED;
     *change = watch->change;
     change->meta.version &= ~NAME_VERSION;
@@ -77,6 +81,14 @@ static int next_change(struct cairn_watch *watch, struct cairn_change *change)
     return 1;
 }
 
+static int begin_value(struct cairn_watch *watch)
+{
+    const struct cairn_change *change = &watch->change;
+    struct span reference = span_of(change->value, change->value_size);
+    return client_cursor_begin_value(&watch->base, span_of(change->key, change->key_size),
+                                     reference, reference_size(reference));
+}
+
 /* Returns the next change with its whole value. */
 static int next_with_value(struct cairn_watch *watch, struct cairn_change *change)
 {
@@ -87,8 +99,7 @@ static int next_with_value(struct cairn_watch *watch, struct cairn_change *chang
         if (status < 0 && status != ERR_BUSY && status != ERR_SNAPSHOT_LOST &&
             cairn_error(status)->is_retryable) { /* a watch outlives outages */
             client_cursor_end_value(&watch->base);
-            status = client_cursor_begin_value(&watch->base, watch->change.value,
-                                               watch->change.value_size);
+            status = begin_value(watch);
         }
     } else {
         client_cursor_end_value(&watch->base);
@@ -99,7 +110,7 @@ static int next_with_value(struct cairn_watch *watch, struct cairn_change *chang
         }
         watch->change = *change;
         watch->is_pending = true;
-        status = client_cursor_begin_value(&watch->base, change->value, change->value_size);
+        status = begin_value(watch);
     }
     /* The value was replaced so long ago that its chunks are gone. That change follows. */
     bool is_gone = status == ERR_SNAPSHOT_LOST;

@@ -92,6 +92,8 @@ static int copy_file(struct mirrored_link *link, struct cairn *cairn, struct mir
                                        .meta = result.meta };
         changed = mirror_put(mirror, &change);
         link->version = result.meta.version;
+    } else if (result.status == CAIRN_VALUE_TOO_LARGE) {
+        changed = -1; /* the sync starts over, and its watch reports the error */
     }
     cairn_result_free(&result);
     return changed;
