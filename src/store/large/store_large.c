@@ -59,6 +59,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/name.h"
+#include "base/upload_id.h"
 #include "store/history/history_entry.h"
 #include "store/large/store_freeing.h"
 
@@ -281,12 +282,14 @@ static bool add_note(struct txn_table *table, struct span key, struct span value
     if (!note) {
         return false;
     }
-    table->noted_chunks -= note->chunks;
-    note->chunks = 0;
+    table->noted_bytes -= note->bytes;
+    note->chunks = note->bytes = 0;
     for (size_t at = 0; at + RANGE_BYTES <= ranges.size; at += RANGE_BYTES) {
-        note->chunks += get_u32(ranges.data + at + REFERENCE_UPLOAD_BYTES + 4);
+        uint64_t count = get_u32(ranges.data + at + REFERENCE_UPLOAD_BYTES + 4);
+        note->chunks += count;
+        note->bytes += count * upload_id_chunk_bytes(ranges.data + at);
     }
-    table->noted_chunks += note->chunks;
+    table->noted_bytes += note->bytes;
     return true;
 }
 
@@ -295,7 +298,7 @@ uint64_t store_replaced_bytes(const struct store *store)
     uint64_t bytes = 0, total = store_total_bytes(store);
     LIST_FOR(link, &store->replicas)
     {
-        bytes += container_of(link, struct store_replica, link)->txns->noted_chunks * CHUNK_BYTES;
+        bytes += container_of(link, struct store_replica, link)->txns->noted_bytes;
     }
     return bytes < total ? bytes : total; /* an aborted upload lists chunks that it never wrote */
 }
@@ -633,13 +636,15 @@ int store_large_usage(struct store_replica *replica, const struct large_item *it
     }
     if (item->key[0] == KIND_UPLOAD) {
         *key = span_of(value.data + 4, value.size - 4);
-        *bytes = (uint64_t)get_u32(value.data) * CHUNK_BYTES;
+        *bytes = get_u32(value.data) * upload_id_chunk_bytes(item->key + 1);
         return 0;
     }
     size_t end = ranges_of(value).size, key_at = end + RANGE_BYTES;
     bool has_key = key_at < value.size;
     *key = has_key ? span_of(value.data + key_at, value.size - key_at) : span_of(NULL, 0);
-    *bytes = has_key ? get_u64(value.data + end) : item->chunks * CHUNK_BYTES;
+    /* Every release must store the same note, so give_up assumes chunks of CHUNK_BYTES. */
+    uint64_t stated = has_key ? get_u64(value.data + end) : UINT64_MAX;
+    *bytes = stated < item->bytes ? stated : item->bytes;
     return 0;
 }
 

@@ -403,7 +403,7 @@ struct large_item *txn_table_add_item(struct txn_table *table, struct list *list
 
 void txn_table_remove_item(struct txn_table *table, struct large_item *item)
 {
-    table->noted_chunks -= item->chunks;
+    table->noted_bytes -= item->bytes;
     take(table, &item->node);
     list_remove(&item->link);
     mem_free(item);

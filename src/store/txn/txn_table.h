@@ -95,6 +95,7 @@ struct large_item {
     uint8_t key[LARGE_ITEM_KEY_BYTES];
     uint64_t seen_ms; /* local; reset to 0 when an upload continues */
     uint64_t chunks;  /* for a note: how many it lists */
+    uint64_t bytes;   /* for a note: the most that they can take */
     /* Local, for a note beyond a quota's allowance: when to free it early; otherwise 0. */
     uint64_t early_ms;
     bool is_held;     /* local: a read snapshot keeps it from being freed early */
@@ -110,7 +111,7 @@ struct txn_table {
     size_t *all; /* a count of entries shared by several tables, or NULL */
     struct list prepared, decisions, staged;
     struct list uploads, ended, notes; /* struct large_item */
-    uint64_t noted_chunks;             /* the sum of `chunks` over the notes */
+    uint64_t noted_bytes;              /* the sum of `bytes` over the notes */
 };
 
 void txn_table_init(struct txn_table *table);
