@@ -45,3 +45,13 @@ void content_local_visit(const struct cairn_content *content,
         visit(arg, &part);
     }
 }
+
+/* The fake has no chunks to split. */
+struct content_chunks content_local_chunks(const struct cairn_content *content)
+{
+    return (struct content_chunks){ 1 << 20, 1 << 20 };
+}
+
+void content_local_split(struct cairn_content *content)
+{
+}

@@ -121,6 +121,16 @@ bool content_local_can_move(const struct cairn *cairn)
     return topology && topology->feature_level >= LEVEL_0_4;
 }
 
+struct content_chunks content_local_chunks(const struct cairn_content *content)
+{
+    return core_content_chunks(content->content);
+}
+
+void content_local_split(struct cairn_content *content)
+{
+    core_content_split(content->content);
+}
+
 int content_local_convert(struct cairn_content *content)
 {
     sockets_touch(content->cairn->sockets);

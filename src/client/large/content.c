@@ -21,6 +21,11 @@
  * The nodes abort an upload that has been idle for an hour. A client renews its upload every two
  * minutes while it sends chunks, and the mount also does so for an idle writer.
  *
+ * *Rechunking* changes the chunk size. The next change first copies the value to a *successor*, a
+ * content with an upload of its own, and then takes over its cells. They are staged like written
+ * ones, so the next store publishes them together with that change. The mount asks for small chunks
+ * (content_local_split). A value that outgrows them returns to full ones by itself.
+ *
  * Invariants
  * C1  A chunk is written once. A cell that changes again gets a new chunk number.
  * C2  ERR_BUSY is returned only while a request is in flight whose completion calls `moved`.
@@ -34,7 +39,8 @@
  *     store.
  * C8  A chunk is sent only within FRESH_US of the cluster's time after an announcement that has
  *     succeeded. The nodes refuse an attempt that is delayed for minutes, and the chunks of an
- *     aborted upload for a day. So no chunk is stored after its upload was freed. */
+ *     aborted upload for a day. So no chunk is stored after its upload was freed.
+ * C9  The value does not change while it has a successor, which has its bytes up to `copied`. */
 #include "client/large/content.h"
 
 #include <stdlib.h>
@@ -43,11 +49,13 @@
 #include "base/hlc.h"
 #include "base/level.h"
 #include "base/reference.h"
+#include "base/upload_id.h"
 #include "client/core_private.h"
 #include "client/file_access.h"
 #include "client/files/names.h"
 #include "client/write_guard.h"
 
+/* Counts of cells and numbers are for full chunks; see split_of. */
 enum {
     AHEAD_CELLS = 6,     /* read ahead during sequential reads */
     CLEAN_CELLS_MAX = 8, /* clean cells cached for later reads */
@@ -114,6 +122,9 @@ struct core_content {
     uint32_t *resident;
     uint32_t resident_count, resident_capacity;
     uint64_t uses, next_read;
+    uint64_t run_bytes;             /* that were read in order, up to next_read */
+    struct core_content *successor; /* NULL unless the value is being rechunked */
+    uint64_t copied;                /* C9 */
     uint32_t last_written;
     uint64_t base_sum,
         sent_sum; /* sum_value of the record that this is based on, and of the last put */
@@ -156,6 +167,19 @@ struct core_content {
 };
 
 static void pump(struct core_content *content);
+static int rechunk(struct core_content *content, uint64_t size);
+
+/* Returns how many of the content's chunks make a full one. */
+static uint32_t split_of(const struct core_content *content)
+{
+    uint32_t split = content->core->chunk_bytes / content->chunk_bytes;
+    return split > 1 && split <= CHUNK_SPLIT_MAX ? split : 1;
+}
+
+static uint32_t window_of(const struct core_content *content)
+{
+    return bulk_window(content->core) * split_of(content);
+}
 
 /* --- Opening and closing */
 
@@ -195,6 +219,7 @@ static void begin_upload(struct core_content *content)
     put_u64(number, ++core->uploads);
     put_u64(content->upload, hash_key(core->upload_seed[0], span_of(number, sizeof number)));
     put_u64(content->upload + 8, hash_key(core->upload_seed[1], span_of(number, sizeof number)));
+    upload_id_mark(content->upload, split_of(content));
     content->next_number = content->granted = 0;
 }
 
@@ -221,6 +246,7 @@ static int take_reference(struct core_content *content, struct span value)
         return ERR_PROTOCOL;
     }
     content->chunk_bytes = reference.chunk_bytes;
+    upload_id_mark(content->upload, split_of(content));
     uint64_t count = (reference.size + reference.chunk_bytes - 1) / reference.chunk_bytes;
     if (count > UINT32_MAX || !make_cells(content, (uint32_t)count) ||
         !buf_try_reserve(&content->tail, content->core->gate, reference.tail.size)) {
@@ -267,7 +293,8 @@ static struct stem stem_of(struct span value, uint64_t size_max)
 {
     struct reference reference;
     CHECK(reference_unpack(value, &reference));
-    struct stem stem = { .size = reference.size < size_max ? reference.size : size_max };
+    struct stem stem = { .size = reference.size < size_max ? reference.size : size_max,
+                         .sum = reference.chunk_bytes };
     for (uint32_t i = 0; ((uint64_t)i + 1) * reference.chunk_bytes < stem.size; i++) {
         struct reference_piece piece = { 0 };
         if (i < reference.count) {
@@ -354,17 +381,35 @@ static void unstage(struct core_content *content, uint32_t first, uint32_t end)
     }
 }
 
-void core_content_close(struct core_content *content)
+static void abandon_transfers(struct core_content *content)
 {
-    if (!content) {
-        return;
-    }
     struct list *taken;
     while ((taken = list_take_first(&content->transfers))) {
         struct transfer *transfer = container_of(taken, struct transfer, link);
         core_abandon(content->core, transfer->request);
         mem_free(transfer);
     }
+    content->sending = 0;
+    content->is_asking = false;
+}
+
+static void free_cells(struct core_content *content)
+{
+    unstage(content, 0, content->count);
+    for (uint32_t i = 0; i < content->resident_count; i++) {
+        mem_free(content->cells[content->resident[i]].bytes);
+    }
+    mem_free(content->resident);
+    mem_free(content->cells);
+}
+
+void core_content_close(struct core_content *content)
+{
+    if (!content) {
+        return;
+    }
+    core_content_close(content->successor);
+    abandon_transfers(content);
     if (content->is_publishing) {
         core_abandon(content->core, content->publishing);
     }
@@ -372,12 +417,7 @@ void core_content_close(struct core_content *content)
         content->core->readers_ahead--;
     }
     give_up_upload(content);
-    unstage(content, 0, content->count);
-    for (uint32_t i = 0; i < content->resident_count; i++) {
-        mem_free(content->cells[content->resident[i]].bytes);
-    }
-    mem_free(content->resident);
-    mem_free(content->cells);
+    free_cells(content);
     buf_fini(&content->tail);
     buf_fini(&content->key);
     buf_fini(&content->inode_key);
@@ -439,7 +479,7 @@ static void evict_clean(struct core_content *content)
             clean++;
         }
     }
-    if (clean >= (is_lean(content) ? 1 : CLEAN_CELLS_MAX)) {
+    if (clean >= (is_lean(content) ? 1 : CLEAN_CELLS_MAX) * split_of(content)) {
         evict_cell(content, oldest);
     }
 }
@@ -917,14 +957,15 @@ static void pump(struct core_content *content)
             bool has_number = content->next_number < content->granted;
             if (!has_number || !is_fresh(content)) {
                 /* A quota counts the numbers of an upload whose client has died. */
-                uint32_t first = content->is_converting ? content->resident_count : NUMBERS_FIRST;
+                uint32_t first = content->is_converting ? content->resident_count
+                                                        : NUMBERS_FIRST * split_of(content);
                 uint32_t more = content->granted ? content->granted * 2 : first;
                 if (!content->is_asking) {
                     ask_for_numbers(content, has_number ? content->granted : more, false);
                 }
                 break;
             }
-            if (content->sending >= bulk_window(content->core)) {
+            if (content->sending >= window_of(content)) {
                 break;
             }
             send(content, index);
@@ -1155,7 +1196,6 @@ static bool is_continued(const struct core_content *content, struct span value)
     const struct stem *base = &content->base_stem;
     struct reference reference;
     return base->size > 0 && reference_unpack(value, &reference) && reference.size >= base->size &&
-           reference.chunk_bytes == content->chunk_bytes &&
            stem_of(value, base->size).sum == base->sum;
 }
 
@@ -1215,13 +1255,16 @@ static void load_ahead(struct core_content *content, uint32_t index, bool is_in_
         content->reads_ahead = true;
         content->core->readers_ahead++;
     }
-    uint32_t end = index + (is_in_order && !is_lean(content) ? AHEAD_CELLS : 1);
+    /* A few small reads in order must not fetch megabytes of small chunks. */
+    uint32_t first = is_lean(content) ? 1 : AHEAD_CELLS, most = first * split_of(content);
+    uint64_t earned = first + content->run_bytes / content->chunk_bytes;
+    uint32_t end = index + (!is_in_order ? 1 : earned < most ? (uint32_t)earned : most);
     uint32_t loading = 0;
     for (uint32_t i = index; i < end && i < content->count && content->error == 0; i++) {
         struct cell *cell = &content->cells[i];
         cell->used = ++content->uses; /* so that cells already read are evicted before these */
         if (!cell->bytes && cell->stored > 0 && cell->state == CELL_IDLE &&
-            (!cell->copy || i == index) && loading < bulk_window(content->core)) {
+            (!cell->copy || i == index) && loading < window_of(content)) {
             load(content, i, true);
         }
         loading += cell->state == CELL_LOADING;
@@ -1274,6 +1317,7 @@ int64_t core_content_read(struct core_content *content, uint64_t offset, void *o
         return content->error ? take_error(content) : busy(content);
     }
     copy_out(content, index, from, out, most);
+    content->run_bytes = (is_in_order ? content->run_bytes : 0) + most;
     content->next_read = offset + most;
     return most;
 }
@@ -1356,7 +1400,9 @@ static bool write_tail(struct core_content *content, uint32_t index, uint32_t fr
 /* Returns whether too many written cells are waiting to be sent. */
 static bool is_crowded(const struct core_content *content)
 {
-    uint32_t dirty = 0, most = content->core->whole_bytes / content->chunk_bytes + EXTRA_CELLS;
+    uint32_t dirty = 0;
+    uint32_t most =
+        content->core->whole_bytes / content->chunk_bytes + EXTRA_CELLS * split_of(content);
     for (uint32_t i = 0; i < content->resident_count; i++) {
         const struct cell *cell = &content->cells[content->resident[i]];
         dirty += cell->is_dirty || cell->state == CELL_SENDING;
@@ -1497,6 +1543,10 @@ int core_content_resize(struct core_content *content, uint64_t size)
         return busy(content);
     }
     forget_old_error(content);
+    int status = rechunk(content, size);
+    if (status != 0) {
+        return status;
+    }
     if (size < content->size) {
         uint64_t count = (size + content->chunk_bytes - 1) / content->chunk_bytes;
         for (uint32_t i = count > 0 ? (uint32_t)count - 1 : 0; i < content->count; i++) {
@@ -1507,7 +1557,7 @@ int core_content_resize(struct core_content *content, uint64_t size)
         cut(content, size);
         return 0;
     }
-    int status = grow(content, size);
+    status = grow(content, size);
     return status == ERR_BUSY ? wait_for_room(content) : status;
 }
 
@@ -1521,6 +1571,10 @@ int64_t core_content_write(struct core_content *content, uint64_t offset, const 
         return ERR_USAGE;
     }
     forget_old_error(content);
+    int status = size > 0 ? rechunk(content, offset + size) : 0;
+    if (status != 0) {
+        return status;
+    }
     uint32_t from = (uint32_t)(offset % content->chunk_bytes);
     uint32_t most = content->chunk_bytes - from;
     most = size < most ? (uint32_t)size : most;
@@ -1528,7 +1582,7 @@ int64_t core_content_write(struct core_content *content, uint64_t offset, const 
         return 0;
     }
     /* A write that starts beyond the end first extends the value with zeroes. */
-    int status = offset > content->size ? core_content_resize(content, offset) : 0;
+    status = offset > content->size ? core_content_resize(content, offset) : 0;
     uint32_t index = (uint32_t)(offset / content->chunk_bytes);
     if (status == 0 && index == content->count) {
         status = fill_last(content);
@@ -1550,6 +1604,9 @@ int64_t core_content_write(struct core_content *content, uint64_t offset, const 
         }
     } else {
         status = open_cell(content, index, from == 0 && most >= cell->size);
+        if (status == ERR_BUSY && cell->state == CELL_LOADING && split_of(content) > 1) {
+            return status; /* small chunks are sent together, so that they share the nodes' syncs */
+        }
         if (status != 0) {
             return status == ERR_BUSY ? wait_for_room(content) : status;
         }
@@ -1559,6 +1616,166 @@ int64_t core_content_write(struct core_content *content, uint64_t offset, const 
     }
     content->size = offset + most > content->size ? offset + most : content->size;
     return most;
+}
+
+/* --- Rechunking */
+
+enum { SPLIT_MIN = 8 }; /* larger values would keep their writer waiting for minutes */
+
+/* Beyond this size, the reference of a value with such chunks is larger than a full chunk. */
+static uint64_t size_max_for(const struct core *core, uint32_t chunk_bytes)
+{
+    return (uint64_t)(core->chunk_bytes / REFERENCE_PIECE_BYTES) * chunk_bytes;
+}
+
+struct content_chunks core_content_chunks(const struct core_content *content)
+{
+    const struct core *core = content->core;
+    struct content_chunks chunks = { content->chunk_bytes, content->chunk_bytes };
+    /* Older nodes would charge quotas for full chunks. */
+    if (split_of(content) > 1 || !core->topology || core->topology->feature_level < LEVEL_0_5) {
+        return chunks;
+    }
+    for (uint32_t split = SPLIT_MIN; split <= CHUNK_SPLIT_MAX; split *= 2) {
+        if (content->size <= size_max_for(core, core->chunk_bytes / split) / 2) { /* it may grow */
+            chunks.split_bytes = core->chunk_bytes / split;
+        }
+    }
+    return chunks;
+}
+
+static int begin_rechunking(struct core_content *content, uint32_t chunk_bytes)
+{
+    CHECK(!content->successor);
+    int status = core_content_open(content->core, buf_span(&content->key), span_of(NULL, 0), false,
+                                   &content->successor);
+    if (status == 0) {
+        content->successor->chunk_bytes = chunk_bytes;
+        content->successor->shelf = content->shelf;
+        content->copied = 0;
+        begin_upload(content->successor);
+    }
+    return status;
+}
+
+void core_content_split(struct core_content *content)
+{
+    struct content_chunks chunks = core_content_chunks(content);
+    if (!content->successor && chunks.split_bytes < chunks.bytes) {
+        (void)begin_rechunking(content, chunks.split_bytes);
+    }
+}
+
+/* Copies from `copied` on, at most to the end of that cell. Holes stay holes. */
+static int64_t copy_piece(struct core_content *content)
+{
+    uint8_t piece[CHUNK_BYTES / CHUNK_SPLIT_MAX];
+    uint32_t index = (uint32_t)(content->copied / content->chunk_bytes);
+    const struct cell *cell = &content->cells[index];
+    if (cell->stored == 0 && !cell->bytes && !(is_last(content, index) && content->tail.size > 0)) {
+        return cell->size - (uint32_t)(content->copied % content->chunk_bytes);
+    }
+    content->next_read = content->copied; /* reads ahead, whatever other readers do */
+    int64_t got = core_content_read(content, content->copied, piece, sizeof piece);
+    return got < 0 ? got
+                   : core_content_write(content->successor, content->copied, piece, (size_t)got);
+}
+
+/* Returns 0 when the successor has all bytes, and no request in flight. */
+static int fill_successor(struct core_content *content)
+{
+    struct core_content *next = content->successor;
+    CHECK(next->size == 0 || next->size == content->size); /* C9 */
+    int64_t status = grow(next, content->size);
+    while (status >= 0 && content->copied < content->size) {
+        status = copy_piece(content);
+        content->copied += status > 0 ? (uint64_t)status : 0;
+    }
+    if (status < 0) {
+        return (int)status;
+    }
+    next->is_called = true;
+    pump(next);
+    next->is_called = false;
+    return next->error ? take_error(next) : list_is_empty(&next->transfers) ? 0 : ERR_BUSY;
+}
+
+/* Replaces the cells and the upload by those of the successor. The base stays. */
+static void adopt_successor(struct core_content *content)
+{
+    struct core_content *next = content->successor;
+    bool may_have_waiter = !list_is_empty(&content->transfers);
+    CHECK(!content->done && next->resend_from == UINT32_MAX && next->tail.size == 0);
+    abandon_transfers(content);
+    give_up_upload(content);
+    free_cells(content);
+    buf_clear(&content->tail);
+    content->chunk_bytes = next->chunk_bytes;
+    content->cells = next->cells;
+    content->count = next->count;
+    content->capacity = next->capacity;
+    content->resident = next->resident;
+    content->resident_count = next->resident_count;
+    content->resident_capacity = next->resident_capacity;
+    content->uses = next->uses;
+    content->last_written = content->resend_from = UINT32_MAX;
+    content->base_version = 0; /* the next put is no append */
+
+    memcpy(content->upload, next->upload, sizeof content->upload);
+    content->next_number = next->next_number;
+    content->granted = next->granted;
+    content->granted_time = next->granted_time;
+    content->asked_us = next->asked_us;
+    buf_fini(&content->inode_key);
+    content->inode_key = next->inode_key;
+
+    buf_fini(&next->key);
+    mem_free(next);
+    content->successor = NULL;
+    if (may_have_waiter) { /* C2 */
+        ask_for_numbers(content, content->granted > 0 ? content->granted : 1, true);
+    }
+}
+
+static void successor_moved(void *content)
+{
+    notify(content);
+}
+
+/* Returns 0 when the successor is adopted, ERR_BUSY, or the error for which it is dropped. */
+static int continue_rechunking(struct core_content *content)
+{
+    bool is_renamed = !span_equal(buf_span(&content->key), buf_span(&content->successor->key));
+    int status = is_renamed ? ERR_MOVED : fill_successor(content);
+    if (status == ERR_BUSY) {
+        core_content_fetch(content->successor, successor_moved, content);
+    } else if (status == 0) {
+        adopt_successor(content);
+    } else {
+        core_content_close(content->successor);
+        content->successor = NULL;
+    }
+    return status;
+}
+
+static bool outgrows_chunks(const struct core_content *content, uint64_t size)
+{
+    return split_of(content) > 1 && size > content->size && content->key.size > 0 &&
+           size > size_max_for(content->core, content->chunk_bytes);
+}
+
+/* Precedes a change that reaches up to `size`. An error fails the change only if it cannot be made
+ * with the present chunks. */
+static int rechunk(struct core_content *content, uint64_t size)
+{
+    int status = content->successor ? continue_rechunking(content) : 0;
+    if (status == ERR_BUSY || !outgrows_chunks(content, size)) {
+        return status == ERR_BUSY ? status : 0;
+    }
+    if (status == 0 || status == ERR_MOVED) {
+        status = begin_rechunking(content, content->core->chunk_bytes);
+    }
+    return status != 0 ? status : continue_rechunking(content);
 }
 
 /* --- Conversions */

@@ -62,6 +62,8 @@ void core_content_forget(struct core_content *content);
 
 /* See content_local.h. */
 void core_content_use_shelf(struct core_content *content, const struct content_shelf *shelf);
+struct content_chunks core_content_chunks(const struct core_content *content);
+void core_content_split(struct core_content *content);
 int core_content_convert(struct core_content *content);
 void core_content_follow_conversion(struct core_content *content, struct span value);
 bool core_content_is_base(const struct core_content *content, struct span value, bool is_reference);

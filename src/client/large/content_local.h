@@ -32,6 +32,17 @@ bool content_local_is_lost(const struct cairn_content *content);
  * It does not block. */
 bool content_local_can_move(const struct cairn *cairn);
 
+struct content_chunks {
+    uint32_t bytes;
+    uint32_t split_bytes; /* after content_local_split; the same if that would do nothing */
+};
+
+struct content_chunks content_local_chunks(const struct cairn_content *content);
+
+/* Makes the next change copy the whole value into smaller chunks first. It returns CAIRN_BUSY
+ * meanwhile. If the copy fails, the change goes on with the present chunks. */
+void content_local_split(struct cairn_content *content);
+
 /* Makes the next store a *conversion*: it puts all bytes into chunks, however few they are, and
  * leaves no tail in the reference. The content must be unchanged since it was opened, and is closed
  * after that store. Returns 0, CAIRN_BUSY (see cairn_content_fetch) or another error. */

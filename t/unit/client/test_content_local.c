@@ -7,7 +7,7 @@
 #include "client/core_private.h"
 #include "client/large/content.h"
 
-enum { CELL = 100, SIZE_MAX_BYTES = 40 * CELL, SEEDS = 300, STEPS = 60 };
+enum { CELL = 100, FULL_CELL = 1024, SIZE_MAX_BYTES = 40 * CELL, SEEDS = 300, STEPS = 60 };
 
 static const uint64_t minute_us = 60 * 1000 * 1000;
 
@@ -26,6 +26,7 @@ static struct scene {
     uint8_t newest[REFERENCE_UPLOAD_BYTES];  /* the upload of the last chunk that arrived */
     uint8_t aborted[REFERENCE_UPLOAD_BYTES]; /* by expire() */
     bool has_staged, is_abort_untold;
+    const bool *is_stored; /* an upload that is abandoned then must not replace the value */
     int key_writes, chunk_writes;
 } scene;
 
@@ -69,6 +70,9 @@ static int judge(struct fake *fake, struct span key)
     if (!is_writing || scene.refusal != 0) {
         return is_writing ? scene.refusal : scene.read_refusal;
     }
+    if (scene.is_stored && *scene.is_stored) {
+        return ERR_ABORTED;
+    }
     if (is_chunk ? memcmp(key.data, scene.aborted, sizeof scene.aborted) == 0
                  : scene.is_abort_untold) {
         scene.is_abort_untold = false;
@@ -111,18 +115,24 @@ static void expire(void)
 
 /* --- The caller */
 
-static void begin(uint64_t seed)
+static void begin_with(uint64_t seed, uint32_t chunk_bytes, uint32_t level)
 {
     scene = (struct scene){ .fake = fake_new() };
     struct fake *fake = scene.fake;
     fake->random = seed << 32;
-    fake->topology->feature_level = LEVEL_LARGE;
-    fake->core->whole_bytes = fake->core->chunk_bytes = CELL;
+    fake->topology->feature_level = level;
+    fake->core->whole_bytes = CELL;
+    fake->core->chunk_bytes = chunk_bytes;
     fake->on_operation = note_operation;
     fake->operation_rule = judge;
     assert_int_equal(
         core_content_open(fake->core, the_key(), span_of(NULL, 0), false, &scene.content), 0);
     core_content_use_shelf(scene.content, &shelf);
+}
+
+static void begin(uint64_t seed)
+{
+    begin_with(seed, CELL, LEVEL_LARGE);
 }
 
 static void end(void)
@@ -198,7 +208,12 @@ static void start_store(struct fake_call *call, uint32_t timeout_ms)
 /* After a success, another reader must find the bytes. */
 static int finish_store(struct fake_call *call)
 {
+    scene.is_stored = &call->is_done;
     fake_run(scene.fake, &call->is_done, 600 * 1000);
+    if (call->result.status == 0) {
+        idle(100);
+    }
+    scene.is_stored = NULL;
     assert_true(call->is_done);
     if (call->result.status != 0) {
         return call->result.status;
@@ -228,9 +243,9 @@ static int store(void)
 
 static void check_part(void *arg, const struct content_part *part)
 {
-    static const uint8_t zeroes[CELL];
+    static const uint8_t zeroes[FULL_CELL];
     bool *is_known = arg;
-    assert_in_range(part->size, 1, CELL);
+    assert_in_range(part->size, 1, core_content_chunks(scene.content).bytes);
     assert_in_range(part->offset + part->size, 1, scene.size);
     assert_memory_equal(part->bytes  ? part->bytes
                         : part->copy ? part->copy
@@ -452,6 +467,51 @@ static void random_changes_survive_refusals_and_expiries(void **state)
     }
 }
 
+/* Full chunks of 1024 bytes are split into 32 to 128, and the value outgrows the smaller ones. */
+static void random_changes_survive_rechunking(void **state)
+{
+    int splits = 0, joins = 0;
+    for (uint64_t seed = 0; seed < SEEDS; seed++) {
+        begin_with(seed, FULL_CELL, LEVEL_0_5);
+        assert_int_equal(store(), 0); /* the client learns the feature level */
+        core_content_split(scene.content);
+        assert_int_equal(write_range(0, 1), 0);
+        assert_int_equal(core_content_chunks(scene.content).bytes, 32);
+        for (int step = 0; step < STEPS; step++) {
+            uint32_t before = core_content_chunks(scene.content).bytes;
+            if (fake_random(scene.fake) % 4 == 0) {
+                core_content_split(scene.content);
+            }
+            take_random_step();
+            expect_unstored_bytes_here();
+            idle(100); /* or the fake could store an abandoned reservation over the value */
+            splits += core_content_chunks(scene.content).bytes < before;
+            joins += core_content_chunks(scene.content).bytes > before;
+        }
+        scene.refusal = 0;
+        assert_int_equal(store(), 0);
+        end();
+    }
+    assert_in_range(splits, SEEDS / 10, SEEDS * STEPS);
+    assert_in_range(joins, SEEDS / 10, SEEDS * STEPS);
+}
+
+static void a_split_that_is_impossible_fails_no_write(void **state)
+{
+    for (uint32_t level = LEVEL_0_4; level <= LEVEL_0_5; level++) {
+        begin_with(1, FULL_CELL, level);
+        assert_int_equal(write_range(0, (size_t)2 * FULL_CELL), 0);
+        assert_int_equal(store(), 0);
+        scene.refusal = level == LEVEL_0_5 ? ERR_QUOTA : 0;
+        core_content_split(scene.content);
+        assert_int_equal(write_range(5, 1), 0);
+        assert_int_equal(core_content_chunks(scene.content).bytes, FULL_CELL);
+        scene.refusal = 0;
+        assert_int_equal(store(), 0);
+        end();
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -465,6 +525,8 @@ int main(void)
         cmocka_unit_test(a_store_waits_for_the_answer_to_a_renewal),
         cmocka_unit_test(a_client_that_stalls_for_days_leaves_no_chunk),
         cmocka_unit_test(random_changes_survive_refusals_and_expiries),
+        cmocka_unit_test(random_changes_survive_rechunking),
+        cmocka_unit_test(a_split_that_is_impossible_fails_no_write),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
