@@ -258,7 +258,7 @@ static int prepare(struct buffer *buffer, uint64_t size)
         drop_gathered(buffer);
         return 0;
     }
-    return size > CAIRN_VALUE_BYTES_MAX ? buffer_make_large(buffer) : reserve(buffer, size);
+    return buffer_fits_array(buffer, size) ? reserve(buffer, size) : buffer_make_large(buffer);
 }
 
 int buffer_resize(struct buffer *buffer, uint64_t size)

@@ -16,6 +16,7 @@
 /* The memory of all arrays of a mount. Arrays that would exceed it are spilled. */
 struct buffer_budget {
     size_t bytes, bytes_max;
+    size_t array_bytes_max; /* of one: CAIRN_VALUE_BYTES_MAX, or less in the simulator */
 };
 
 struct buffer_owner {
@@ -47,6 +48,11 @@ struct buffer_digest {
     uint64_t size, hash;
     uint64_t record_hash; /* of the stored value or its reference, if a merge has read it; or 0 */
 };
+
+static inline bool buffer_fits_array(const struct buffer *buffer, uint64_t size)
+{
+    return size <= buffer->owner->budget->array_bytes_max;
+}
 
 /* Frees the bytes, which leaves an empty file. */
 void buffer_clear(struct buffer *buffer);

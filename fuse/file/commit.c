@@ -40,6 +40,7 @@
 #include "fuse/op/own_change.h"
 #include "fuse/sys/host.h"
 #include "holder.h"
+#include "rechunk.h"
 #include "writeback.h"
 
 enum {
@@ -143,6 +144,7 @@ static void stored(struct data *data, const struct cairn_meta *written)
     bool is_new_entry =
         data_is_unstored(data) && data->key[data->key_size - 1] != '/'; /* not "%E" */
     if (was_put) {
+        rechunk_note_put(data);
         writeback_note_put(data, task->sent.size);
         drafts_note_put(data, task->sent.size);
         meta->attributes.mask &= META_KEPT_BY_PUT;

@@ -35,6 +35,7 @@
 #include "fuse/names/name_cache.h"
 #include "loose_list.h"
 #include "pause.h"
+#include "rechunk.h"
 #include "rescue.h"
 #include "room.h"
 
@@ -55,7 +56,9 @@ struct waiter {
 
 void data_pool_init(struct data_pool *pool)
 {
-    *pool = (struct data_pool){ .budget.bytes_max = BUDGET_BYTES, .due_us = UINT64_MAX };
+    *pool = (struct data_pool){ .budget.bytes_max = BUDGET_BYTES,
+                                .budget.array_bytes_max = CAIRN_VALUE_BYTES_MAX,
+                                .due_us = UINT64_MAX };
     list_init(&pool->all);
     list_init(&pool->pauses);
     list_init(&pool->backlog.entries);
@@ -831,8 +834,8 @@ static int choose_form(struct data *data, enum data_change kind, uint64_t size)
             buffer->size > WHOLE_LOG_BYTES_MAX) {
             buffer_make_large(buffer);
         }
-    } else if (buffer->content != NULL && size <= CAIRN_VALUE_BYTES_MAX &&
-               buffer->size <= CAIRN_VALUE_BYTES_MAX) {
+    } else if (buffer->content != NULL && buffer_fits_array(buffer, size) &&
+               buffer_fits_array(buffer, buffer->size)) {
         if (buffer_make_small(buffer) == EAGAIN) {
             return EAGAIN;
         }
@@ -868,7 +871,8 @@ static int prepare_change(struct data *data, enum data_change kind, uint64_t siz
     if (data->changes.kind == DATA_CLEAN && !data->base.is_known) {
         data->base = buffer_fingerprint(&data->buffer);
     }
-    if (data->task == NULL && data->buffer.content == NULL && size > CAIRN_VALUE_BYTES_MAX) {
+    if (data->task == NULL && data->buffer.content == NULL &&
+        !buffer_fits_array(&data->buffer, size)) {
         data_follow_inode(data); /* chunks are uploaded for a key */
     }
     return 0;
@@ -897,6 +901,7 @@ int data_write(struct data *data, struct data_write *write)
     }
     if (error == 0) {
         uint64_t size_before = buffer->size;
+        rechunk_before_write(data, write->kind);
         error =
             buffer_write(buffer, offset, (const uint8_t *)write->bytes + write->done, size, &done);
         if (done > 0 || buffer->size != size_before) {

@@ -2,7 +2,11 @@
  * lock on the whole file, or under a lock on the counter's own bytes.
  *
  * Check: a holder reads at least the last acknowledged count, so no increment is lost, and so does a
- * reader without a lock. This mixes locks with the other workloads; locks/ checks the locks' rules. */
+ * reader without a lock. This mixes locks with the other workloads; locks/ checks the locks' rules.
+ *
+ * In a run with chunks, a *filling* with a hole follows the counters. The increments make the mounts
+ * split the chunks (fuse/file/rechunk.c). A holder sometimes extends the file and cuts it again, which
+ * brings full chunks back. Check: the filling never changes. */
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/file.h>
@@ -10,6 +14,7 @@
 #include "sim/mount/run.h"
 
 enum { COUNTERS = 2, COUNTER_BYTES = 4 };
+enum { FILLING_AT = COUNTERS * COUNTER_BYTES, HOLE_END = 2 * VFS_PAGE_BYTES, FILLED_BYTES = 8500 };
 
 enum lock_style { STYLE_FLOCK, STYLE_WHOLE, STYLE_RANGE, STYLES };
 
@@ -38,6 +43,38 @@ static bool has_succeeded(struct actor *actor, int result)
            actor_expect(actor, result, "a counter under its lock");
 }
 
+static uint8_t filling_at(int at)
+{
+    return at >= VFS_PAGE_BYTES && at < HOLE_END ? 0 : (uint8_t)(at % 251 + 1);
+}
+
+static void write_filling(struct actor *actor)
+{
+    uint8_t bytes[FILLED_BYTES] = { 0 };
+    struct vfs_file *file;
+    for (int at = FILLING_AT; at < FILLED_BYTES; at++) {
+        bytes[at] = filling_at(at);
+    }
+    if (has_succeeded(actor, vfs_open(&actor->process, path, O_WRONLY, &file))) {
+        has_succeeded(actor, vfs_pwrite(file, bytes, VFS_PAGE_BYTES, 0));
+        has_succeeded(actor, vfs_pwrite(file, bytes + HOLE_END, FILLED_BYTES - HOLE_END, HOLE_END));
+        has_succeeded(actor, vfs_close(file));
+    }
+}
+
+static void check_filling(struct actor *actor, struct vfs_file *file)
+{
+    uint8_t bytes[FILLED_BYTES];
+    int size = vfs_pread(file, bytes, sizeof bytes, 0), at = FILLING_AT;
+    while (at < size && bytes[at] == filling_at(at)) {
+        at++;
+    }
+    if (has_succeeded(actor, size) && at < (actor->run->is_calm ? FILLED_BYTES : size)) {
+        run_fail(actor->run, "counter: pid %d read a filling of %d bytes that differs at %d",
+                 actor->process.pid, size, at);
+    }
+}
+
 static bool read_count(struct counter_file *counters, struct actor *actor, struct vfs_file *file,
                        int number, uint32_t least, uint32_t *count)
 {
@@ -50,6 +87,9 @@ static bool read_count(struct counter_file *counters, struct actor *actor, struc
     if (size != COUNTER_BYTES || *count < least || *count > counters->attempts[number]) {
         run_fail(actor->run, "counter: pid %d read %u in %d bytes; %u were acknowledged",
                  actor->process.pid, *count, size, least);
+    }
+    if (actor->run->has_chunks && (actor->run->is_ending || random_one_in(&actor->random, 8))) {
+        check_filling(actor, file);
     }
     return true;
 }
@@ -77,6 +117,11 @@ static uint32_t increment(struct counter_file *counters, struct actor *actor, st
         actor_pause(actor);
         is_well =
             has_succeeded(actor, vfs_pwrite(file, bytes, sizeof bytes, number * COUNTER_BYTES));
+    }
+    if (is_well && actor->run->has_chunks && counters->style != STYLE_RANGE &&
+        random_one_in(&actor->random, 8)) {
+        is_well = has_succeeded(actor, vfs_ftruncate(file, VFS_FILE_BYTES)) &&
+                  has_succeeded(actor, vfs_ftruncate(file, FILLED_BYTES));
     }
     return is_well ? count : 0;
 }
@@ -122,6 +167,9 @@ static void *counter_prepare(struct actor *actor)
     actor_expect(actor, vfs_mkdir(&actor->process, "/locks"), "mkdir");
     actor_expect(actor, actor_write_file(actor, path, O_WRONLY | O_CREAT, zeros, sizeof zeros),
                  "creating the counters");
+    if (actor->run->has_chunks) {
+        write_filling(actor);
+    }
     return counters;
 }
 

@@ -126,6 +126,9 @@ void machine_mount(struct machine *machine)
     mount->is_inplace = daemon->options.is_inplace;
     mount->pool.writeback.is_on = daemon->options.writes_back;
     mount->pool.unlinks.is_on = daemon->options.defers_unlinks;
+    if (machine->chunk_bytes > 0) {
+        mount->pool.budget.array_bytes_max = machine->chunk_bytes;
+    }
     mount->maps_direct = !machine->is_linux_6_1;
     mount->notifier = notifier_new(NULL, "");
     if (daemon->options.caching != MOUNT_CACHES_NEVER) {

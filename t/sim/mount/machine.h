@@ -24,6 +24,7 @@ struct machine {
     bool is_rescue_full;      /* so that one more waiting file stops writes */
     uint32_t waiting_users;   /* a bit for each uid that has such a file */
     uint64_t saved_count;
+    uint32_t chunk_bytes;     /* larger files are stored in chunks; 0: as in production */
     struct random random;
     struct logger *logger;
     void (*violated)(void *ctx, const char *text);

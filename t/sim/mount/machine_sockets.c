@@ -19,6 +19,9 @@ struct cairn *machine_open_client(const struct machine *machine, const char *end
         cairn->core->frame_bytes = 0;
         cairn->core->piece_bytes = 200;
     }
+    if (machine->chunk_bytes > 0) {
+        cairn->core->chunk_bytes = cairn->core->whole_bytes = machine->chunk_bytes;
+    }
     return cairn;
 }
 

@@ -35,6 +35,7 @@ enum {
     WRITEBACK_EVERY = 20, /* seeds: 20, 40 and so on */
     REMOVALS_EVERY = 20,  /* seeds: 8, 28 and so on */
     LOCKS_EVERY = 20,     /* seeds: 4, 24 and so on */
+    CHUNKS_EVERY = 50,    /* seeds: 12, 62 and so on */
     FILES_MAX_S = 3600,   /* with all replays */
     LINUX_6_1_EVERY = 3,  /* seeds: 2, 5 and so on */
 };
@@ -94,6 +95,7 @@ static void run_bend(struct world *world)
     run->is_inplace = like % INPLACE_EVERY == INPLACE_EVERY / 2;
     run->writes_back = like % WRITEBACK_EVERY == 0;
     run->defers_unlinks = options->bias == BIAS_DRAWN && like % REMOVALS_EVERY == 8;
+    run->has_chunks = options->bias == BIAS_DRAWN && like % CHUNKS_EVERY == 12;
     run->is_calm = run->is_scripted || run->checks_files || random_percent(shape, CALM_PERCENT);
     bool strikes_nodes = !run->is_calm && random_percent(shape, 60);
     memset(world->may_strike, 0, sizeof world->may_strike);
@@ -154,6 +156,7 @@ static void draw_load(struct run *run)
     run->sole_workload = run->world->options->bias == BIAS_WAL ? RUN_WAL
                          : run->writes_back                    ? RUN_TREES
                          : run->defers_unlinks                 ? RUN_REMOVALS
+                         : run->has_chunks                     ? RUN_COUNTER
                                                                : 0;
     run->weights[run->sole_workload] = run->sole_workload != 0;
     if (run->is_scripted || run->checks_files || run->sole_workload != 0) {
@@ -235,6 +238,7 @@ static void add_machine(struct run *run)
     machine->preempted_every = random_one_in(&run->shape, 3) ? 4 : 60;
     machine->stages_transactions = random_one_in(&run->shape, 6);
     machine->names_max = (world->options->seed + (uint64_t)number) % 5 == 0 ? 12 : CACHE_NAMES_MAX;
+    machine->chunk_bytes = run->has_chunks ? VFS_PAGE_BYTES : 0;
     machine->logger = &world->logger;
     machine->violated = world_note_violation;
     machine->ctx = world;

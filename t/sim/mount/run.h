@@ -40,6 +40,7 @@ extern const struct mount_workload mount_names, mount_log, mount_counter, mount_
 /* A run mixes the first four. The others run alone: with -o writeback, with --bias wal, and with
  * -o defer_unlink. */
 enum { RUN_MIXED_WORKLOADS = 4, RUN_TREES = 4, RUN_WAL = 5, RUN_REMOVALS = 6, RUN_WORKLOADS = 7 };
+enum { RUN_COUNTER = 2 };
 
 struct run {
     struct world *world;
@@ -66,6 +67,7 @@ struct run {
     bool is_inplace;      /* the hosts mount with -o inplace */
     bool writes_back;     /* with -o writeback */
     bool defers_unlinks;  /* with -o defer_unlink */
+    bool has_chunks;      /* files over one page are stored in chunks, and `counter` runs alone */
     bool is_linux_6_1;    /* on all hosts */
     bool is_ending;
     struct schedule_event strike, heal;
