@@ -162,9 +162,9 @@ All three copies go to one disk, which can limit both systems.
 == sqlite
 `bench/sqlite` copies each database to the file systems of [Mount](#mount), and sends
 statements to `sqlite3` through a pipe. SQLite has its default cache of 2 MB. Random rows are the
-worst case for a database that is stored in chunks. The nodes run with `--value-bytes 4G`, because
-the largest database is just over the default limit. The last two columns include a few entries of
-the nodes' own.
+worst case for a database that is stored in chunks. Before the rounds, early commits of 50 rows
+each make Cairn rechunk the database, and the slowest of them shows that cost. The last two columns
+include a few entries of the nodes' own.
 
 The WAL is first filled, and is then overwritten from its start, as in a database that has been in
 use for a while. The commits in WAL mode include no checkpoint, so add a hundredth of the checkpoint
