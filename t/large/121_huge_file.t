@@ -9,6 +9,7 @@
 #   HUGE_MIB='1024 10240' CAIRN_TIMING=1 prove -vIt/lib t/large/121_huge_file.t
 #
 # HUGE_NODES=1 leaves out the repair and the restore. Then HUGE_MIB='1024 20480' needs 46 GiB.
+# Up to 4 GiB of that are the mount's copies of chunks, in TMPDIR or /var/tmp.
 #
 # Tier: gate
 use strict;

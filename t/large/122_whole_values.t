@@ -49,7 +49,7 @@ is(error_of(sub { truncate $mount->path('d/image'), $LARGEST + 1 }), 'EFBIG', 'n
 is(cairn(qw(get d/image --range 0-4)), 'start', 'get reads a range');
 like(curl('v1/kv/d/image', qw(-r 0-4)), qr/ 206 .*start$/s, 'and so does HTTP');
 like(cairn(qw(ls -l d/)), qr/image/, 'it is listed');
-like(cairn(qw(diff d/ --from before -p)), qr/image/, 'and compared');
+like(cairn(qw(diff d/ before -u)), qr/image/, 'and compared');
 like(cairn(qw(scan d/ --where a=1)), qr{\Ad/row\b.*\n\z}, 'a filter passes over it');
 is(sql(q{SELECT key FROM kv WHERE key LIKE 'd/i%'}), 'd/image', 'SQL reads its key');
 

@@ -46,7 +46,7 @@ sub elections { return sum map { counters_of($cluster, $_)->{elections} } $clust
 
 sub count {
     my ($target, $prefix) = @_;
-    return scalar grep { !m{/$} } split /\n/, must($target, 'scan', $prefix);
+    return scalar grep {/\.js\.map/} split /\n/, must($target, 'scan', $prefix);
 }
 
 # Reads some files under both names, in one read snapshot. Returns how many each name has.
