@@ -31,6 +31,7 @@ struct io {
     size_t size, done;
     uint8_t *bytes;
     bool is_page;       /* it is for the kernel's pages, or comes from them */
+    bool has_refreshed; /* see may_find_newer_chunks */
     bool holds_appends; /* READ */
     /* WRITE and FALLOCATE */
     struct data_write write;
@@ -69,6 +70,14 @@ static struct io *io_start(fuse_req_t request, struct description *description)
     self->description = description;
     self->data = data_ref(description->data);
     return self;
+}
+
+/* A lock on a range keeps its bytes, but not their chunks: another host may write beside it, or
+ * rechunk the file. Once the nodes have freed the old chunks, the holder needs the newer version. */
+static bool may_find_newer_chunks(const struct io *self, int error)
+{
+    return error == ESTALE && !self->has_refreshed && self->data->buffer.content != NULL &&
+           description_has_range_lock(self->description);
 }
 
 /* --- Read */
@@ -159,6 +168,10 @@ static void read_loaded(struct op *op, int error)
     }
     if (error == EAGAIN) {
         op_data_progress(op, data, read_loaded);
+    } else if (may_find_newer_chunks(self, error)) {
+        self->has_refreshed = true;
+        self->done = 0;
+        op_data(op, data, DATA_REFRESH, read_loaded);
     } else if (error != 0) {
         op_fail(op, error);
     } else {
@@ -367,6 +380,9 @@ static void write_loaded(struct op *op, int error)
     error = write_bytes(op->request, self->description, data, &self->write, self->is_page);
     if (error == EAGAIN) {
         op_data_progress(op, data, write_loaded);
+    } else if (may_find_newer_chunks(self, error)) {
+        self->has_refreshed = true;
+        op_data(op, data, DATA_REFRESH, write_loaded);
     } else {
         write_to_drafts(op, error);
     }
