@@ -589,7 +589,7 @@ int store_history_plan(struct store_replica *replica, const struct store_commit 
                                                .user = command->author.user,
                                                .claim = command->author.claim },
                                    .has_patches = command->feature_level >= LEVEL_0_4 };
-    bool has_renames = false;
+    bool has_renames = false, is_cold = false;
     int rc = 0;
     for (size_t i = 0; i < count && rc == 0; i++) {
         if (!planned[i].history || !planned[i].is_change) {
@@ -601,9 +601,13 @@ int store_history_plan(struct store_replica *replica, const struct store_commit 
         }
         rc = rc == 0 ? plan_change(&recording, &planned[i], err) : rc;
         rc = rc == 0 && must_wait_for_flush(&recording) ? history_refuse_starved(err) : rc;
+        if (rc == ERR_COLD && store_fetch_is_wary(replica->store)) {
+            is_cold = true;
+            rc = 0; /* go on, so that one fetch serves all keys */
+        }
     }
     mem_free(recording.renames.notes);
-    return rc;
+    return rc == 0 && is_cold ? ERR_COLD : rc;
 }
 
 size_t store_history_changes(const struct history_planned *history, size_t *value_bytes)

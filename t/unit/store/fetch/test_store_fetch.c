@@ -14,7 +14,7 @@
 #include "store/txn/command_txn.h"
 #include "store/txn/txn_table.h"
 
-#include "../store_fixture.h"
+#include "../history/history_fixture.h"
 
 enum { KEYS = 1500, KEY_BYTES = 200, PAGES_MAX = 8192, META_PAGES = 2, MAIN_DATABASE = 1 };
 
@@ -115,6 +115,7 @@ static int setup(void **state)
     }
     fixture_flush(&fixture);
     waiter = (struct store_wait){ .ready = on_ready };
+    memset(is_missing, false, sizeof is_missing);
     loads_fail = false;
     wakes = releases = load_us = 0;
     return 0;
@@ -285,6 +286,39 @@ static void a_delayed_piece_counts_once(void **state)
     assert_int_equal(txn_table_find_staged(fixture.replica->txns, &id)->bytes, 20);
 }
 
+static void write_all_keys(uint8_t kind, uint64_t number)
+{
+    struct buf part = { 0 };
+    history_begin_part(&part, TXN_ALONE, 0);
+    for (unsigned i = 0; i < 2 * KEYS; i += 2) {
+        history_add_item(&part, (struct batch_item){ .kind = kind, .key = key_of(i) });
+    }
+    assert_int_equal(apply(history_part_command(&part, number)).status, 0);
+    buf_fini(&part);
+}
+
+static void a_transaction_fetches_its_history_together(void **state)
+{
+    struct history_rule rule = { .keep_us = 1 };
+    struct history_policy policy = { .generation = 1, .rules = &rule, .rule_count = 1 };
+    struct buf room = { 0 };
+    fixture_apply(&fixture, history_policy_command(policy, &room));
+    buf_fini(&room);
+    write_all_keys(BATCH_DELETE, 1);
+    write_all_keys(BATCH_PUT, 2);
+    fixture_flush(&fixture);
+    evict();
+    for (unsigned i = 0; i < 2 * KEYS; i += 2) { /* a replica fetches the records first */
+        struct record record;
+        do {
+            store_fetch_begin(fixture.store, &waiter);
+        } while (must_repeat(store_get(fixture.replica, key_of(i), &record, NULL)));
+    }
+    wakes = 0;
+    write_all_keys(BATCH_DELETE, 3);
+    assert_in_range(wakes, 1, STORE_FETCH_STALLS);
+}
+
 static void counting_keys_estimates(void **state)
 {
     fixture_put(&fixture, "new", "1");
@@ -332,6 +366,7 @@ int main(void)
         TEST(only_bulk_reads_release_their_pages),
         TEST(a_write_waits_for_its_old_record),
         TEST(a_delayed_piece_counts_once),
+        TEST(a_transaction_fetches_its_history_together),
         TEST(counting_keys_estimates),
         TEST(a_read_blocks_if_fetching_does_not_help),
         TEST(reads_block_if_the_layout_is_unknown),
