@@ -179,7 +179,10 @@ const char *request_tell_reach(struct request *request, uint32_t group)
     const struct request_host *host = request->host;
     const struct topology_partition *partition = members_of(host, group);
     if (!partition || request_has_majority(host, group)) {
-        return "no primary was elected in time, or this node is cut off from it";
+        const struct replica *replica = groups_find(host->groups, group);
+        return replica && replica_is_primary(replica)
+                   ? "the deadline passed while the primary waited for its disk or other replicas"
+                   : "no primary was elected in time, or this node is cut off from it";
     }
     char *text = request_try_alloc(request, TEXT_BYTES);
     if (!text) {
