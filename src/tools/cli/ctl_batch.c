@@ -144,6 +144,52 @@ int batch_check_once(const struct cairn_request *writes, size_t count)
     return exit_code;
 }
 
+static int compare_keys_and_places(const void *left, const void *right)
+{
+    const struct cairn_request *a = *(const struct cairn_request *const *)left;
+    const struct cairn_request *b = *(const struct cairn_request *const *)right;
+    int order = compare_keys(left, right);
+    return order != 0 ? order : (a > b) - (a < b);
+}
+
+size_t batch_move_replaced_first(struct batch *batch, size_t count)
+{
+    struct cairn_request *given = batch_copy(batch->requests, count * sizeof *given);
+    const struct cairn_request **sorted = calloc(count + 1, sizeof *sorted);
+    bool *is_replaced = calloc(count + 1, sizeof *is_replaced);
+    size_t replaced = 0;
+    if (!sorted || !is_replaced) {
+        exit(ctl_fail(CAIRN_NO_MEMORY, "out of memory"));
+    }
+    for (size_t i = 0; i < count; i++) {
+        sorted[i] = &given[i];
+    }
+    qsort(sorted, count, sizeof *sorted, compare_keys_and_places);
+    for (size_t i = 1; i < count; i++) {
+        if (compare_keys(&sorted[i - 1], &sorted[i]) == 0) {
+            is_replaced[sorted[i - 1] - given] = true;
+            replaced++;
+        }
+    }
+    for (size_t i = 0, front = 0, back = replaced; i < count; i++) {
+        batch->requests[is_replaced[i] ? front++ : back++] = given[i];
+    }
+    free(given);
+    free(sorted);
+    free(is_replaced);
+    return replaced;
+}
+
+int batch_send_puts(struct ctl *ctl, struct batch *batch, uint64_t *done)
+{
+    size_t count = batch_move_replaced_first(batch, batch->count);
+    struct batch replaced = { batch->requests, batch->results, .count = count };
+    struct batch last = { batch->requests + count, batch->results + count,
+                          .count = batch->count - count };
+    int exit_code = batch_send(ctl, &replaced, done);
+    return exit_code != 0 ? exit_code : batch_send(ctl, &last, done);
+}
+
 int batch_send_whole(struct ctl *ctl, const struct batch *batch, uint64_t *done)
 {
     struct cairn_transaction transaction = { .writes = batch->requests,

@@ -28,6 +28,11 @@ void batch_add(struct batch *batch, enum cairn_verb verb, const void *key, size_
 /* Sends the requests. Adds the number that succeeded to *done; a delete counts only if the key
  * existed. Returns 0, or prints the first failure and returns its exit code. */
 int batch_send(struct ctl *ctl, struct batch *batch, uint64_t *done);
+/* Among the first `count` requests, moves those to the front whose key occurs again, and returns
+ * their number. Finish them first, because retries can reorder requests that are sent together. */
+size_t batch_move_replaced_first(struct batch *batch, size_t count);
+/* Like batch_send, but a repeated key ends with its last value. It reorders the batch. */
+int batch_send_puts(struct ctl *ctl, struct batch *batch, uint64_t *done);
 /* Checks that no key is written twice, which a transaction forbids. Returns 0, or prints an error
  * that names the key and returns an exit code. */
 int batch_check_once(const struct cairn_request *writes, size_t count);

@@ -103,7 +103,7 @@ static int mput_added(struct mput *mput, const char *what, uint64_t number)
     }
     int exit_code = 0;
     if (batch_is_full(&mput->batch)) {
-        exit_code = batch_send(mput->ctl, &mput->batch, &mput->stored);
+        exit_code = batch_send_puts(mput->ctl, &mput->batch, &mput->stored);
         batch_clear(&mput->batch);
     }
     return exit_code;
@@ -233,7 +233,7 @@ int ctl_mput(struct ctl *ctl)
     }
     if (exit_code == 0) {
         exit_code = mput.batch.is_whole ? batch_send_whole(ctl, &mput.batch, &mput.stored)
-                                        : batch_send(ctl, &mput.batch, &mput.stored);
+                                        : batch_send_puts(ctl, &mput.batch, &mput.stored);
     }
     input_fini(&input);
     json_decref(mput.unknown_fields);

@@ -317,6 +317,8 @@ static int send_batch(struct load *load, size_t *wrong)
     if (status != 0 || count == 0) {
         return status;
     }
+    size_t replaced = batch_move_replaced_first(batch, count);
+    count = replaced > 0 ? replaced : count;
     status = cairn_call_many(ctl_open(load->ctl), batch->requests, count, batch->results);
     int final = sort_out(load, count, wrong);
     return final || status == CAIRN_EXISTS ? final : status;
