@@ -185,6 +185,11 @@ uint64_t disk_reserve_room(const struct disk_reserve *reserve)
     return reserve->room;
 }
 
+bool salvage_awaits_drops(struct node *node)
+{
+    return false;
+}
+
 bool scrub_give_way(struct scrub *scrub, uint64_t before_us)
 {
     return false;

@@ -20,6 +20,11 @@ uint32_t replica_group(const struct replica *replica)
     return 1;
 }
 
+bool salvage_awaits_drops(struct node *node)
+{
+    return false;
+}
+
 struct store_replica *replica_store(struct replica *replica)
 {
     return replica->store;
