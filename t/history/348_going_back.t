@@ -112,14 +112,20 @@ sub undo_may_change {
     return $file && any { index($_, $prefix) == 0 && ($then->{$_}{file} // '') eq $file && $then->{$_}{links} > 1 } keys %$then;
 }
 
-# An undo under a rule prints its way back after the commit. If it dies between the two, the log has it.
-sub way_back {
-    my ($said, $case, $label) = @_;
+# An undo under a rule prints its way back after the commit. If it dies between the two, only the log has
+# it. The repetition can add a transaction, because it copies a file again that an outside key shares.
+sub way_back_from_log {
+    my ($prefix) = @_;
+    my @ids = uniq map { $_->{transaction} } @{ json('log', $prefix, '--by', "label:$ENV{CAIRN_LABEL}") };
+    return @ids ? ('undo', @ids) : ();
+}
+
+sub printed_way_back {
+    my ($said) = @_;
     for my $what ('the earlier runs too', 'this') {
         return shellwords($2 // $1) if $said =~ /^to undo $what: cairn (.*)(?:\n  or, to undo the outside keys too.*: cairn (.*))?/m;
     }
-    my @ids = $case->{has_rule} ? uniq map { $_->{transaction} } @{ json('log', $case->{kept}, '--by', "label:$label") } : ();
-    return @ids ? ('undo', @ids) : ();
+    return;
 }
 
 sub check_command {
@@ -150,7 +156,7 @@ sub check_command {
         expect('G4 of undo', $has_written && differences($after, $interrupted)) if $name eq 'undo';
     }
     $reached{"$name with changes"}++ if differences($before, $after);
-    my @back = way_back($said, $case, $ENV{CAIRN_LABEL});
+    my @back = $interrupted && $name eq 'undo' && $case->{has_rule} ? way_back_from_log($case->{kept}) : printed_way_back($said);
     succeed(@back) if @back;
     expect("G3 of $name", differences($before, $tree->state));
 }
