@@ -187,6 +187,13 @@ for my $then ('mv d in/; echo 2 >d', 'mv plain in/; mkdir plain') {
     end_round('');
 }
 
+for my $then ('mv in/a b; mv b c', 'ln in/a c; rm in/a') {
+    my (undef, @ids) = tell_story('mkdir in; echo 1 >in/a; x in/a 1', "setfattr -x user.a in/a; $then");
+    cairn('undo', "$top/in/", '--to', "$ids[-1]~");
+    is(join(' ', map { xattr($mount->path("$top/$_"), 'user.a') // '-' } qw(in/a c)), '1 -', "an attribute returns only inside: $then");
+    end_round('');
+}
+
 # Returns the contents of the regular files whose keys match. Each write has its own text.
 sub texts {
     my ($pattern) = @_;

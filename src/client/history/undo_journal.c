@@ -204,6 +204,8 @@ static int note_rename(struct undo *undo, struct undo_record *record,
         other->log.own_us = entry->time_us;
         note_left(other, entry->commit.time, UINT64_MAX);
     }
+    undo_edit(origin_before(record, entry->commit.time))->rename.may_have_left |=
+        other->log.is_excluded || !undo_is_in_scope(&undo->options, key);
     follow_file(record, other, has_arrived, entry->commit.time);
     return 0;
 }
@@ -258,6 +260,9 @@ static int note_entry(struct undo *undo, const struct cairn_log_entry *entry)
         return 0; /* link counts are computed, not restored */
     }
     note_selected(undo, record, entry);
+    if (entry->kind == CAIRN_LOG_UPDATE && entry->size == 0) { /* as a first hard link does */
+        undo_edit(origin_before(record, entry->commit.time))->rename.may_have_left = true;
+    }
     if (record->log.is_deleted) {
         set_origin(record, NULL, entry->commit.time);
     } else if (core_log_hides_other_key(undo->log)) {

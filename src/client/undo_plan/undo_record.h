@@ -71,6 +71,7 @@ struct undo_renames {
     const struct undo_record *origin, *earlier_origin;
     uint64_t origin_time;
     struct undo_arrival arrival, earlier_arrival; /* of an inside key's file, likewise */
+    bool may_have_left; /* its old file went to an outside key, or got hard links */
 
     /* Of an outside key: */
     uint64_t first_time;                   /* the commit time of its first rename */

@@ -157,6 +157,14 @@ static bool belongs_outside(const struct undo_plan *plan, const struct undo_reco
             (name && (name->log.is_selected || name->others.is_moved_out)));
 }
 
+/* An emptied list looks like that of a deleted file, but a file that has left may still own it. */
+static bool has_list_outside(const struct undo_plan *plan, const struct undo_record *record)
+{
+    const struct undo_record *list = record->old.target;
+    return record->rename.may_have_left && list && is_refilled(list) &&
+           !list->internal.is_current_target && !selects_directly(plan, list);
+}
+
 void undo_avoid_reused(struct undo_plan *plan)
 {
     count_links(plan);
@@ -164,6 +172,8 @@ void undo_avoid_reused(struct undo_plan *plan)
         const struct undo_record *record = plan->records[i];
         if (belongs_outside(plan, record) && undo_would_change(record)) {
             undo_preserve(record);
+        } else if (has_list_outside(plan, record)) {
+            undo_preserve(record->old.target);
         }
     }
     avoid_role(plan, UNDO_XATTRS); /* first, because an inode may need a new list */
