@@ -78,6 +78,12 @@ for my $kept ('snapshot', 'rule') {
     undo();
     is(shell('a a'), 'old', "$kept: the attributes of a file that has left and returned are restored");
 
+    prepare('echo old > a; ln a ../shared' . ($count + 1));
+    shell('mv a b; echo new > b; setfattr -n user.a -v new b');
+    undo();
+    is(shell("cat a ../shared$count; a ../shared$count || true"), $kept eq 'rule' ? "old\nold\n" : "old\nnew\nnew",
+        "$kept: an outside link keeps its attributes if it keeps its contents");
+
     prepare('echo old > a; setfattr -n user.a -v old a; ln a b; ln a ../kept' . ($count + 1));
     shell('rm b; echo new > a; setfattr -n user.a -v new a');
     undo();

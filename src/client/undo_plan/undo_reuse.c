@@ -53,6 +53,11 @@ static void detach(const struct undo_record *record)
     bool is_unrelated = record->source.is_needed && !record->internal.is_current_target;
     record->plan->tie = is_unrelated ? UNDO_UNRELATED : UNDO_DETACHED;
     record->plan->write = is_unrelated ? UNDO_NOTHING : record->plan->write;
+    /* An inode that stays as it is keeps its extended attributes too. */
+    const struct undo_record *list = record->current.target;
+    if (list && list->plan->tie == UNDO_ATTACHED) {
+        list->plan->tie = UNDO_DETACHED;
+    }
 }
 
 /* Makes the undo write a record that it would leave as it is, so that it can get a new number. A
@@ -103,12 +108,10 @@ bool undo_would_change(const struct undo_record *record)
 
 void undo_preserve(const struct undo_record *record)
 {
-    const struct undo_record *lists[] = { record->old.target, undo_current_target(record) };
+    const struct undo_record *list = record->old.target;
     detach(record);
-    for (size_t i = 0; i < 2; i++) {
-        if (lists[i] && lists[i]->plan->tie == UNDO_ATTACHED) {
-            lists[i]->plan->tie = UNDO_DETACHED;
-        }
+    if (list && list->plan->tie == UNDO_ATTACHED) {
+        list->plan->tie = UNDO_DETACHED;
     }
 }
 
