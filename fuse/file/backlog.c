@@ -30,7 +30,6 @@
 #include "client/write_guard.h"
 #include "damage.h"
 #include "fuse/op/errors.h"
-#include "rescue.h"
 #include "task.h"
 #include "unlinks.h"
 #include "writeback.h"
@@ -383,7 +382,7 @@ static void settle_refusal(struct entry *entry)
         data_abandon(data, reason);
     } else if (is_forced) {
         if (data_has_bytes_to_store(data) && data_size(data) > 0) {
-            rescue_data(data, reason); /* a copy, so the file is not damaged */
+            data_rescue(data, reason); /* a copy, so the file is not damaged */
         }
         data_outlive_lock(data);
         backlog_note_superseded(data);

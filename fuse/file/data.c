@@ -30,13 +30,13 @@
 #include "client/file_access.h"
 #include "damage.h"
 #include "description.h"
+#include "fuse/bytes/rescue.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
 #include "fuse/names/name_cache.h"
 #include "loose_list.h"
 #include "pause.h"
 #include "rechunk.h"
-#include "rescue.h"
 #include "room.h"
 
 enum {
@@ -1073,11 +1073,20 @@ bool data_has_hit_limit(const struct data *data)
            (data->role == DATA_DRAFT || data->changes.appends.count == 0);
 }
 
+void data_rescue(const struct data *data, const char *reason)
+{
+    if (data_is_loaded(data)) {
+        char *path = knode_find_path(data->mount, data->inode);
+        rescue_buffer(&data->buffer, path, reason, data->writer);
+        mem_free(path);
+    }
+}
+
 void data_save(struct data *data, const char *reason)
 {
     bool has_bytes = data_size(data) > 0 && (data_has_bytes_to_store(data) || data_is_new(data));
     if (has_bytes && !data_has_hit_limit(data)) {
-        rescue_data(data, reason);
+        data_rescue(data, reason);
     } else {
         char *path = knode_find_path(data->mount, data->inode);
         const char *what = has_bytes                       ? "incomplete file"

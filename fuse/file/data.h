@@ -260,6 +260,8 @@ static inline bool data_is_behind(const struct data *data)
 /* Whether the changes are only a replacement of which a write has got EFBIG or EDQUOT. Such a
  * fragment is not saved, because its writer could otherwise fill the rescue directory. */
 bool data_has_hit_limit(const struct data *data);
+/* Copies the bytes to the rescue directory (bytes/rescue.h), if they were ever loaded. */
+void data_rescue(const struct data *data, const char *reason);
 /* The size without the unstored appends that another host's appends could still move. */
 uint64_t data_settled_size(const struct data *data);
 /* Whether the cache proves that the bytes are those of the newest version. */

@@ -1,10 +1,7 @@
 /* See rescue.h. */
 #include "rescue.h"
 
-#include "base/mem.h"
 #include "client/large/content_local.h"
-#include "data.h"
-#include "fuse/state.h"
 #include "fuse/sys/rescuer.h"
 
 static void add_part(void *rescue, const struct content_part *part)
@@ -16,15 +13,9 @@ static void add_part(void *rescue, const struct content_part *part)
     }
 }
 
-void rescue_data(struct data *data, const char *reason)
+void rescue_buffer(const struct buffer *buffer, const char *path, const char *reason, uid_t user)
 {
-    const struct buffer *buffer = &data->buffer;
-    if (!data_is_loaded(data)) {
-        return;
-    }
-    char *path = knode_find_path(data->mount, data->inode);
-    struct rescue *rescue = rescue_begin(path, buffer->size, reason, data->writer);
-    mem_free(path);
+    struct rescue *rescue = rescue_begin(path, buffer->size, reason, user);
     if (buffer->content != NULL) {
         content_local_visit(buffer->content, add_part, rescue);
     } else if (buffer->size > 0) {
