@@ -107,6 +107,24 @@ void draft_drop(struct data *data)
     description_defer_truncation(data);
 }
 
+static bool is_mere_truncation(const struct data *draft)
+{
+    return draft->role == DATA_DRAFT && data_can_be_stored(draft) && draft_is_empty(draft) &&
+           draft->writers == 1 && draft->task == NULL && draft->closes == 0 &&
+           draft->changes.attributes.mask == 0 && draft->withheld_mode == 0;
+}
+
+/* In the first run of `{ date; job 2>/dev/stderr; } >f 2>&1`, the job's output goes to the working
+ * copy. The job's own truncation came before that output, and must not wipe it afterwards. */
+void drafts_yield_to_write(const struct data *working, pid_t writer)
+{
+    for (struct data *draft = working->inode->copies; draft != NULL; draft = draft->next_copy) {
+        if (is_mere_truncation(draft) && find_by(working->inode, writer, is_family) == draft) {
+            draft_drop(draft);
+        }
+    }
+}
+
 /* In `(flock 9; echo data >f) 9>f` and `program >f 2>f`, one draft is a mere truncation that came
  * first. It must not wipe the file afterwards. What was carried into it is either in the finished
  * draft too, or older than that one's truncation. */
@@ -116,9 +134,7 @@ bool drafts_end_empty(const struct data *finished)
     for (struct data *draft = finished->inode->copies; draft != NULL; draft = draft->next_copy) {
         bool is_other = draft != finished && draft->role == DATA_DRAFT && draft->writers > 0;
         has_others |= is_other;
-        if (is_other && data_can_be_stored(draft) && draft_is_empty(draft) && draft->writers == 1 &&
-            draft->task == NULL && draft->closes == 0 && draft->changes.attributes.mask == 0 &&
-            draft->withheld_mode == 0) {
+        if (is_other && is_mere_truncation(draft)) {
             draft_drop(draft);
         }
     }

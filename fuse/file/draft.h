@@ -44,6 +44,8 @@ void drafts_pass_record(const struct inode *inode, const struct cairn_meta *from
                         const struct cairn_meta *to);
 /* Forgets an empty replacement. It begins again if its writer writes after all. */
 void draft_drop(struct data *data);
+/* This thread's write is not carried into the drafts. Drops the empty ones that the thread sees. */
+void drafts_yield_to_write(const struct data *working, pid_t writer);
 /* Drops the file's other open drafts that are empty. Returns whether it has any other open draft. */
 bool drafts_end_empty(const struct data *finished);
 

@@ -234,6 +234,15 @@ void ops_read(fuse_req_t request, fuse_ino_t number, size_t size, off_t offset,
 
 /* --- Write */
 
+/* What a description writes after its own truncation is a part of another replacement, unless it
+ * appends. A mapped page has bytes of the old file, and may have been changed before the truncation. */
+static bool reaches_drafts(const struct description *description, enum data_change kind,
+                           bool is_page)
+{
+    return carry_has_drafts(description->data) && !is_page &&
+           (kind == DATA_APPENDED || !description_has_truncated(description));
+}
+
 static int write_bytes(fuse_req_t request, struct description *description, struct data *data,
                        struct data_write *write, bool is_page)
 {
@@ -260,6 +269,9 @@ static int write_bytes(fuse_req_t request, struct description *description, stru
         description->position = write->offset + write->size;
         description_handle(description, FD_WRITTEN);
         file_drop_privileges(request, data);
+        if (carry_has_drafts(data) && !reaches_drafts(description, write->kind, false)) {
+            drafts_yield_to_write(data, fuse_req_ctx(request)->pid);
+        }
     }
     return error;
 }
@@ -311,15 +323,6 @@ static void write_done(struct io *self)
     } else {
         write_stored(&self->op, 0);
     }
-}
-
-/* What a description writes after its own truncation is a part of another replacement, unless it
- * appends. A mapped page has bytes of the old file, and may have been changed before the truncation. */
-static bool reaches_drafts(const struct description *description, enum data_change kind,
-                           bool is_page)
-{
-    return carry_has_drafts(description->data) && !is_page &&
-           (kind == DATA_APPENDED || !description_has_truncated(description));
 }
 
 static void note_carried(struct op *op, struct data *draft)

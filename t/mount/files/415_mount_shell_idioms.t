@@ -44,6 +44,8 @@ job >f 2>f; cat f; sync f
 { echo $TEXT | tee /dev/stderr >/dev/null; } 2>f; cat f
 sh -c ': >/dev/stderr; echo $TEXT' >f 2>&1; cat f
 { /bin/echo $TEXT 2>f; } >f; cat f
+{ echo a; /bin/echo $TEXT 2>/dev/stderr; } >f 2>&1; tail -c +3 f; echo left over >f
+{ echo a; sync f; /bin/echo $TEXT 2>f; echo b; } >f; tail -c +3 f; echo left over >f
 echo $TEXT >f; cat f >f; test -s f
 echo $TEXT >f; { rm f; tr a-z A-Z >f; } <f
 (set -C; echo $TEXT >f) 2>/dev/null
