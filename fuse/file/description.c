@@ -114,13 +114,16 @@ void description_move(struct description *description, struct data *data)
  * would have no old contents to preserve, and would wipe the creator's output at its close. */
 static bool has_just_created(const struct data *working, pid_t process)
 {
-    if (!data_is_new(working) || data_size(working) > 0 || process <= 0) {
+    if (!data_is_new(working) || process <= 0) {
         return false;
     }
     LIST_FOR(link, &working->descriptions)
     {
         const struct description *at = DESCRIPTION(link);
-        if (at->writing == WRITING_POSTPONED && !at->has_locked &&
+        bool has_stored_nothing = at->writing == WRITING_POSTPONED
+                                      ? data_size(working) == 0
+                                      : description_has_truncated(at) && data_is_unstored(working);
+        if (has_stored_nothing && !at->has_locked &&
             holders_are_family(at->holders.process, process)) {
             return true;
         }

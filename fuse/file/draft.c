@@ -114,12 +114,13 @@ static bool is_mere_truncation(const struct data *draft)
            draft->changes.attributes.mask == 0 && draft->withheld_mode == 0;
 }
 
-/* In the first run of `{ date; job 2>/dev/stderr; } >f 2>&1`, the job's output goes to the working
- * copy. The job's own truncation came before that output, and must not wipe it afterwards. */
+/* In `{ date; sync f; job 2>/dev/stderr; } >f 2>&1`, the job's output goes to the working copy.
+ * The job's own truncation came before that output, and must not wipe it afterwards. */
 void drafts_yield_to_write(const struct data *working, pid_t writer)
 {
     for (struct data *draft = working->inode->copies; draft != NULL; draft = draft->next_copy) {
-        if (is_mere_truncation(draft) && find_by(working->inode, writer, is_family) == draft) {
+        if (is_mere_truncation(draft) && !data_is_unstored(draft) &&
+            find_by(working->inode, writer, is_family) == draft) {
             draft_drop(draft);
         }
     }
