@@ -123,7 +123,8 @@ sub seen {
 }
 is(seen('shell', '{ echo head; /bin/echo middle; sleep .1; echo tail; } > $M/shell'), 'old| head|middle|tail| then head|middle|tail|', 'a shell and its children write a file');
 is(seen('copies', 'exec 7>$M/copies; echo a >&7; exec 8>&7 7>&-; sleep .1; echo b >&8; exec 8>&-'), 'old| a|b| then a|b|', 'a copied descriptor');
-is(seen('orphan', 'sh -c "(sleep .1; echo late) & echo early" > $M/orphan; until grep -q late $M/orphan; do sleep .02; done'), "old| early|late| then early|late|", 'a process whose parent is gone');
+is(seen('orphan', 'sh -c "(until grep -q early $SEEN; do sleep .02; done; echo late) & echo early" > $M/orphan; until grep -q late $SEEN; do sleep .02; done'),
+    "old| early| early|late| then early|late|", 'a process whose parent is gone');
 is(seen('killed', '(bash -c "exec > \$M/killed; echo half; kill -9 \$\$"; true) 2>/dev/null; until grep -q half $M/killed; do sleep .02; done'), "old| half| then half|", 'a process that is killed leaves what it wrote');
 is(seen('other', 'begin $M/other "echo x"; echo y >> $M/other; until grep -q y $SEEN; do sleep .01; done; finish'), 'old| old|y| x|y| then x|y|', 'an append beside it goes to what is stored, and to the draft');
 is(seen('apart', 'exec 7>$M/apart; echo a >&7; (echo b >> $M/apart); /bin/true; exec 7<&-'), 'old| a|b| then a|b|', 'children that close nothing else');
