@@ -78,6 +78,9 @@ struct replica_host {
     /* Primaries here that, after their turn, have not applied all that is committed or has a
      * deadline. */
     uint32_t *behind;
+    /* How long replicas with staged pieces have spent applying. The node resets it when it ticks
+     * its replicas. */
+    uint64_t *staged_us;
     const uint64_t *now_ms; /* monotonic time: of the frame that replica_message is called for, of the turn */
     const enum raft_cut *cut_level; /* how far logs are to be cut */
     const bool *is_tight; /* the disk is nearly full: nothing is applied that the own log lacks */

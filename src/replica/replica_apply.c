@@ -12,16 +12,18 @@
 
 #include "base/check.h"
 #include "env/memory_fit.h"
+#include "store/txn/txn_table.h"
 
 enum {
     LATE_MS = 1500,
     APPLY_READ_BYTES = 1 << 20,
     APPLY_READ_ENTRIES = 4096,
     APPLY_OVERLAY_PERCENT = 150, /* above the limits for new entries, so it is rarely reached */
+    STAGED_US_PER_TICK = 40 * 1000,
 };
 
-/* Retries on the next tick after memory ran short, and requests that tick even if the group is
- * idle. */
+/* Retries on the next tick after memory or time ran short, and requests that tick even if the
+ * group is idle. */
 static void starve(struct replica *replica)
 {
     replica->is_starved = true;
@@ -99,6 +101,26 @@ static bool apply_entry(struct replica *replica, struct blob *const *payloads, u
     return true;
 }
 
+/* Like apply_entry, but replicas with staged pieces share a time budget. One entry commits a whole
+ * staged part, which may take 100 ms, and many partitions get that entry at once. If they all
+ * applied it in one turn, the node would send no heartbeat for longer than the election timeout. */
+static bool apply_paced(struct replica *replica, struct blob *const *payloads, uint32_t count)
+{
+    const struct replica_host *host = replica->host;
+    if (!store_has_txns(replica->store) ||
+        list_is_empty(&store_replica_txns(replica->store)->staged)) {
+        return apply_entry(replica, payloads, count);
+    }
+    if (*host->staged_us >= STAGED_US_PER_TICK) {
+        starve(replica);
+        return false;
+    }
+    uint64_t began_us = env_now_us(host->env);
+    bool is_applied = apply_entry(replica, payloads, count);
+    *host->staged_us += env_now_us(host->env) - began_us;
+    return is_applied;
+}
+
 static bool may_apply(const struct replica *replica)
 {
     return !replica->is_installing && !replica->failed && !replica->is_closing &&
@@ -144,7 +166,7 @@ static void apply_read_done(void *ctx, int status, uint64_t first, struct blob *
     for (uint32_t i = 0; i < count; i++) {
         if (first + i == replica->applied + 1 && first + i <= find_apply_end(replica) &&
             may_apply(replica)) {
-            apply_entry(replica, payloads + i, count - i);
+            apply_paced(replica, payloads + i, count - i);
         }
         blob_unref(payloads[i]);
     }
@@ -177,7 +199,7 @@ void replica_apply_committed(struct replica *replica)
             }
             break;
         }
-        if (!apply_entry(replica, &payload, 1)) {
+        if (!apply_paced(replica, &payload, 1)) {
             break;
         }
     }

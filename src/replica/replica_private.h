@@ -32,7 +32,7 @@ struct replica {
     bool is_awake;            /* host.wake was called for this turn */
     bool is_closing;
     bool apply_is_reading;
-    bool is_starved;    /* there was no memory to apply: at the next tick */
+    bool is_starved;    /* there was no memory or time to apply: at the next tick */
     bool is_installing; /* I5 */
     bool has_holes;     /* perhaps: ask the log */
     bool is_damaged;    /* the store of this replica is */

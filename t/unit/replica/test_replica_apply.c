@@ -3,6 +3,8 @@
  * store lacks, or is written to; each allocation that applying needs is refused in turn. */
 #include "replica_fixture.h"
 
+#include "store/txn/txn_table.h"
+
 enum {
     ENTRIES = 6,
     ALLOCATIONS_MAX = 200,
@@ -130,6 +132,40 @@ static void what_was_read_from_the_disk_is_told_as_applied(void **state)
     world_fini(&world);
 }
 
+static void take_25_ms(void *ctx, uint32_t group, uint64_t index, uint64_t term,
+                       struct span payload)
+{
+    ((struct world *)ctx)->fake->now_us += 25 * 1000;
+}
+
+/* Returns the most entries that are applied between two ticks. */
+static uint64_t apply_slowly(bool has_pieces)
+{
+    struct world world;
+    world_init(&world, ENTRIES, &alone);
+    world.host.observe = take_25_ms;
+    if (has_pieces) {
+        struct txn_table *txns = store_replica_txns(replica_store(world.replica));
+        assert_true(txn_table_stage(txns, &(struct txn_id){ { 1, 2 }, 7 }, 0, 0, 0));
+    }
+    uint64_t most = 0;
+    for (int i = 0; i < SECOND_US / TICK_US; i++) {
+        uint64_t before = replica_applied(world.replica);
+        world_pass(&world, TICK_US);
+        uint64_t count = replica_applied(world.replica) - before;
+        most = count > most ? count : most;
+    }
+    assert_false(has_gone_on(&world, ENTRIES + 1));
+    world_fini(&world);
+    return most;
+}
+
+static void a_large_transaction_leaves_time_for_heartbeats(void **state)
+{
+    assert_int_equal(apply_slowly(true), 2);
+    assert_int_equal(apply_slowly(false), ENTRIES + 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -137,6 +173,7 @@ int main(void)
         cmocka_unit_test(a_start_that_finds_no_memory_for_the_store_goes_on),
         cmocka_unit_test(a_write_that_finds_no_memory_goes_on),
         cmocka_unit_test(what_was_read_from_the_disk_is_told_as_applied),
+        cmocka_unit_test(a_large_transaction_leaves_time_for_heartbeats),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
