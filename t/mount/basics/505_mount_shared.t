@@ -147,9 +147,10 @@ is(sh('echo old > $M/lock; exec 8>$M/lock; flock -n 8; echo $$ >&8
     (flock -n 9 && echo 1) 9>$M/lock; flock -n $M/lock echo 2; (flock -n 9 && echo 3) 9>>$M/lock; python3 -c "' . $taker . '" $M/lock 2>/dev/null
     exec 8>&-; flock -n $M/lock echo free'), "free\n", 'a lock keeps out all others on its host');
 
-is(sh('for run in $(seq 8); do rm -f $M/new.lock $M/count; for who in 1 2 3 4; do (for i in 1 2 3; do
-    (flock 9; read -r n <$M/count; echo $((n + 1)) >$M/count) 9>$M/new.lock 2>/dev/null; done) & done; wait; cat $M/count; done') =~ s/\n/ /gr,
-    '12 ' x 8, 'also while it is being made by several at once');
+# Each round has its own time limit. On a host that forks quickly, its closes search all of /proc.
+my $round = 'rm -f $M/new.lock $M/count; for who in 1 2 3 4; do (for i in 1 2 3; do
+    (flock 9; read -r n <$M/count; echo $((n + 1)) >$M/count) 9>$M/new.lock 2>/dev/null; done) & done; wait; cat $M/count';
+is(join('', map { sh($round) } 1 .. 8), "12\n" x 8, 'also while it is being made by several at once');
 
 # --- Readers keep their version
 for my $how (['by rename', sub { write_bytes($m->path('next'), $_[0]) == 1 && rename $m->path('next'), $m->path('read') }], ['by writing', sub { write_bytes($m->path('read'), $_[0]) }]) {
