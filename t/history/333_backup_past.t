@@ -89,7 +89,8 @@ is(contents('k/'), 'k/a=1 k/b=1', 'its restore has the state of the snapshot');
 ok(cairn(qw(get large)) eq $large, 'with a large value that was deleted since');
 cairn(qw(restore --merge --at 2999-01-01T00:00:00Z), $backups);
 is(cairn(qw(get k/a)), 2, 'a time chooses the latest state, not the last backup');
-like(join(' ', attempt(qw(restore --merge), "$backups-rules")), qr/\A0 1\n .*another cluster.*\ncairn: restored the history rule k\/\n\z/,
+like(join(' ', attempt(qw(restore --merge), "$backups-rules")),
+    qr/\A0 1\n .*another cluster.*\ncairn: restored the history rule k\/\ncairn: changed 1 key, and left 3 .*\n\z/,
     'a restore into another cluster creates them');
 if (-d "$backups-0.2") {
     like((attempt(qw(restore --merge), "$backups-0.2"))[2], qr/warning: .*no history rules.*cairn history keep/,
