@@ -8,6 +8,7 @@
 
 #include <cmocka.h>
 
+#include "base/check.h"
 #include "client/files/names.h"
 #include "client/undo_plan/undo_plan.h"
 
@@ -254,6 +255,7 @@ static void test_hard_links(void **state)
         begin(&world, CAIRN_CONFLICT_FAIL);
         const struct undo_record *link = add_linking(&world, row);
         const struct undo_record *inode = row->was_linked ? link->old.target : link->current.target;
+        CHECK(inode != NULL);
         const struct undo_decision *count = inode->internal.counter->plan;
         decide(&world);
         EXPECT(row, inode->plan->write == row->write);

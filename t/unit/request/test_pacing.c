@@ -8,6 +8,7 @@
 
 #include <cmocka.h>
 
+#include "base/check.h"
 #include "base/level.h"
 #include "proto/control.pb-c.h"
 #include "request/request_private.h"
@@ -481,7 +482,9 @@ static size_t stream_beside(struct sender *other, size_t in_flight)
         send_many(&fixture->alice, VERB_LOG, in_flight - fixture->alice.origin.count);
         pass_ms(1);
     }
-    return 100 * fixture->pages * PAGE_US / (fixture->now_us - began_us);
+    uint64_t passed_us = fixture->now_us - began_us;
+    CHECK(passed_us > 0);
+    return 100 * fixture->pages * PAGE_US / passed_us;
 }
 
 static void a_stream_gives_way_only_to_other_connections(void **state)
