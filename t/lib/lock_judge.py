@@ -11,7 +11,8 @@ For each file it prints a line of JSON: `violations` has a list of sentences for
                    it, unless the mount saved the change and had not lost the lock.
     partial        A file that is only ever replaced by rename always has one whole change.
     lost           Each record that `write` accepted is stored at the end, rightly replaced, or
-                   saved. A killed mount may lose what it had no time to store.
+                   saved. A killed mount may lose what it had no time to store. A replacement is
+                   discarded if a quota has refused one of its writes.
     repeated       No file has a record twice.
     failed         No program crashes, and none gets an error once the cluster is healthy again.
 
@@ -25,6 +26,7 @@ EVENTS has one JSON object a line. Each has `event`, `host` and the time `at`, i
               (the records that the holder has read) and, for a range, slot
     opened    change
     write     change, begin, records (those that were accepted)
+    refused   change; a write has got EDQUOT
     rename    change; noted before the call
     done      change
     read      path, begin, records, stray (the number of other bytes); under a lock hold and slot
@@ -65,8 +67,8 @@ class History:
         for event in self.events["released"]:
             self.holds[event.hold].released = event.at
         for change in self.changes.values():
-            vars(change).update(opened=None, rename=None, done=math.inf, written={})
-        for step in "opened", "rename", "done":
+            vars(change).update(opened=None, refused=None, rename=None, done=math.inf, written={})
+        for step in "opened", "refused", "rename", "done":
             for event in self.events[step]:
                 setattr(self.changes[event.change], step, event.at)
         for event in self.events["write"]:
@@ -229,7 +231,8 @@ def lost(history):
                    if record not in history.stored and (change.host, record) not in history.saved
                    and not any(replaces(history, later, change, record)
                                for later in history.changes.values())]
-        if missing and not may_die_with_mount(history, change):
+        is_discarded = change.refused is not None and change.how in ("rewrite", "publish")
+        if missing and not is_discarded and not may_die_with_mount(history, change):
             yield (f"{history.describe(change)} has lost {len(missing)} "
                    f"of {len(change.written)} records")
 

@@ -18,6 +18,7 @@ RUN/trouble announces the next fault, as "HOST coming" and then "HOST on". Progr
 use it to be in the middle of their work when the fault begins or ends.
 """
 import contextlib
+import errno
 import fcntl
 import glob
 import json
@@ -246,6 +247,10 @@ def write_records(fd, change, is_large=False, offset=None):
                     written += os.write(fd, data[written:])
                 else:
                     written += os.pwrite(fd, data[written:], offset + first * size + written)
+        except OSError as error:
+            if error.errno == errno.EDQUOT:
+                note("refused", change=change)
+            raise
         finally:
             note("write", change=change, begin=begin, records=names[:written // size])
         linger(NO_FAULT, INTO_FAULT, BEYOND_FAULT if first == 0 else INTO_FAULT)

@@ -109,6 +109,11 @@ passes('or one that faults have delayed', @output, fault(outage => 'all', 9, 40)
 breaks(lost => 'but not an old one', @output, fault(kill => 'a', 41, 42));
 breaks(lost => 'nor a later one', @output, fault(kill => 'a', 1, 2));
 breaks(lost => 'and an outage loses nothing', @output, fault(outage => 'all', 9, 40));
+my $refused = event(refused => 'a1', 10.05, change => 'a1');
+passes('a rewrite that a quota refuses is discarded', @output, $refused);
+breaks(lost => 'but the old contents stay', change(a0 => 'rewrite', 1), @output, $refused);
+breaks(lost => 'and so does an append', change(a1 => 'append', 10), $refused);
+breaks(lost => 'or a rewrite whose writer saw no error', @output, fault(quota => 'all', 9, 12));
 
 breaks(repeated => 'an append is stored twice', change(a1 => 'append', 1), stored(f => 'a1', 'a1'));
 passes('an error during the faults', event(error => 'a', 1, text => 'EIO', is_calm => 0));
