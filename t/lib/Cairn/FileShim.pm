@@ -24,6 +24,7 @@ system(qw(cc -D_GNU_SOURCE -shared -fPIC -o), $library, 't/lib/file_shim.c', '-l
 sub with_shim {
     my ($settings, $code) = @_;
     local @ENV{ 'LD_PRELOAD', map {"SHIM_$_"} keys %$settings } = ($library, values %$settings);
+    local $ENV{ASAN_OPTIONS} = ($ENV{ASAN_OPTIONS} // '') . ':verify_asan_link_order=0';
     return $code->();
 }
 
