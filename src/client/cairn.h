@@ -434,7 +434,7 @@ int cairn_call(struct cairn *cairn, const struct cairn_request *request, struct 
 
 /* Blocking. Performs `count` requests, pipelined and batched by primary. They are not atomic: each
  * succeeds or fails on its own. results[i] receives the result of requests[i]; free every one with
- * cairn_result_free.
+ * cairn_result_free. Retries can reorder the requests, so write a key only once in a call.
  *
  * Returns 0 if every request was answered, which includes CAIRN_NOT_FOUND and failed conditions.
  * Otherwise returns the first other status. Decide on retries by each result's own status. */
