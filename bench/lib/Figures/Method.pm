@@ -25,7 +25,7 @@ of each. [Benchmark programs](README.md#running-the-measurement) says how to mea
 - **The disk may sync unusually fast.** Virtual disks often do. Compare the fsync time of the runs
   with that of your disk. Slower syncs narrow the differences in write latency.
 - **The runs are short.** They show little of the cost of compaction. The data fits in memory,
-  except in "Data beyond memory".
+  unless a part says otherwise.
 - **The peers are the versions in Debian 12.** Its etcd 3.4 is not the latest release series, and
   newer ones may be faster.
 - **TLS and users are off** in all systems, except that "Several users" has users.
