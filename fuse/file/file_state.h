@@ -57,7 +57,7 @@ enum data_store_health {
     STORE_FAILING, /* the last commit has failed with store_error */
 };
 
-/* Who has the descriptor that began a draft (orphans.c). */
+/* Which processes have the descriptor that began a draft (orphans.c). */
 enum data_custody {
     CUSTODY_OPENER,
     CUSTODY_DESCENDANT, /* draft.descendant, but not the opener */

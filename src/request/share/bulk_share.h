@@ -1,4 +1,4 @@
-/* Lets bulk reads give way to other clients, whoever their users are.
+/* Lets bulk reads give way to other clients, including those of the same user.
  *
  * A connection *streams* once it has received BULK_STREAM_BYTES in large values, or as many full
  * pages of a scan, without a pause. The node is *busy* for a short while after a small request of

@@ -114,7 +114,7 @@ static const struct single {
     { "and an unreadable key", "d/f", { DELETED, .is_hidden = true }, UNDO_NOTHING, NO_CONFLICT },
     { "a new list is emptied", LIST,
       { CREATED, .internal.is_current_target = true }, UNDO_DELETE, NO_CONFLICT },
-    { "a deleted list waits for its file, whoever has changed it", LIST,
+    { "a deleted list waits for its file, after any change", LIST,
       { DELETED, .others.has_changed = true }, UNDO_NOTHING, NO_CONFLICT },
 
     { "a later change is a conflict",
