@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "fsformat/client_file.h"
+#include "client/transport/client_file.h"
 
 /* Returns the option, else the variable, else NULL. */
 static const char *given(const char *option, const char *variable)

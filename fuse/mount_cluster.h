@@ -1,4 +1,4 @@
-/* Completes a mount's options from the client file (fsformat/client_file.h). */
+/* Completes a mount's options from the client file (client/transport/client_file.h). */
 #ifndef FUSE_MOUNT_CLUSTER_H
 #define FUSE_MOUNT_CLUSTER_H
 

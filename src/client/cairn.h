@@ -74,7 +74,7 @@
  *
  *   struct cairn *cairn;
  *   char error[256];
- *   if (cairn_open(&(struct cairn_options){ .endpoints = "db1:7400" }, &cairn, error) != 0)
+ *   if (cairn_open_cluster(NULL, NULL, &cairn, error) != 0)
  *       errx(1, "%s", error);
  *
  *   struct cairn_request put = { .verb = CAIRN_PUT, .key = "a", .key_size = 1,
@@ -235,6 +235,31 @@ struct cairn_identity {
  * Returns 0, or CAIRN_USAGE or CAIRN_FAILED for a malformed token or an unusable token file.
  * error_text is as for cairn_open. */
 int cairn_identify(struct cairn *cairn, const struct cairn_identity *identity, char *error_text);
+
+/* Where a cluster is, and the credentials to use there. */
+struct cairn_cluster {
+    const char *endpoints;
+    struct cairn_tls tls; /* without `ca`, TLS is not used */
+    struct cairn_identity identity;
+};
+
+/* Finds the cluster as the command line does. Each setting comes from the first of these:
+ *
+ * 1. `given`, which may be NULL. A field that is NULL is not given, and "" means none.
+ * 2. CAIRN_ENDPOINTS, CAIRN_TLS_CA, CAIRN_TLS_CERT, CAIRN_TLS_KEY, CAIRN_TOKEN, CAIRN_TOKEN_FILE
+ *    and CAIRN_USER in the environment.
+ * 3. .cairn/env in the working directory or a parent, unless endpoints or a client file are named.
+ * 4. The client file (docs/reference/cluster.md), if it lists all endpoints found so far.
+ *
+ * Returns 0, or CAIRN_USAGE for an unusable client file. error_text is as for cairn_open. *out owns
+ * its strings; free them with cairn_cluster_free. */
+int cairn_cluster_find(const struct cairn_cluster *given, struct cairn_cluster *out, char *error_text);
+void cairn_cluster_free(struct cairn_cluster *cluster);
+
+/* Calls cairn_open, cairn_use_tls and cairn_identify with the settings of `cluster`. If that is
+ * NULL, it uses cairn_cluster_find, with options->endpoints as given. `options` may be NULL too. */
+int cairn_open_cluster(const struct cairn_cluster *cluster, const struct cairn_options *options,
+                       struct cairn **out, char *error_text);
 
 /* Event-driven. Tests whether the cluster accepts this handle's credentials. `done` gets 0,
  * CAIRN_UNAUTHENTICATED, or the error that prevented the test. If the call itself fails, there is

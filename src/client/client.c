@@ -26,8 +26,8 @@ _Static_assert((int)CAIRN_NOT_FOUND == (int)ERR_NOT_FOUND &&
                    (int)CAIRN_UNKNOWN_OUTCOME == (int)ERR_UNKNOWN_OUTCOME &&
                    (int)CAIRN_CONNECT == (int)ERR_CONNECT && (int)CAIRN_SHARE == (int)ERR_SHARE &&
                    (int)CAIRN_STORE_FULL == (int)ERR_STORE_FULL &&
-                   (int)CAIRN_QUOTA == (int)ERR_QUOTA &&
-                   (int)CAIRN_LIMIT == (int)ERR_LIMIT && (int)CAIRN_ABORTED == (int)ERR_ABORTED &&
+                   (int)CAIRN_QUOTA == (int)ERR_QUOTA && (int)CAIRN_LIMIT == (int)ERR_LIMIT &&
+                   (int)CAIRN_ABORTED == (int)ERR_ABORTED &&
                    (int)CAIRN_SNAPSHOT_LOST == (int)ERR_SNAPSHOT_LOST &&
                    (int)CAIRN_FENCED == (int)ERR_FENCED && (int)CAIRN_MOVED == (int)ERR_MOVED &&
                    (int)CAIRN_LOCK_LOST == (int)ERR_LOCK_LOST &&
@@ -156,6 +156,39 @@ int cairn_identify(struct cairn *cairn, const struct cairn_identity *identity, c
     if (status && error_text) {
         snprintf(error_text, sizeof err.text, "%s", err.code ? err.text : err_info(status)->text);
     }
+    return status;
+}
+
+static int open_cluster(const struct cairn_cluster *cluster, struct cairn_options options,
+                        struct cairn **out, char *error_text)
+{
+    options.endpoints = cluster->endpoints;
+    int status = cairn_open(&options, out, error_text);
+    if (status) {
+        return status;
+    }
+    if (cluster->tls.ca && !options.beside) {
+        status = cairn_use_tls(*out, &cluster->tls, error_text);
+    }
+    status = status ? status : cairn_identify(*out, &cluster->identity, error_text);
+    if (status) {
+        cairn_close(*out);
+        *out = NULL;
+    }
+    return status;
+}
+
+int cairn_open_cluster(const struct cairn_cluster *cluster, const struct cairn_options *options,
+                       struct cairn **out, char *error_text)
+{
+    struct cairn_options own = options ? *options : (struct cairn_options){ 0 };
+    if (cluster) {
+        return open_cluster(cluster, own, out, error_text);
+    }
+    struct cairn_cluster given = { .endpoints = own.endpoints }, found;
+    int status = cairn_cluster_find(&given, &found, error_text);
+    status = status ? status : open_cluster(&found, own, out, error_text);
+    cairn_cluster_free(&found);
     return status;
 }
 

@@ -62,7 +62,8 @@ int ctl_fail_last(struct ctl *ctl, int code)
         ctl->lacks_history = true;
     }
     if (code == CAIRN_NO_HISTORY && !(is_about_it && strstr(text, "cairn history list"))) {
-        return ctl_fail(code, "%s; `cairn history list` and `cairn snapshot list` show what is kept",
+        return ctl_fail(code,
+                        "%s; `cairn history list` and `cairn snapshot list` show what is kept",
                         is_about_it ? text : plain);
     }
     return ctl_fail(code, "%s", is_about_it ? text : plain);
@@ -238,19 +239,8 @@ int ctl_open_handle(const struct ctl *ctl, const struct cairn_options *options, 
         snprintf(error_text, sizeof((struct err *)NULL)->text, "%s", ctl->client_file_error);
         return CAIRN_USAGE;
     }
-    int status = cairn_open(options, out, error_text);
-    if (status) {
-        return status;
-    }
-    if (ctl->tls.ca && !options->beside) {
-        status = cairn_use_tls(*out, &ctl->tls, error_text);
-    }
-    status = status ? status : cairn_identify(*out, &ctl->identity, error_text);
-    if (status) {
-        cairn_close(*out);
-        *out = NULL;
-    }
-    return status;
+    struct cairn_cluster cluster = { options->endpoints, ctl->tls, ctl->identity };
+    return cairn_open_cluster(&cluster, options, out, error_text);
 }
 
 /* Makes history record the login name with this command's writes. */
@@ -465,7 +455,8 @@ static int apply_output(struct ctl *ctl, const char *text)
             return 0;
         }
     }
-    return text ? ctl_usage("--output: \"%s\" is not valid; use table, json, jsonl or raw", text) : 0;
+    return text ? ctl_usage("--output: \"%s\" is not valid; use table, json, jsonl or raw", text)
+                : 0;
 }
 
 static int apply_consistency(struct ctl *ctl, const char *text, const char *bound)
@@ -530,8 +521,8 @@ static int check_count(const struct ctl *ctl)
 {
     const struct ctl_command *command = ctl->command;
     if (ctl->argc < command->arguments_min) {
-        return ctl_usage("%s needs more arguments; usage: cairn %s %s", command->name, command->name,
-                         command->arguments);
+        return ctl_usage("%s needs more arguments; usage: cairn %s %s", command->name,
+                         command->name, command->arguments);
     }
     if (command->arguments_max >= 0 && ctl->argc > command->arguments_max) {
         return ctl_usage("too many arguments for %s; usage: cairn %s %s", command->name,
@@ -585,12 +576,15 @@ int ctl_version(struct ctl *ctl)
 
 static void find_cluster(struct ctl *ctl, const struct parse *parse)
 {
-    const char *const options[CTL_CLUSTER_OPTIONS] = {
-        [CTL_ENDPOINTS] = global(parse, "endpoints"),   [CTL_TLS_CA] = global(parse, "tls-ca"),
-        [CTL_TLS_CERT] = global(parse, "tls-cert"),     [CTL_TLS_KEY] = global(parse, "tls-key"),
-        [CTL_TOKEN_FILE] = global(parse, "token-file"), [CTL_USER] = global(parse, "user"),
+    const char *const options[SETTING_COUNT] = {
+        [SETTING_ENDPOINTS] = global(parse, "endpoints"),
+        [SETTING_TLS_CA] = global(parse, "tls-ca"),
+        [SETTING_TLS_CERT] = global(parse, "tls-cert"),
+        [SETTING_TLS_KEY] = global(parse, "tls-key"),
+        [SETTING_TOKEN_FILE] = global(parse, "token-file"),
+        [SETTING_USER] = global(parse, "user"),
     };
-    if (!options[CTL_ENDPOINTS] && !getenv("CAIRN_ENDPOINTS")) {
+    if (!options[SETTING_ENDPOINTS] && !getenv("CAIRN_ENDPOINTS")) {
         ctl_warn_of_variables();
     }
     ctl_find_cluster(ctl, options);

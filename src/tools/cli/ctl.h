@@ -11,6 +11,7 @@
 #include <stdio.h>
 
 #include "client/cairn.h"
+#include "client/transport/discovery.h"
 
 enum ctl_output { CTL_DEFAULT, CTL_TABLE, CTL_JSON, CTL_JSONL, CTL_RAW };
 
@@ -65,7 +66,7 @@ struct ctl {
     struct cairn_identity identity; /* the same: who asks */
     char *client_file;         /* path of the client file that applies; owned; NULL: none */
     char *client_file_error;   /* why it is unusable, for commands that need a cluster; owned */
-    unsigned from_client_file; /* bits 1 << CTL_ENDPOINTS and so on: the settings taken from it */
+    unsigned from_client_file; /* bits 1 << SETTING_ENDPOINTS and so on: the settings taken from it */
     uint32_t timeout_ms;
     enum cairn_consistency consistency; /* of reads */
     uint64_t max_staleness_ms;          /* 0: any */
@@ -163,11 +164,8 @@ int ctl_describe_json(const char *name);
 
 /* --- The cluster: ctl_env.c */
 
-/* What names the cluster and how it is spoken to, in the order of ctl_find_cluster's options. */
-enum { CTL_ENDPOINTS, CTL_TLS_CA, CTL_TLS_CERT, CTL_TLS_KEY, CTL_TOKEN_FILE, CTL_TOKEN, CTL_USER, CTL_CLUSTER_OPTIONS };
-/* Sets ctl->endpoints, ctl->tls and ctl->identity: each from its option (NULL: not given), else its variable (CAIRN_ENDPOINTS, CAIRN_TLS_CA and so on); where
- * neither names endpoints, from .cairn/env of this or a parent folder, the client file, or the default. An empty option or variable means none. */
-void ctl_find_cluster(struct ctl *ctl, const char *const options[CTL_CLUSTER_OPTIONS]);
+/* Sets ctl->endpoints, ctl->tls and ctl->identity to what discovery_run finds. */
+void ctl_find_cluster(struct ctl *ctl, const char *const options[SETTING_COUNT]);
 /* Replaces what ctl_find_cluster has found by the settings of this client file alone. */
 void ctl_use_client_file(struct ctl *ctl, const char *path);
 void ctl_free_cluster(struct ctl *ctl);

@@ -16,7 +16,7 @@
 /* Whether a `cairn` command without options would use this cluster. */
 static bool are_default(const char *endpoints)
 {
-    const char *const none[CTL_CLUSTER_OPTIONS] = { NULL };
+    const char *const none[SETTING_COUNT] = { NULL };
     struct ctl plain = { 0 };
     ctl_find_cluster(&plain, none);
     bool is_shared = path_share_endpoint(plain.endpoints, endpoints);

@@ -15,7 +15,7 @@
 
 #include "base/units.h"
 #include "client/users.h"
-#include "fsformat/client_file.h"
+#include "client/transport/client_file.h"
 #include "proto/control.pb-c.h"
 #include "tools/dev/dev_process.h"
 #include "tools/setup/setup.h"

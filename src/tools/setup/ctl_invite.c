@@ -9,7 +9,7 @@
 
 #include "client/users.h"
 #include "cluster/rights.h"
-#include "fsformat/client_file.h"
+#include "client/transport/client_file.h"
 #include "health/cluster_view.h"
 #include "tools/setup/invitation.h"
 #include "tools/setup/setup.h"

@@ -15,7 +15,7 @@
 #include "client/file_access.h"
 #include "client/transport/wall_clock.h"
 #include "client/trouble.h"
-#include "fsformat/client_file.h"
+#include "client/transport/client_file.h"
 #include "health/cluster_view.h"
 #include "tools/dev/dev_process.h"
 #include "tools/setup/invitation.h"
@@ -232,7 +232,8 @@ static int join_client(struct join *join)
         return ctl_usage("--set is for nodes, but this token is for the user %s", join->token.name);
     }
     setup_files_init(&files);
-    const char *home = client_file_home();
+    char buffer[CLIENT_FILE_HOME_BYTES];
+    const char *home = client_file_home(buffer);
     const char *usual = geteuid() == 0 ? CLIENT_FILE_SYSTEM_DIRECTORY
                         : home         ? setup_path(&files, home, CLIENT_FILE_HOME_DIRECTORY)
                                        : NULL;

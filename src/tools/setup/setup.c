@@ -12,7 +12,7 @@
 #include <unistd.h>
 
 #include "client/users.h"
-#include "fsformat/client_file.h"
+#include "client/transport/client_file.h"
 #include "health/cluster_view.h"
 #include "tools/dev/dev_process.h"
 #include "tools/setup/setup_address.h"

@@ -9,7 +9,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "fsformat/client_file.h"
+#include "client/transport/client_file.h"
 #include "health/cluster_view.h"
 #include "tools/security/certificate.h"
 #include "wire/tls_certificate.h"

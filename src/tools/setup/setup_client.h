@@ -1,5 +1,5 @@
 /* What the three commands do as clients: they issue certificates, write client files
- * (fsformat/client_file.h), and look at a cluster.
+ * (client/transport/client_file.h), and look at a cluster.
  *
  * Functions that take `files` and return int return 0, or print an error and return the exit
  * code. */

@@ -82,7 +82,8 @@ static bool write_options(struct session *session, const struct server_option *o
         if (!value && !rows) {
             continue;
         }
-        char *literal = value ? session->pq.PQescapeLiteral(session->connection, value, strlen(value)) : NULL;
+        char *literal =
+            value ? session->pq.PQescapeLiteral(session->connection, value, strlen(value)) : NULL;
         if (value && !literal) {
             fail_sql(session, "PostgreSQL");
             return false;
@@ -150,7 +151,7 @@ static int setup_table(struct session *session)
  * is usually in a private directory. Only a superuser may test it. */
 static int check_key(struct session *session, const struct ctl *ctl)
 {
-    if (!(ctl->from_client_file & 1u << CTL_TLS_KEY) ||
+    if (!(ctl->from_client_file & 1u << SETTING_TLS_KEY) ||
         count_rows(session, "SELECT 1 WHERE current_setting('is_superuser') = 'on'") != 1) {
         return 0;
     }
@@ -175,8 +176,8 @@ static int check_key(struct session *session, const struct ctl *ctl)
 
 static int setup_all(struct session *session, const struct ctl *ctl)
 {
-    int exit_code = ctl->client_file_error ? ctl_usage("%s", ctl->client_file_error)
-                                           : check_key(session, ctl);
+    int exit_code =
+        ctl->client_file_error ? ctl_usage("%s", ctl->client_file_error) : check_key(session, ctl);
     if (exit_code == 0) {
         exit_code = setup_extension(session);
     }

@@ -21,8 +21,9 @@ my %OWNER = (
 my $OUTSIDE = qr/^(?:clock_gettime|gettimeofday|time|rand|random|srand|getrandom|pthread_create|
     socket|connect|accept|bind|open|openat|fopen|read|pread|write|pwrite|fsync|fdatasync|getenv|
     secure_getenv|usleep|sleep|nanosleep|epoll_wait|poll|select)$/x;
-my @MAY_REACH_OUTSIDE = ('src/base/check.c', 'src/fsformat/client_file.c',
-    map {"src/client/transport/$_.c"} qw(sockets fork_mark credentials token_file resolver wall_clock));
+my @MAY_REACH_OUTSIDE = ('src/base/check.c',
+    map {"src/client/transport/$_.c"}
+        qw(sockets client_file discovery fork_mark credentials token_file resolver wall_clock));
 
 # What else the mount must leave to fuse/sys/, which the simulator replaces.
 my $HOST = qr/^(?:pthread_\w+|arc4random\w*|v?syslog|v?f?printf|f?puts|perror|getpid|gete?[ug]id|

@@ -1,5 +1,5 @@
 /* Finds and parses the client file; see client_file.h. */
-#include "fsformat/client_file.h"
+#include "client/transport/client_file.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -154,11 +154,12 @@ static bool is_for_caller(const char *path)
 static char *find_path(void)
 {
     static const char system_file[] = CLIENT_FILE_SYSTEM_DIRECTORY "/" CLIENT_FILE_NAME;
-    const char *named = getenv(CLIENT_FILE_VARIABLE);
+    const char *named = secure_getenv(CLIENT_FILE_VARIABLE);
     if (named && named[0]) {
         return strcmp(named, no_file) == 0 ? NULL : mem_strdup(named);
     }
-    const char *home = client_file_home();
+    char buffer[CLIENT_FILE_HOME_BYTES];
+    const char *home = client_file_home(buffer);
     char *own =
         home ? mem_printf("%s/" CLIENT_FILE_HOME_DIRECTORY "/" CLIENT_FILE_NAME, home) : NULL;
     if (own && is_for_caller(own)) {
@@ -182,7 +183,7 @@ int client_file_find(const char *endpoints, struct client_file *out, struct err 
 
 bool client_file_is_named(void)
 {
-    const char *named = getenv(CLIENT_FILE_VARIABLE);
+    const char *named = secure_getenv(CLIENT_FILE_VARIABLE);
     return named && named[0] && strcmp(named, no_file) != 0;
 }
 
@@ -209,13 +210,14 @@ bool client_file_lists(const struct client_file *file, const char *endpoints)
     return is_listed;
 }
 
-const char *client_file_home(void)
+const char *client_file_home(char buffer[CLIENT_FILE_HOME_BYTES])
 {
-    const char *home = getenv("HOME");
+    const char *home = secure_getenv("HOME");
     if (home && home[0] == '/') {
         return home;
     }
-    const struct passwd *account = getpwuid(geteuid()); /* systemd sets no HOME for a mount */
+    struct passwd entry, *account = NULL; /* systemd sets no HOME for a mount */
+    (void)getpwuid_r(geteuid(), &entry, buffer, CLIENT_FILE_HOME_BYTES, &account);
     return account && account->pw_dir[0] == '/' ? account->pw_dir : NULL;
 }
 

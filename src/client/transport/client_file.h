@@ -1,4 +1,4 @@
-/* The client file, which tells the command line and the mount where a cluster is and which
+/* The client file, which tells the command line, the mount and programs where a cluster is and which
  * credentials to use there. `cairn init` and `cairn join` write it.
  *
  * It has lines of NAME=VALUE, with or without quotes, and comments. The names are those of the
@@ -10,8 +10,8 @@
  *
  *   C1  A file is used only if it belongs to the caller or to root, and nobody else may write it.
  *   C2  A file's credentials are used only with endpoints that the file lists. */
-#ifndef FSFORMAT_CLIENT_FILE_H
-#define FSFORMAT_CLIENT_FILE_H
+#ifndef CLIENT_CLIENT_FILE_H
+#define CLIENT_CLIENT_FILE_H
 
 #include "base/err.h"
 
@@ -40,8 +40,9 @@ int client_file_find(const char *endpoints, struct client_file *out, struct err 
 bool client_file_is_named(void);
 /* Whether each of the comma-separated endpoints is one of the file's. */
 bool client_file_lists(const struct client_file *file, const char *endpoints);
-/* The caller's home directory, borrowed; NULL if it is unknown. */
-const char *client_file_home(void);
+/* The caller's home directory, which may lie in `buffer`; NULL if it is unknown. */
+enum { CLIENT_FILE_HOME_BYTES = 8192 };
+const char *client_file_home(char buffer[CLIENT_FILE_HOME_BYTES]);
 void client_file_fini(struct client_file *file);
 
 #endif
