@@ -197,6 +197,16 @@ static const char *compare_column(const struct sides *sides, const struct defini
                           own->name);
 }
 
+/* A column may be used under its old name only until another column takes that name. */
+static const char *compare_name(const struct sides *sides, const struct definition_column *own)
+{
+    const struct definition_column *namesake = definition_find_name(sides->new, own->name);
+
+    return namesake != NULL && strcmp(namesake->source, own->source) != 0
+               ? psprintf("The name \"%s\" now belongs to another column.", own->name)
+               : NULL;
+}
+
 static const char *compare_layout(const struct sides *sides)
 {
     static const char *const options[] = { "prefix", "date_order", "time_zone" };
@@ -204,6 +214,9 @@ static const char *compare_layout(const struct sides *sides)
     const char *new_format = definition_option(sides->new->options, "format");
     ListCell *cell;
 
+    if (sides->new->renamed_to != NULL) {
+        return psprintf("The table has been renamed to \"%s\".", sides->new->renamed_to);
+    }
     for (size_t i = 0; i < lengthof(options); i++) {
         if (!have_equal_option(sides->own->options, sides->new->options, options[i])) {
             return psprintf("The table's option \"%s\" has changed.", options[i]);
@@ -218,7 +231,7 @@ static const char *compare_layout(const struct sides *sides)
 
         if (is_key(column) &&
             (own == NULL || definition_find_source(sides->new, column->source) == NULL ||
-             compare_column(sides, own) != NULL)) {
+             compare_column(sides, own) != NULL || compare_name(sides, own) != NULL)) {
             return "The table's key columns have changed.";
         }
     }
@@ -247,6 +260,7 @@ static const char *compare_used(const struct sides *sides)
         if ((is_read || is_in(sides, sides->use->written, own)) &&
             (!sides->is_view || has_dropped(sides->new, own->member))) {
             reason = compare_column(sides, own);
+            reason = reason != NULL ? reason : compare_name(sides, own);
         }
         if (reason == NULL && is_read && !sides->is_view && is_left_stale(sides, own)) {
             reason = psprintf("Other servers do not compute column \"%s\" as this copy does.",

@@ -2,7 +2,8 @@
  * with the published definition. Columns correspond by their source (definition.h), not their name.
  *
  * A statement fits unless
- *   - the prefix, the format or the key columns differ;
+ *   - the table has been renamed, or the prefix, the format or the key columns differ;
+ *   - the name of a column that it uses now belongs to another column;
  *   - a column that it uses was dropped, or has another member, absent value or type;
  *   - it reads a generated column that the published definition does not compute;
  *   - it would give a column another default than the published one, or

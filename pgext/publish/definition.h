@@ -1,6 +1,7 @@
 /* definition.h: a table's definition as JSON, in the form that cairn_publish stores.
  *
- *   definition  {"format": "1", "name", "options": {…}, "columns": […], "checks": […]}
+ *   definition  {"format": "1", "name", "options": {…}, "columns": […], "checks": […]}, and
+ *               "renamed_to": name once the table has been published under that name
  *   column      {"name", "type", "options": {…}}, and optionally "collation": {"schema", "name"},
  *               "type_parts": [text…], "not_null": true, and an expression as "default" or
  *               "generated"
@@ -45,6 +46,7 @@ struct definition_check {
 
 struct definition {
     const char *name, *prefix;
+    const char *renamed_to; /* NULL unless the definition only leads its copies to that name */
     JsonbContainer *json;
     /* Set by definition_load. */
     List *options; /* DefElem * */
@@ -91,7 +93,7 @@ extern void definition_check_types(const struct definition *definition);
 
 /* --- definition_read.c. Its functions raise an error if the definition is malformed. */
 
-/* Reads only the name and the prefix. */
+/* Reads only the names and the prefix. */
 extern struct definition *definition_parse(const char *text);
 /* Reads the rest, and returns its argument. */
 extern struct definition *definition_load(struct definition *definition);

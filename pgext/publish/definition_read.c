@@ -125,6 +125,7 @@ struct definition *definition_parse(const char *text)
     }
     definition->json = json;
     definition->name = get_text(json, "name");
+    definition->renamed_to = find(json, "renamed_to") != NULL ? get_text(json, "renamed_to") : NULL;
     definition->prefix = get_text(get_container(json, "options"), "prefix");
     return definition;
 }

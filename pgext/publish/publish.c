@@ -16,6 +16,7 @@
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
+#include "utils/json.h"
 #include "utils/lsyscache.h"
 
 /* What this transaction sees at a definition's key. */
@@ -58,9 +59,12 @@ static struct stored read_stored(struct connection *connection, const char *key)
     return stored;
 }
 
-static bool is_based_on(const struct table *table, const char *name, const struct stored *stored)
+static bool is_based_on(const struct table *table, const char *key, const struct stored *stored)
 {
+    const char *name = published_name(table);
+
     return stored->status == 0 && table->published != NULL &&
+           strcmp(key, published_key(table->prefix, name)) == 0 &&
            strcmp(published_altered_stamp(table->published),
                   published_altered_stamp(published_stamp(name, stored->hash))) == 0;
 }
@@ -125,7 +129,7 @@ const char *publish_lock(Oid relid)
     status = stored.status == CAIRN_NOT_FOUND ? 0 : stored.status;
     /* An outdated copy is only catching up. It gives up its hash, or it would count as current when
      * a later migration returns to that definition. */
-    if (stored.status == 0 && !is_based_on(&table, published_name(&table), &stored)) {
+    if (stored.status == 0 && !is_based_on(&table, key, &stored)) {
         return published_stamp(published_name(&table), PG_UINT32_MAX);
     }
     if (stored.status == 0 &&
@@ -145,13 +149,24 @@ static struct definition *load(const char *value)
     return definition_load(definition_parse(published_from_cluster(value, strlen(value))));
 }
 
+static struct stored read_or_raise(struct connection *connection, const char *key)
+{
+    struct stored stored = read_stored(connection, key);
+
+    if (stored.status != 0 && stored.status != CAIRN_NOT_FOUND) {
+        connection_raise(connection, stored.status,
+                         psprintf("Could not read key %s.", key_quote(key, (int)strlen(key))));
+    }
+    return stored;
+}
+
 /* Returns the committed definition that it has replaced, or NULL. */
 static const char *store(const struct table *table, const char *key, const char *value,
                          bool is_forced)
 {
     struct connection *connection =
         function_connect(GetForeignServer(table->server_id)->servername);
-    struct stored stored = read_stored(connection, key);
+    struct stored stored = read_or_raise(connection, key);
     struct write_request put = { .kind = WRITE_PUT,
                                  .key = key,
                                  .key_size = (int)strlen(key),
@@ -167,15 +182,11 @@ static const char *store(const struct table *table, const char *key, const char 
     bool is_same = stored.status == 0 && stored.hash == hash;
     int status = 0;
 
-    if (stored.status != 0 && stored.status != CAIRN_NOT_FOUND) {
-        connection_raise(connection, stored.status,
-                         psprintf("Could not read key %s.", key_quote(key, put.key_size)));
-    }
     if (!is_same && !connection->options.updatable) {
         ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
                         errmsg("server \"%s\" is not updatable", connection->server_name)));
     }
-    if (!is_same && stored.status == 0 && !is_forced && !is_based_on(table, table->name, &stored)) {
+    if (!is_same && stored.status == 0 && !is_forced && !is_based_on(table, key, &stored)) {
         ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
                         errmsg("foreign table \"%s\" is not based on the definition at key %s",
                                table->name, key_quote(key, put.key_size)),
@@ -271,22 +282,54 @@ static void inherit_members(const struct table *table, const struct definition *
     }
 }
 
-/* The old definition is not deleted, because the caller may have renamed only its own copy. */
-static void warn_of_old_name(const struct table *table)
+static bool has_prefix_of(const struct definition *definition, const struct table *table)
 {
-    const char *key;
+    return strcmp(published_to_cluster(definition->prefix), table->prefix) == 0;
+}
 
-    if (table->published == NULL || strcmp(published_name(table), table->name) == 0) {
-        return;
+/* Marks the definition under a renamed table's old name, because the other copies follow that key
+ * and would miss all later migrations. Returns the value that it has replaced, or NULL. */
+static const char *retire_old_name(struct connection *connection, const struct table *table,
+                                   bool is_new_name_published, bool is_forced)
+{
+    const char *name = published_name(table), *key = published_key(table->prefix, name);
+    const char *value =
+        strcmp(name, table->name) != 0 ? read_or_raise(connection, key).value : NULL;
+    const struct definition *old = value != NULL ? try_parse(value) : NULL;
+    StringInfo marked = makeStringInfo();
+
+    if (old == NULL || !has_prefix_of(old, table) ||
+        (old->renamed_to != NULL && (is_new_name_published || is_forced))) {
+        return NULL;
     }
-    key = published_key(table->prefix, published_name(table));
+    appendStringInfoString(marked, "{\"renamed_to\": ");
+    escape_json(marked, published_to_cluster(table->name));
+    appendStringInfo(marked, ", %s", strchr(value, '{') + 1);
+    store(table, key, marked->data, is_forced);
     ereport(WARNING,
-            (errmsg("foreign table \"%s\" was published as \"%s\" before", table->name,
-                    published_name(table)),
-             errdetail("That definition stays at key %s, and its copies are not reported as "
-                       "outdated.",
+            (errmsg("foreign table \"%s\" was published as \"%s\" before", table->name, name),
+             errdetail("Key %s now leads its copies to the new name. Keep it until all of them "
+                       "are refreshed.",
                        key_quote(key, (int)strlen(key))),
-             errhint("Delete that key, and rename the table on the other servers.")));
+             errhint("Update the table with cairn_refresh() on the other servers.")));
+    return value;
+}
+
+/* Like store, but the table may have a new name. A retired name is free, except for the outdated
+ * copies of the table that has left it. */
+static const char *store_under_name(const struct table *table, const char *key, const char *value,
+                                    bool is_forced)
+{
+    struct connection *connection =
+        function_connect(GetForeignServer(table->server_id)->servername);
+    const char *present = read_or_raise(connection, key).value;
+    const struct definition *holder = present != NULL ? try_parse(present) : NULL;
+    const char *retired = retire_old_name(connection, table, present != NULL, is_forced);
+    bool is_free = holder != NULL && holder->renamed_to != NULL &&
+                   (retired != NULL || !has_prefix_of(holder, table));
+    const char *replaced = store(table, key, value, is_forced || is_free);
+
+    return retired != NULL || is_free ? retired : replaced;
 }
 
 struct publication publish_table(Oid relid, bool is_forced)
@@ -309,7 +352,6 @@ struct publication publish_table(Oid relid, bool is_forced)
                 (errmsg("the triggers of foreign table \"%s\" are not published", table->name),
                  errhint("Create them on each server.")));
     }
-    warn_of_old_name(table);
     own = definition_of(relation);
     relation_close(relation, NoLock);
     if (is_forced && definition_keeps_fields(own)) {
@@ -320,7 +362,7 @@ struct publication publish_table(Oid relid, bool is_forced)
     relation_close(relation, NoLock);
     catalog_set_option(table->relid, NULL, "published",
                        published_stamp(table->name, published_hash(value, strlen(value))));
-    replaced = store(table, key, value, is_forced);
+    replaced = store_under_name(table, key, value, is_forced);
     return (struct publication){ key, replaced != NULL && !is_forced ? load(replaced) : NULL, own };
 }
 
@@ -417,7 +459,8 @@ static void add_definition(struct search *search, const struct cairn_entry *entr
         0) {
         ereport(WARNING,
                 (errmsg("ignoring a definition whose name or prefix does not match its key")));
-    } else if (search->prefix == NULL || strcmp(search->prefix, table->prefix) == 0) {
+    } else if (definition->renamed_to == NULL &&
+               (search->prefix == NULL || strcmp(search->prefix, table->prefix) == 0)) {
         if (IsImportableForeignTable(table->name, search->statement)) {
             table->command = definition_command(
                 definition_load(definition), search->statement->server_name,

@@ -26,6 +26,8 @@
 
 PG_FUNCTION_INFO_V1(cairn_fdw_refresh);
 
+enum { RENAMES_MAX = 100 }; /* definitions that were edited may form a cycle */
+
 /* `own` is the copy, and `new` is the published definition. */
 struct refresh {
     const struct definition *own, *new;
@@ -311,20 +313,42 @@ static void run_commands(Oid relid, const List *commands)
     PG_END_TRY();
 }
 
-/* Like IMPORT, it refuses a definition that would lead to keys outside its own directory. */
+/* Points the table's struct published at the definition with this name. Returns that, or NULL. */
+static const struct definition *find_definition(struct connection *connection,
+                                                const struct table *table, const char *name)
+{
+    struct table copy = *table;
+    struct published *published;
+
+    if (!published_is_possible(table, name)) {
+        return NULL;
+    }
+    if (strcmp(name, published_name(table)) != 0) {
+        copy.published = published_stamp(name, PG_UINT32_MAX);
+    }
+    published = published_get(connection, &copy);
+    published_read(published, PUBLISHED_FOR_CERTAIN);
+    return published_parse(published);
+}
+
+/* Like IMPORT, it refuses a definition that would lead to keys outside its own directory. One that
+ * the stamp does not name must have the table's prefix. */
 static const struct definition *get_definition(struct published *published,
                                                const struct table *table)
 {
-    const struct definition *definition = NULL;
+    struct connection *connection = published->id.connection;
+    const struct definition *definition = find_definition(connection, table, published_name(table));
 
-    if (published_is_possible(table, published_name(table))) {
-        published_read(published, PUBLISHED_FOR_CERTAIN);
-        definition = published_parse(published);
+    if (definition == NULL) { /* 0.4.0 advised deleting the old key after a rename */
+        definition = find_definition(connection, table, table->name);
     }
-    if (definition == NULL ||
+    for (int i = 0; i < RENAMES_MAX && definition != NULL && definition->renamed_to != NULL; i++) {
+        definition = find_definition(connection, table, definition->renamed_to);
+    }
+    if (definition == NULL || definition->renamed_to != NULL ||
         strcmp(published_key(published_to_cluster(definition->prefix), definition->name),
                published->key) != 0 ||
-        (table->published == NULL &&
+        ((table->published == NULL || strcmp(definition->name, published_name(table)) != 0) &&
          strcmp(published_to_cluster(definition->prefix), table->prefix) != 0)) {
         ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT),
                         errmsg("foreign table \"%s\" has no published definition", table->name),
@@ -359,6 +383,11 @@ Datum cairn_fdw_refresh(PG_FUNCTION_ARGS)
     refresh.is_stamped = table->published != NULL;
     relation_close(relation, NoLock);
     plan_commands(&refresh, table->published, published_stamp(refresh.new->name, published->hash));
+    /* A copy with a name of its own keeps it. */
+    if (are_equal(table->name, published_name(table)) &&
+        !are_equal(table->name, refresh.new->name)) {
+        add_command(&refresh, "RENAME TO %s", quote_identifier(refresh.new->name));
+    }
     run_commands(relid, refresh.commands);
     PG_RETURN_BOOL(refresh.commands != NIL);
 }

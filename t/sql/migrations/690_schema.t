@@ -217,7 +217,7 @@ END
     like((on_far { messages('BEGIN', 'DROP FOREIGN TABLE arrays', $import =~ s/shop/lists/r, 'SELECT a[1] FROM arrays') }),
         qr/WARNING.*arrays\.swp.*WARNING.*README(?!.*ERROR)/s, 'stray files among the definitions are ignored');
     like(messages('BEGIN', 'ALTER TABLE arrays RENAME TO lists', "SELECT cairn_publish('lists')"),
-        qr{WARNING.*stays at key "lists/.sql-tables/arrays"}s, 'a renamed table names its old definition');
+        qr{WARNING.*published as "arrays" before.*cairn_refresh}s, 'a renamed table says what its copies need');
 
     like(sql("SELECT cairn_publish('kv')"), qr/0A000/, 'a table of all keys is refused');
     like(sql('BEGIN', 'ALTER TABLE orders ADD s serial', $publish), qr/0A000.*column "s"/, 'so is a local sequence');

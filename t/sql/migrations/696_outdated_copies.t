@@ -285,6 +285,49 @@ subtest 'cairn_refresh keeps what depends on the table' => sub {
     like(ask_b("SELECT cairn_refresh('kv')"), qr/42704/, 'it needs a published definition');
 };
 
+subtest "a column's name that now means another column" => sub {
+    for my $steps ([ 'RENAME n TO old', 'ADD n int' ], [ 'RENAME n TO old', 'RENAME m TO n' ]) {
+        for my $run (\&migrate, \&must_a) {
+            new_table('m int');
+            must_b('BEGIN', 'INSERT INTO @ (id, n) VALUES (2, 7)');
+            $run->(map {"ALTER TABLE @ $_"} @$steps);
+            like(ask_b($_), $OUTDATED, "@$steps: $_") for 'COMMIT', 'UPDATE @ SET n = 7', 'SELECT sum(n) FROM @', 'DELETE FROM @ WHERE n = 5';
+            is(ask_b("INSERT INTO @ (id, s) VALUES (3, 'x') RETURNING s"), 'x', 'other columns work');
+            must_b("SELECT cairn_refresh('\@')", 'UPDATE @ SET n = 7');
+            is(ask_a('SELECT old, n FROM @ WHERE id = 1'), '5|7', 'and so does this one after a refresh');
+        }
+    }
+    new_table();
+    migrate('ALTER TABLE @ RENAME id TO old', 'ALTER TABLE @ ADD id int');
+    like(ask_b("$_ FROM @ WHERE id = 1"), $OUTDATED, "a key column's name: $_") for 'SELECT n', 'SELECT count(*)', 'DELETE';
+};
+
+subtest 'a table that is published under a new name' => sub {
+    my $rename = sub { "ALTER TABLE $_[0] RENAME TO $_[1]; SELECT cairn_publish('$_[1]')" };
+    new_table();
+    must_b('BEGIN', 'INSERT INTO @ VALUES (2, 7)');
+    must_a('BEGIN', 'UPDATE @ SET n = 6', $rename->('@', '@_b'), 'COMMIT', $rename->('@_b', '@_c'), $REPLACE =~ s/@/\@_c/gr);
+    like(ask_b($_), qr/$OUTDATED.*renamed/s, "an old copy refuses $_") for 'COMMIT', 'UPDATE @ SET n = 7', 'TABLE @';
+    like(ask_b('BEGIN', $_, 'ROLLBACK'), qr/55000.*not based/, "and $_") for "SELECT cairn_publish('\@')", $rename->('@', '@_d');
+    is(ask_b('BEGIN', 'CREATE SCHEMA fresh', 'IMPORT FOREIGN SCHEMA "d/@" FROM SERVER cairn INTO fresh',
+            "SELECT relname FROM pg_class WHERE relnamespace = 'fresh'::regnamespace", 'ROLLBACK'),
+        named('@_c'), 'IMPORT takes only the new name');
+    is(ask_b("SELECT cairn_refresh('\@')", 'UPDATE @_c SET n = n + 0.5 RETURNING n'), "t\n6.5", 'a refresh follows both renames');
+    unlike($_->($rename->('@_c', '@'), 'UPDATE @ SET n = 8'), qr/ERROR/, 'each server can rename it back') for \&ask_a, \&ask_b;
+    is(ask_a(creation('n int') =~ s/@/\@_b/gr, "SELECT cairn_publish('\@_b')"), named('d/.sql-tables/@_b'), 'another table can take an old name');
+
+    new_table();
+    must_a('BEGIN', $rename->('@', '@_b'), 'ROLLBACK', 'ALTER TABLE @ RENAME TO @_b', 'ALTER TABLE @_b ADD CHECK (n < 9)');
+    is(ask_b('UPDATE @ SET n = 9'), '', 'a rollback renames nothing');
+    like(ask_a("SELECT cairn_publish('\@_b')"), qr/23514/, 'rows that were written under the old name are checked');
+    must_a("ALTER TABLE \@_b OPTIONS (SET prefix 'd/\@_b/')", "SELECT cairn_publish('\@_b')");
+    is(ask_b('UPDATE @ SET n = 1'), '', 'with a new prefix too, it is another table');
+
+    new_table();
+    must_a($rename->('@', '@_b'), "DELETE FROM kv WHERE key = 'd/.sql-tables/\@'");
+    is(ask_b('ALTER TABLE @ RENAME TO @_b', "SELECT cairn_refresh('\@_b')"), 't', "without the old key, a refresh tries the copy's name");
+};
+
 subtest 'expressions' => sub {
     my @expressions = (
         'trim(s)', 'md5(s)', "s ~* 'a'", "s NOT ILIKE ALL (ARRAY['b%'])", 'nullif(n, 5)', '-n',
