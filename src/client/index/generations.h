@@ -15,6 +15,11 @@ struct cairn_generation {
 bool cairn_generation_is_supported(const struct cairn *cairn);
 /* Returns false on a standby, where nobody can publish or take a row lock. */
 bool cairn_generation_has_publishers(const struct cairn *cairn);
+/* Whether the handle has seen feature level 16, which the definitions of owned tables need. */
+bool cairn_generation_allows_owned(const struct cairn *cairn);
+/* Writes the cluster's id in hexadecimal, or "" if no node has answered yet. */
+enum { CAIRN_GENERATION_CLUSTER_BYTES = 33 };
+void cairn_generation_cluster(const struct cairn *cairn, char out[CAIRN_GENERATION_CLUSTER_BYTES]);
 /* Returns how often any generation has been raised, as far as the nodes' responses have shown. */
 uint32_t cairn_generation_changes(const struct cairn *cairn);
 
