@@ -71,3 +71,11 @@ Datum cairn_fdw_ddl_start(PG_FUNCTION_ARGS)
 {
     PG_RETURN_VOID();
 }
+
+PG_FUNCTION_INFO_V1(cairn_fdw_alter_start);
+
+/* The same for the start of ALTER TABLE, and for other wrappers' tables and servers. */
+Datum cairn_fdw_alter_start(PG_FUNCTION_ARGS)
+{
+    PG_RETURN_VOID();
+}
