@@ -133,7 +133,7 @@ SIBLINGS_pgext/files      := row table cluster txn publish plan scan
 SIBLINGS_pgext/import     := row table cluster publish files
 SIBLINGS_pgext/history    := row table cluster index unique publish
 SIBLINGS_pgext/index_ddl  := row table cluster query index txn lock unique publish commit
-SIBLINGS_pgext/schema     := row table cluster query index txn unique publish scan write index_ddl
+SIBLINGS_pgext/schema     := row table cluster query index txn lock unique publish scan write index_ddl
 
 # The simulator, in t/sim.
 SIBLINGS_sim/env          :=

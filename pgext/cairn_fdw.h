@@ -20,6 +20,7 @@
  *   file_option.c       the options of file tables
  *   past_point.c        the text of a point in the past
  *   catalog.c           recognizes Cairn tables; reads and sets options
+ *   owned.c             the options of owned tables; whether the database has joined
  *   key_set.c           the keys or ranges that clauses select
  *
  * cluster/, tested by t/sql/basics/600_fdw.t
@@ -106,6 +107,7 @@
  *   overlap.c           defaults and constraints of columns that contain each other
  *   recompute.c         computes the writes of changed rows again after a conflict
  *   truncate.c          TRUNCATE
+ *   sequence.c          cairn_nextval, cairn_setval and serial columns
  *   copy_freeze.c       accepts COPY … FREEZE
  *
  * commit/, tested by t/sql/transactions/621_conflict_retry.t and t/sql/transactions/624_atomic.t
@@ -140,7 +142,10 @@
  *   index_alter.c       notices when ALTER TABLE detaches a column from an index
  *   table_publish.c     cairn_publish, and its check of the rows
  *   table_refresh.c     cairn_refresh
- *   sequence.c          cairn_nextval and cairn_setval
+ *   owned_prepare.c     gives owned tables their options and sequences
+ *   owned_ddl.c         publishes their CREATE and ALTER; cairn_drop
+ *   owned_join.c        cairn_join, and joining by the first CREATE
+ *   stored_keys.c       lists the keys below a prefix for these two
  *
  *   hooks.c             PostgreSQL's hooks, and the control flow of a statement
  *   cairn_fdw.c         the entry points: loading, and the FDW callbacks

@@ -55,7 +55,7 @@
 #include "pgext/scan/lookahead.h"
 #include "pgext/scan/unconfirmed.h"
 #include "pgext/schema/alter.h"
-#include "pgext/schema/sequence.h"
+#include "pgext/write/sequence.h"
 #include "pgext/commit/attempt_view.h"
 #include "pgext/commit/commit_order.h"
 #include "pgext/commit/fdw_commit.h"

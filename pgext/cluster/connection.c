@@ -14,6 +14,7 @@
 #include "pgext/cluster/connection.h"
 #include "pgext/table/option.h"
 #include "pgext/row/segment.h"
+#include "pgext/table/owned.h"
 
 #include "client/scan/scan_numbers.h"
 #include "client/snapshot/client_tentative.h"
@@ -80,6 +81,7 @@ void connection_invalidate(int cache_id, uint32 hash_value)
     for (struct connection *each = connections; each != NULL; each = each->next) {
         if (hash_value == 0 || cache_id == USERMAPPINGOID || each->server_hash == hash_value) {
             each->is_stale = true;
+            each->is_admitted = false;
             close_idle(each);
         }
     }
@@ -158,7 +160,7 @@ static struct connection *connection_of_role(Oid server_id, Oid user_id)
     return route->connection;
 }
 
-struct connection *connection_get(Oid server_id, Oid user_id)
+struct connection *connection_get_unjoined(Oid server_id, Oid user_id)
 {
     struct connection *connection = connection_of_role(server_id, user_id);
 
@@ -168,6 +170,48 @@ struct connection *connection_get(Oid server_id, Oid user_id)
     }
     if (connection->handle == NULL) {
         connection_start(connection);
+    }
+    return connection;
+}
+
+char *connection_cluster_id(struct connection *connection)
+{
+    char id[CAIRN_GENERATION_CLUSTER_BYTES];
+
+    (void)connection_has_row_locks(connection, connection->options.timeout_ms); /* gets the map */
+    cairn_generation_cluster(connection->handle, id);
+    CHECK(id[0] != '\0');
+    return pstrdup(id);
+}
+
+/* A copy of a database is refused without a request. */
+static void admit(struct connection *connection)
+{
+    Oid server_id = connection->server_id;
+
+    connection->scans++; /* reading the catalog can run connection_invalidate */
+    PG_TRY();
+    {
+        if (owned_directory(server_id) != NULL &&
+            !(owned_has_joined(server_id, "") &&
+              owned_has_joined(server_id, connection_cluster_id(connection)))) {
+            owned_refuse_unjoined(server_id);
+        }
+        connection->is_admitted = true;
+    }
+    PG_FINALLY();
+    {
+        connection->scans--;
+    }
+    PG_END_TRY();
+}
+
+struct connection *connection_get(Oid server_id, Oid user_id)
+{
+    struct connection *connection = connection_get_unjoined(server_id, user_id);
+
+    if (!connection->is_admitted) {
+        admit(connection);
     }
     return connection;
 }
@@ -244,6 +288,7 @@ static void connection_start(struct connection *connection)
     connection->endpoints_hash = hash_bytes_extended((const unsigned char *)options.endpoints,
                                                      (int)strlen(options.endpoints), 0);
     connection->is_stale = false;
+    connection->is_admitted = false;
     connection->claimed_id = InvalidOid;
     acquire_descriptors(server->servername);
     status = cairn_open(&options, &connection->handle, problem);
@@ -269,6 +314,7 @@ static void connection_start(struct connection *connection)
                         errmsg("server \"%s\": %s", server->servername, cairn_error(status)->text),
                         problem[0] ? errdetail("%s", problem) : 0));
     }
+    connection->options.owns = NULL;
     connection->options.tls = (struct cairn_tls){ 0 };
     connection->options.identity = (struct cairn_identity){ 0 };
     connection->options.endpoints = NULL; /* in a shorter-lived context; the library has its copy */

@@ -50,6 +50,7 @@ struct connection {
     uint32 server_hash;
     uint64 endpoints_hash; /* identifies the cluster in row locks */
     bool is_stale;         /* the options changed; reopen the handle when it is idle */
+    bool is_admitted;      /* the database has joined the server as it is now, or need not */
     int scans;             /* number of open scans and other users of the handle */
     int depth;             /* number of library calls on the stack */
     ErrorData *pending;    /* the error that the wait hook caught, not yet thrown again */
@@ -67,8 +68,13 @@ struct connection {
 /* Call when a foreign server or a user mapping changes. Its connections close once they are idle. */
 extern void connection_invalidate(int cache_id, uint32 hash_value);
 /* Returns the role's connection to the server. The answer stays the same while that connection is
- * in use, even if a user mapping changes. */
+ * in use, even if a user mapping changes. Raises 55000 if the server owns a directory that this
+ * database has not joined (table/owned.h). */
 extern struct connection *connection_get(Oid server_id, Oid user_id);
+/* The same without that check. Only joining may use it. */
+extern struct connection *connection_get_unjoined(Oid server_id, Oid user_id);
+/* Returns the cluster's id as text, palloc'd. It waits only if no node has answered yet. */
+extern char *connection_cluster_id(struct connection *connection);
 /* Calls `visit` for every connection, open or closed. */
 extern void connection_each(void (*visit)(struct connection *connection, void *arg), void *arg);
 /* Returns true if two open connections lead to one cluster. If their endpoints differ, that is known

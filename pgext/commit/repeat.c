@@ -30,6 +30,7 @@
 #include "pgext/commit/fdw_commit.h"
 #include "pgext/write/recompute.h"
 #include "pgext/txn/write_buffer.h"
+#include "pgext/write/sequence.h"
 
 #include "access/xact.h"
 #include "commands/trigger.h"
@@ -133,6 +134,7 @@ static bool commit(struct repeat *repeat)
     bool is_committed;
 
     check_encoding(repeat);
+    sequence_advance();
     is_committed = commit_run(&repeat->commits);
     if (is_committed && index_txn_changes() == NIL) { /* those are sent later, under their lock */
         cluster_lock_release_all();

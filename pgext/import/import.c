@@ -28,6 +28,7 @@
 #include "pgext/row/text.h"
 #include "pgext/publish/publish.h"
 #include "pgext/import/import.h"
+#include "pgext/table/owned.h"
 
 #include "catalog/heap.h"
 #include "catalog/pg_type.h"
@@ -537,6 +538,14 @@ static List *import_schema(ImportForeignSchemaStmt *statement, Oid server_id)
     const char *prefix;
     int size = strlen(directory);
 
+    if (owned_directory(server_id) != NULL) {
+        ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+                        errmsg("cannot import from server \"%s\", which owns a directory",
+                               statement->server_name),
+                        errhint("To import its tables, run %s. For other keys, use a server "
+                                "without the option \"owns\".",
+                                owned_join_sql(server_id))));
+    }
     read_options(&import);
     while (size > 0 && directory[size - 1] == '/') {
         directory[--size] = '\0';

@@ -8,6 +8,7 @@
 #include "pgext/row/text.h"
 #include "pgext/table/catalog.h"
 #include "pgext/unique/unique_value.h"
+#include "pgext/table/owned.h"
 
 #include "access/genam.h"
 #include "access/htup_details.h"
@@ -122,7 +123,7 @@ static void put_server(ReturnSetInfo *result, Oid server_id, List *all_tables)
             tables = lappend(tables, lfirst(cell));
         }
     }
-    if (tables == NIL && !has_usage) {
+    if (tables == NIL && (!has_usage || owned_directory(server_id) != NULL)) {
         return;
     }
     connection = connection_get(server_id, GetUserId());

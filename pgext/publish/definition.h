@@ -24,6 +24,7 @@
 #include "utils/jsonb.h"
 
 #define DEFINITION_FORMAT "1"
+#define DEFINITION_FORMAT_OWNED "2" /* the same members, but only for servers that own the table */
 #define DEFINITION_SEQUENCES ".sequences/"
 
 struct definition_column {
@@ -48,6 +49,7 @@ struct definition {
     const char *name, *prefix;
     const char *renamed_to; /* NULL unless the definition only leads its copies to that name */
     JsonbContainer *json;
+    bool is_owned;
     /* Set by definition_load. */
     List *options; /* DefElem * */
     List *columns, *checks;

@@ -120,7 +120,8 @@ struct definition *definition_parse(const char *text)
     JsonbContainer *json =
         &DatumGetJsonbP(DirectFunctionCall1(jsonb_in, CStringGetDatum(text)))->root;
 
-    if (strcmp(get_text(json, "format"), DEFINITION_FORMAT) != 0) {
+    definition->is_owned = strcmp(get_text(json, "format"), DEFINITION_FORMAT_OWNED) == 0;
+    if (!definition->is_owned && strcmp(get_text(json, "format"), DEFINITION_FORMAT) != 0) {
         refuse("format");
     }
     definition->json = json;

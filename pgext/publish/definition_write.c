@@ -2,6 +2,7 @@
  * text. Implicit casts are left out, because the importer's parser adds them again. */
 #include "pgext/publish/definition.h"
 #include "pgext/table/catalog.h"
+#include "pgext/table/owned.h"
 
 #include "access/htup_details.h"
 #include "catalog/dependency.h"
@@ -34,6 +35,7 @@ struct writer {
     StringInfo out;
     Relation relation;
     enum local_policy policy;
+    bool is_owned;
 };
 
 /* Appends `before`, and then the text as a JSON string. */
@@ -364,7 +366,9 @@ static bool put_whole(const struct writer *writer, Node *expression, const char 
                  errdetail("A published definition can use only built-in operators, built-in "
                            "immutable functions and a few others, such as now(), "
                            "gen_random_uuid() and cairn_nextval()."),
-                 errhint("Publish the table without it, and then add it on each server.")));
+                 writer->is_owned
+                     ? errhint("Use only those, or create a trigger in each database.")
+                     : errhint("Publish the table without it, and then add it on each server.")));
     }
     writer->out->len = start;
     appendStringInfoString(writer->out, LOCAL_EXPRESSION);
@@ -441,7 +445,8 @@ static void put_check(const struct writer *writer, const ConstrCheck *check)
         ereport(ERROR,
                 (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
                  errmsg("cannot publish constraint \"%s\", which is NOT VALID", check->ccname),
-                 errhint("Validate the constraint first.")));
+                 writer->is_owned ? errhint("Add the constraint without NOT VALID.")
+                                  : errhint("Validate the constraint first.")));
     }
     appendStringInfoString(writer->out, writer->out->data[start - 1] == '[' ? "" : ",");
     put(writer->out, "\n  {\"name\": ", check->ccname);
@@ -455,15 +460,31 @@ static void put_check(const struct writer *writer, const ConstrCheck *check)
     }
 }
 
+static List *shared_options(const struct writer *writer)
+{
+    List *options = GetForeignTable(RelationGetRelid(writer->relation))->options;
+    ListCell *cell;
+
+    foreach (cell, options) {
+        if (writer->is_owned && owned_is_local_option(lfirst_node(DefElem, cell)->defname)) {
+            options = foreach_delete_current(options, cell);
+        }
+    }
+    return options;
+}
+
 static char *write_table(Relation relation, enum local_policy policy)
 {
     TupleDesc desc = RelationGetDescr(relation);
     StringInfo out = makeStringInfo();
-    struct writer writer = { .out = out, .relation = relation, .policy = policy };
+    struct writer writer = { .out = out,
+                             .relation = relation,
+                             .policy = policy,
+                             .is_owned = owned_is_table(RelationGetRelid(relation)) };
 
-    put(out, "{\"format\": ", DEFINITION_FORMAT);
+    put(out, "{\"format\": ", writer.is_owned ? DEFINITION_FORMAT_OWNED : DEFINITION_FORMAT);
     put(out, ", \"name\": ", RelationGetRelationName(relation));
-    put_options(out, GetForeignTable(RelationGetRelid(relation))->options);
+    put_options(out, shared_options(&writer));
     appendStringInfoString(out, ",\n \"columns\": [");
     for (int i = 0, count = 0; i < desc->natts; i++) {
         if (!TupleDescAttr(desc, i)->attisdropped) {

@@ -8,6 +8,7 @@
 #include "pgext/table/catalog.h"
 #include "pgext/publish/definition.h"
 #include "pgext/txn/write_buffer.h"
+#include "pgext/table/owned.h"
 
 #include "access/relation.h"
 #include "access/xact.h"
@@ -160,6 +161,8 @@ static struct stored read_or_raise(struct connection *connection, const char *ke
     return stored;
 }
 
+static const struct definition *try_parse(const char *value);
+
 /* Returns the committed definition that it has replaced, or NULL. */
 static const char *store(const struct table *table, const char *key, const char *value,
                          bool is_forced)
@@ -180,8 +183,13 @@ static const char *store(const struct table *table, const char *key, const char 
                                  .relid = table->relid };
     uint32 hash = published_hash(value, put.value_size);
     bool is_same = stored.status == 0 && stored.hash == hash;
+    const struct definition *old =
+        is_forced && stored.value != NULL ? try_parse(stored.value) : NULL;
     int status = 0;
 
+    if (old != NULL) {
+        published_check_kind(old, table->is_owned);
+    }
     if (!is_same && !connection->options.updatable) {
         ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
                         errmsg("server \"%s\" is not updatable", connection->server_name)));
@@ -418,12 +426,55 @@ struct publication publish_altered(Oid relid, bool *is_needed)
     return publication;
 }
 
+/* --- Owned tables */
+
+enum publish_state publish_state_of(const struct table *table)
+{
+    const char *key = published_key(table->prefix, table->name);
+    struct stored stored = read_or_raise(connection_get(table->server_id, GetUserId()), key);
+
+    if (stored.status != 0) {
+        return PUBLISH_ABSENT;
+    }
+    return is_based_on(table, key, &stored) ? PUBLISH_CURRENT : PUBLISH_OUTDATED;
+}
+
+void publish_hold_writers(const struct table *table)
+{
+    struct connection *connection =
+        function_connect(GetForeignServer(table->server_id)->servername);
+    const char *key = published_key(table->prefix, table->name);
+    int status = published_fence(connection, key, table->prefix, 0);
+
+    if (status != 0) {
+        refuse_fence(connection, key, status);
+    }
+}
+
+const char *publish_owned(Oid relid)
+{
+    Relation relation = relation_open(relid, AccessShareLock);
+    const struct table *table = table_describe(relation);
+    const char *value = published_to_cluster(definition_write(relation));
+
+    relation_close(relation, NoLock);
+    if (!cairn_generation_allows_owned(connection_get(table->server_id, GetUserId())->handle)) {
+        ereport(ERROR,
+                (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+                 errmsg("owned tables need a cluster at feature level 16"),
+                 errhint("Finish the upgrade of all nodes to 0.5.0, and start a new session.")));
+    }
+    store(table, published_key(table->prefix, table->name), value, false);
+    return published_stamp(table->name, published_hash(value, strlen(value)));
+}
+
 /* --- Importing */
 
 struct search {
     ImportForeignSchemaStmt *statement;
     const char *directory;
     const char *prefix; /* the only one that is wanted, or NULL for all */
+    bool is_owned;      /* the server owns the directory */
     List *found;
 };
 
@@ -461,7 +512,9 @@ static void add_definition(struct search *search, const struct cairn_entry *entr
                 (errmsg("ignoring a definition whose name or prefix does not match its key")));
     } else if (definition->renamed_to == NULL &&
                (search->prefix == NULL || strcmp(search->prefix, table->prefix) == 0)) {
-        if (IsImportableForeignTable(table->name, search->statement)) {
+        if (IsImportableForeignTable(table->name, search->statement) &&
+            (definition->is_owned || !search->is_owned)) {
+            published_check_kind(definition, search->is_owned);
             table->command = definition_command(
                 definition_load(definition), search->statement->server_name,
                 published_stamp(table->name, published_hash(entry->value, entry->value_size)));
@@ -504,7 +557,7 @@ static void search_directory(struct connection *connection, struct search *searc
         connection_scan_close(connection, scan);
     }
     PG_END_TRY();
-    if (status == CAIRN_DENIED) { /* a user may have rights only on the rows */
+    if (status == CAIRN_DENIED && !search->is_owned) { /* the rights may cover only the rows */
         ereport(NOTICE,
                 (errmsg("cannot read published definitions in %s: permission denied",
                         key_quote(search->directory, (int)options.prefix_size)),
@@ -520,10 +573,11 @@ List *publish_list(struct connection *connection, const char *prefix,
                    ImportForeignSchemaStmt *statement)
 {
     struct search search = { .statement = statement,
-                             .directory = psprintf("%s" PUBLISHED_DIRECTORY, prefix) };
+                             .directory = psprintf("%s" PUBLISHED_DIRECTORY, prefix),
+                             .is_owned = owned_directory(connection->server_id) != NULL };
 
     search_directory(connection, &search);
-    if (prefix[0] != '\0') {
+    if (prefix[0] != '\0' && !search.is_owned) {
         search.directory = published_key(prefix, "");
         search.prefix = prefix;
         search_directory(connection, &search);

@@ -35,4 +35,16 @@ extern List *publish_list(struct connection *connection, const char *prefix,
  * is no copy. */
 extern const char *publish_lock(Oid relid);
 
+/* --- Owned tables */
+
+enum publish_state { PUBLISH_ABSENT, PUBLISH_OUTDATED, PUBLISH_CURRENT };
+
+/* Reads the definition as this transaction sees it, and compares the table's stamp with it. */
+extern enum publish_state publish_state_of(const struct table *table);
+/* Makes the writers of all other copies wait until the transaction ends, or raises an error. */
+extern void publish_hold_writers(const struct table *table);
+/* Stores the whole definition when the transaction commits, or raises an error. Returns the stamp
+ * that the caller must give the table. */
+extern const char *publish_owned(Oid relid);
+
 #endif

@@ -158,6 +158,7 @@ struct published *published_get(struct connection *connection, const struct tabl
                                          .hash = hash_in(stamp),
                                          .is_settled = true };
     }
+    published->is_owned = table->is_owned;
     return published;
 }
 
@@ -187,6 +188,26 @@ static void name_key(void *key)
     errcontext("published definition at key %s", key_quote(key, (int)strlen(key)));
 }
 
+void published_check_kind(const struct definition *definition, bool is_owned)
+{
+    if (definition->is_owned != is_owned) {
+        ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+                        errmsg("the published table \"%s\" is %s", definition->name,
+                               is_owned ? "not an owned table" : "an owned table"),
+                        is_owned ? errhint("Import it from a server without the option \"owns\".")
+                                 : errhint("Create a server with \"cairn sql setup --owns\", and "
+                                           "call cairn_join(). That shares the live rows.")));
+    }
+}
+
+void published_refuse_absent(const char *name, const char *key)
+{
+    ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+                    errmsg("owned table \"%s\" has no definition in the cluster", name),
+                    errdetail("Key %s does not exist.", key_quote(key, (int)strlen(key))),
+                    errhint(PUBLISHED_HINT_IF_ABSENT)));
+}
+
 struct definition *published_parse(struct published *published)
 {
     ErrorContextCallback context = { .previous = error_context_stack,
@@ -203,6 +224,7 @@ struct definition *published_parse(struct published *published)
     error_context_stack = &context;
     definition = definition_load(
         definition_parse(published_from_cluster(published->value, strlen(published->value))));
+    published_check_kind(definition, published->is_owned);
     error_context_stack = context.previous;
     published->read_at = read_at;
     return definition;
@@ -333,8 +355,9 @@ void published_read(struct published *published, enum published_need need)
 {
     struct connection *connection = published->id.connection;
     bool is_news = published_may_have_changed(published) || !published->is_settled;
-    struct answer answer =
-        need == PUBLISHED_FOR_CERTAIN ? ask_or_raise(published) : ask(published, SHORT_TIMEOUT_MS);
+    bool must_know =
+        need == PUBLISHED_FOR_CERTAIN || (published->is_owned && published->value == NULL);
+    struct answer answer = must_know ? ask_or_raise(published) : ask(published, SHORT_TIMEOUT_MS);
 
     if (answer.status != 0 && is_news) {
         answer = ask(published, 0);

@@ -22,6 +22,9 @@
 #include "datatype/timestamp.h"
 
 #define PUBLISHED_DIRECTORY ".sql-tables/"
+#define PUBLISHED_HINT_IF_ABSENT                                                                   \
+    "If cairn_drop() has removed it in another database, run DROP FOREIGN TABLE here. Otherwise "  \
+    "check the server's endpoints, or store this copy's definition with cairn_publish()."
 
 /* It lives as long as the backend. */
 struct published {
@@ -35,6 +38,7 @@ struct published {
     uint32 hash;       /* of `value`; at first that of the stamp; 0 for none */
     uint64 generation; /* `value` was read after its publisher had finished */
     uint32 changes;    /* cairn_generation_changes at the last read */
+    bool is_owned;     /* the table is */
     bool is_settled;   /* false while a transaction may be about to replace the definition */
     bool is_linked;    /* the key is a hard link, so each statement and commit reads it again */
     bool has_listed;   /* it has tried published_list */
@@ -80,6 +84,10 @@ extern bool published_has_stamp(const struct published *published);
 extern bool published_is_altered(const struct published *published);
 /* Returns the definition, or NULL if there is none. Raises an error if it is malformed. */
 extern struct definition *published_parse(struct published *published);
+/* Raises an error unless the definition and its user are both owned, or neither is. */
+extern void published_check_kind(const struct definition *definition, bool is_owned);
+/* Raises the error for an owned table whose definition does not exist. */
+extern void published_refuse_absent(const char *name, const char *key) pg_attribute_noreturn();
 
 /* Gives the definition a generation if it has none, as when 0.3.0 has published it. That lets
  * tables without a stamp find it. It does nothing unless the table is a current copy. */

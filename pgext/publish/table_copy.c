@@ -21,6 +21,7 @@
 #include "pgext/row/segment.h"
 #include "pgext/table/catalog.h"
 #include "pgext/txn/write_buffer.h"
+#include "pgext/table/owned.h"
 
 #include "access/htup_details.h"
 #include "access/relation.h"
@@ -73,6 +74,12 @@ static bool is_outdated(const struct published *published)
     return published->value != NULL && !published_has_stamp(published);
 }
 
+/* Whether an owned table's definition has been found not to exist. */
+static bool is_absent(const struct published *published)
+{
+    return published->is_owned && published->value == NULL && published->hash == 0;
+}
+
 static bool is_ahead(const struct published *published)
 {
     return published->value != NULL && published_has_stamp(published) &&
@@ -100,8 +107,18 @@ static int hint_to_publish(const struct published *published)
                    name, name);
 }
 
+static int hint_to_refresh(const struct published *published)
+{
+    return errhint("Update the table with %s. That does not change its rows.",
+                   published->is_owned ? owned_join_sql(published->id.connection->server_id)
+                                       : "cairn_refresh()");
+}
+
 static void refuse(const struct published *published, const char *name, const char *reason)
 {
+    if (is_absent(published)) {
+        published_refuse_absent(name, published->key);
+    }
     if (is_ahead(published)) {
         ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
                         errmsg("foreign table \"%s\" has a change that is not published", name),
@@ -109,12 +126,11 @@ static void refuse(const struct published *published, const char *name, const ch
                                   key_quote(published->key, (int)strlen(published->key)), reason),
                         hint_to_publish(published)));
     }
-    ereport(ERROR,
-            (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-             errmsg("the definition of foreign table \"%s\" is outdated", name),
-             errdetail("%s The current definition is published at key %s.", reason,
-                       key_quote(published->key, (int)strlen(published->key))),
-             errhint("Update the table with cairn_refresh(). That does not change its rows.")));
+    ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+                    errmsg("the definition of foreign table \"%s\" is outdated", name),
+                    errdetail("%s The current definition is published at key %s.", reason,
+                              key_quote(published->key, (int)strlen(published->key))),
+                    hint_to_refresh(published)));
 }
 
 static void warn_once(struct published *published)
@@ -122,12 +138,11 @@ static void warn_once(struct published *published)
     if (is_outdated(published) && published->stamp[0] != '\0' &&
         published->reported_hash != published->hash) {
         published->reported_hash = published->hash;
-        ereport(WARNING,
-                (errmsg("the definition of foreign table \"%s\" is outdated",
-                        get_rel_name((Oid)published->id.relid)),
-                 errdetail("A different one has been published at key %s.",
-                           key_quote(published->key, (int)strlen(published->key))),
-                 errhint("Update the table with cairn_refresh(). That does not change its rows.")));
+        ereport(WARNING, (errmsg("the definition of foreign table \"%s\" is outdated",
+                                 get_rel_name((Oid)published->id.relid)),
+                          errdetail("A different one has been published at key %s.",
+                                    key_quote(published->key, (int)strlen(published->key))),
+                          hint_to_refresh(published)));
     }
 }
 
@@ -147,6 +162,9 @@ static const char *compare(struct published *published, const struct copy_use *u
     struct copy_comparison comparison = { .is_ahead = is_ahead(published), .use = use };
     const char *reason;
 
+    if (is_absent(published)) {
+        return "It has no definition.";
+    }
     /* A migration may use its new definition, until it commits without having published it. */
     if (comparison.is_ahead ? checked_serial == NULL && is_migrating(published)
                             : !is_outdated(published)) {
@@ -459,6 +477,13 @@ void table_copy_begin_write(struct connection *connection, const struct table *t
 
 /* --- Committing */
 
+/* A transaction has the lock on an owned table's definition only if its copy was current. */
+static bool is_changed_elsewhere(const struct published *published)
+{
+    return (is_outdated(published) || is_absent(published)) &&
+           !(published->is_owned && published_is_locked(published->id.connection, published->key));
+}
+
 /* Returns true if that has changed what COMMIT declares. */
 static bool check_written(struct written_table *entry)
 {
@@ -473,7 +498,7 @@ static bool check_written(struct written_table *entry)
     if (buffer != NULL && get_rel_name((Oid)published->id.relid) != NULL) {
         reason = compare(published, &entry->use, &entry->checked_serial, true);
         entry->checked_serial = newest != NULL ? newest->serial : 0;
-    } else if (newest != NULL && is_new && is_outdated(published)) {
+    } else if (newest != NULL && is_new && is_changed_elsewhere(published)) {
         reason = "This transaction has written to the table and has dropped it.";
     }
     if (reason != NULL) {

@@ -76,8 +76,10 @@ static void note_oddity(const struct table *table, const struct stored_row *row,
                         errmsg("key %s is not a valid row of foreign table \"%s\"",
                                key_quote(row->key, row->key_size), table->name),
                         errdetail("%c%s.", toupper((unsigned char)reason[0]), reason + 1),
-                        errhint("Read it through columns of type bytea, or set the table's option "
-                                "on_invalid to 'null' or 'skip'.")));
+                        table->is_owned
+                            ? errhint("Correct the key with \"cairn put\", or delete it.")
+                            : errhint("Read it through columns of type bytea, or set the table's "
+                                      "option on_invalid to 'null' or 'skip'.")));
     }
     count_oddity(oddities, is_left_out ? ODDITY_SKIPPED : ODDITY_NULL, row, reason);
 }
@@ -157,6 +159,16 @@ bool row_is_excluded(const struct table *table, const char *key, int size)
     return false;
 }
 
+/* Whether a name in the key matches `.*` or `*~`. An owned table asks this only of a key that is no
+ * row's. So it hides no row, and the nodes can still count and filter. */
+static bool is_editors_file(const struct table *table, const struct stored_row *row)
+{
+    const char *path =
+        psprintf("/%.*s/", row->key_size - table->prefix_size, row->key + table->prefix_size);
+
+    return strstr(path, "/.") != NULL || strstr(path, "~/") != NULL;
+}
+
 /* Adds the columns that can make the table skip a row (I1). A member of the wrong type in any other
  * column is an error, but only for a statement that uses the column. */
 static const bool *add_deciding_columns(const struct table *table, const bool *wanted)
@@ -223,7 +235,7 @@ bool row_store(const struct table *table, const struct stored_row *row, const bo
         return false;
     }
     if (!key_decode(table, row->key, row->key_size, keys, &problem)) {
-        if (problem != NULL) {
+        if (problem != NULL && !(table->is_owned && is_editors_file(table, row))) {
             note_oddity(table, row, problem, true, oddities);
         }
         return false;

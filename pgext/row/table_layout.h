@@ -64,6 +64,7 @@ struct table {
     int prefix_size;
     const char *as_of; /* the option; NULL if it is not set */
     const char *published; /* the same (publish.h) */
+    bool is_owned;         /* table/owned.h */
     enum table_format format;
     /* NULL unless the rows are lines of files. `format` is then FORMAT_RAW, and the key is the path.
      * If no column shows the path, the key column is a hidden one after the last. */

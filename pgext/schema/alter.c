@@ -21,6 +21,8 @@
 #include "pgext/schema/migration.h"
 #include "pgext/publish/publish.h"
 #include "pgext/publish/published.h"
+#include "pgext/schema/owned_ddl.h"
+#include "pgext/table/owned.h"
 
 #include "access/genam.h"
 #include "access/htup_details.h"
@@ -52,6 +54,22 @@ struct reach {
     List *tables;            /* Oid: the Cairn tables among the relations */
     List *definitions;       /* ColumnDef *: those of ADD COLUMN */
 };
+
+void alter_run_locally(const char *statement)
+{
+    bool was_suspended = alter_is_suspended;
+
+    alter_is_suspended = true;
+    PG_TRY();
+    {
+        catalog_run(statement);
+    }
+    PG_FINALLY();
+    {
+        alter_is_suspended = was_suspended;
+    }
+    PG_END_TRY();
+}
 
 /* --- The affected tables */
 
@@ -148,6 +166,7 @@ static struct reach find_reach(bool is_drop)
         heap_deform_tuple(SPI_tuptable->vals[i], SPI_tuptable->tupdesc, values, isnull);
         if (DatumGetObjectId(values[0]) == RelationRelationId) { /* also for one of its columns */
             reach_relation(&reach, DatumGetObjectId(values[1]));
+            owned_ddl_note_drop(DatumGetObjectId(values[1]));
         } else if (DatumGetObjectId(values[0]) == TypeRelationId && !is_drop) {
             reach_type(&reach, DatumGetObjectId(values[1]));
         }
@@ -324,8 +343,41 @@ static void verify_bounds(const struct shape *old, struct shape *new)
     }
 }
 
+/* `stamp` is NULL unless the table is a copy of a published one. */
+static void run_steps(struct migration *migration, const char *stamp)
+{
+    /* A change of a type has not locked the table. */
+    LockRelationOid(migration->new->foreign.relid, ShareLock);
+    if (stamp != NULL) {
+        shape_set_option(migration->new, 0, "published", stamp);
+    }
+    migrate_members(migration);
+    index_alter_check(migration->old, migration->new); /* later options change no value */
+    migrate_values(migration);
+    migrate_fill(migration);
+    migrate_verify(migration);
+    migrate_indexes(migration);
+}
+
+/* Returns true if the table is still to be published. */
+static bool migrate_owned(struct migration *migration, Node *statement, bool differs)
+{
+    struct shape *new = migration->new;
+
+    if (migration->old == NULL) {
+        last_created = owned_ddl_create(new->foreign.relid) ? InvalidOid : new->foreign.relid;
+        return false;
+    }
+    if (is_restored(statement, new) ||
+        !owned_ddl_begin_alter(migration->old, new, statement, differs)) {
+        return false;
+    }
+    run_steps(migration, published_altered_stamp(shape_option(new, 0, "published")));
+    return true;
+}
+
 /* Returns true if it has changed more than the options of a published table's copy. */
-static bool migrate(Oid relid, const Node *statement, const List *definitions)
+static bool migrate(Oid relid, Node *statement, const List *definitions)
 {
     struct migration migration = { .definitions = definitions };
     bool differs = read_migration(relid, &migration);
@@ -333,6 +385,9 @@ static bool migrate(Oid relid, const Node *statement, const List *definitions)
 
     if (migration.new == NULL) { /* another session has dropped it */
         return false;
+    }
+    if (owned_is_table(relid)) {
+        return migrate_owned(&migration, statement, differs);
     }
     warn_of_sequences(migration.old, migration.new);
     if (migration.old == NULL) {
@@ -354,16 +409,7 @@ static bool migrate(Oid relid, const Node *statement, const List *definitions)
         return false;
     }
     stamp = publish_lock(relid);
-    LockRelationOid(relid, ShareLock); /* a change of a type has not locked the table */
-    if (stamp != NULL) {
-        shape_set_option(migration.new, 0, "published", stamp);
-    }
-    migrate_members(&migration);
-    index_alter_check(migration.old, migration.new); /* later options change no value */
-    migrate_values(&migration);
-    migrate_fill(&migration);
-    migrate_verify(&migration);
-    migrate_indexes(&migration);
+    run_steps(&migration, stamp);
     verify_bounds(migration.old, migration.new);
     return stamp != NULL;
 }
@@ -390,13 +436,20 @@ Datum cairn_fdw_ddl_end(PG_FUNCTION_ARGS)
         elog(ERROR, "could not connect to SPI");
     }
     reach = find_reach(is_drop);
+    foreach (cell, reach.relations) {
+        owned_ddl_check_parents(lfirst_oid(cell));
+    }
     foreach (cell, ActiveSnapshotSet() ? reach.tables : NIL) { /* not DETACH CONCURRENTLY */
         if (migrate(lfirst_oid(cell), trigger->parsetree, reach.definitions)) {
             copies = lappend_oid(copies, lfirst_oid(cell));
         }
     }
     foreach (cell, copies) {
-        migrate_publish(lfirst_oid(cell));
+        if (owned_is_table(lfirst_oid(cell))) {
+            owned_ddl_publish(lfirst_oid(cell));
+        } else {
+            migrate_publish(lfirst_oid(cell));
+        }
     }
     SPI_finish();
     PG_RETURN_VOID();

@@ -9,6 +9,7 @@
 #include "pgext/schema/alter.h"
 #include "pgext/schema/migration.h"
 #include "pgext/table/catalog.h"
+#include "pgext/schema/owned_ddl.h"
 
 #include "catalog/namespace.h"
 #include "catalog/pg_inherits.h"
@@ -148,22 +149,25 @@ PlannedStmt *alter_prepare(PlannedStmt *plan)
     return plan;
 }
 
-/* For a session that has not loaded the library yet. PostgreSQL owns a copy of the parse tree, and
- * looks at it only afterwards. */
+/* For owned tables, and for a session that has not loaded the library yet. PostgreSQL owns a copy
+ * of the parse tree, and looks at it only afterwards. */
 Datum cairn_fdw_alter_start(PG_FUNCTION_ARGS)
 {
     Node *statement;
+    MemoryContext old;
 
     if (!CALLED_AS_EVENT_TRIGGER(fcinfo)) {
         ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
                         errmsg("cairn_fdw_alter_start() can only be called as an event trigger")));
     }
     statement = ((EventTriggerData *)fcinfo->context)->parsetree;
+    old = MemoryContextSwitchTo(GetMemoryChunkContext(statement));
     if (IsA(statement, AlterTableStmt)) {
-        MemoryContext old = MemoryContextSwitchTo(GetMemoryChunkContext(statement));
-
         ((AlterTableStmt *)statement)->cmds = prepare_commands((AlterTableStmt *)statement);
-        MemoryContextSwitchTo(old);
     }
+    if (!IsBinaryUpgrade && !alter_is_suspended) {
+        owned_prepare(statement);
+    }
+    MemoryContextSwitchTo(old);
     PG_RETURN_VOID();
 }

@@ -161,6 +161,13 @@ void migrate_fill(const struct migration *migration)
     }
     fill = (struct fill){ table, migration->columns, stored_rows_slot(shape->desc) };
     error = catalog_attempt(run_fill, &fill, obstacles);
+    if (error != NULL && table->is_owned) {
+        ereport(ERROR, (errcode(error->sqlerrcode),
+                        errmsg("could not fill the new columns of owned table \"%s\": %s",
+                               shape->name, error->message),
+                        errhint("Add a plain column, set its default in a second statement, and "
+                                "update the old rows in batches.")));
+    }
     if (error != NULL) {
         ereport(WARNING,
                 (errmsg("could not fill the new columns of foreign table \"%s\": %s", shape->name,

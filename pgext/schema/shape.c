@@ -9,6 +9,7 @@
 #include "catalog/indexing.h"
 #include "catalog/pg_attrdef.h"
 #include "catalog/pg_constraint.h"
+#include "catalog/pg_foreign_server.h"
 #include "catalog/pg_foreign_table.h"
 #include "catalog/pg_inherits.h"
 #include "catalog/pg_partitioned_table.h"
@@ -217,6 +218,18 @@ void shape_set_option(struct shape *shape, AttrNumber attnum, const char *name, 
                       Anum_pg_foreign_table_ftoptions, *options);
     }
     CacheInvalidateRelcacheByRelid(relid);
+    CommandCounterIncrement();
+}
+
+void shape_set_server_option(Oid server_id, const char *name, const char *value)
+{
+    List *options = GetForeignServer(server_id)->options;
+
+    options = list_delete_ptr(options, catalog_find_option(options, name));
+    options = lappend(options, makeDefElem(pstrdup(name), (Node *)makeString(pstrdup(value)), -1));
+    store_options(ForeignServerRelationId,
+                  SearchSysCacheCopy1(FOREIGNSERVEROID, ObjectIdGetDatum(server_id)),
+                  Anum_pg_foreign_server_srvoptions, options);
     CommandCounterIncrement();
 }
 

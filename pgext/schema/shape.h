@@ -47,6 +47,8 @@ extern bool shape_flag(const struct shape *shape, AttrNumber attnum, const char 
  * table. */
 extern void shape_set_option(struct shape *shape, AttrNumber attnum, const char *name,
                              const char *value);
+/* The same for a server. ALTER SERVER would need a superuser if the server names TLS files. */
+extern void shape_set_server_option(Oid server_id, const char *name, const char *value);
 extern bool shape_has_format(const struct shape *shape, const char *format);
 /* Returns true if the column exists and has the role with this name. */
 extern bool shape_has_role(const struct shape *shape, AttrNumber attnum, const char *role);

@@ -21,6 +21,8 @@
 #include "pgext/schema/migration.h"
 #include "pgext/table/catalog.h"
 #include "pgext/table/file_option.h"
+#include "pgext/schema/owned_ddl.h"
+#include "pgext/table/owned.h"
 
 #include "foreign/foreign.h"
 #include "parser/parse_type.h"
@@ -167,7 +169,10 @@ void migrate_publish(Oid relid)
 
 Datum cairn_fdw_publish(PG_FUNCTION_ARGS)
 {
-    struct publication publication = publish_table(PG_GETARG_OID(0), PG_GETARG_BOOL(1));
+    struct publication publication =
+        owned_is_table(PG_GETARG_OID(0))
+            ? (struct publication){ .key = owned_ddl_republish(PG_GETARG_OID(0)) }
+            : publish_table(PG_GETARG_OID(0), PG_GETARG_BOOL(1));
 
     if (publication.old != NULL &&
         file_options_parse(GetForeignTable(PG_GETARG_OID(0))->options) == NULL) {

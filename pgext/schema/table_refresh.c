@@ -296,21 +296,10 @@ static void plan_commands(struct refresh *refresh, const char *own_stamp, const 
 
 static void run_commands(Oid relid, const List *commands)
 {
-    bool was_suspended = alter_is_suspended;
-
-    alter_is_suspended = true;
-    PG_TRY();
-    {
-        for (int i = 0; i < list_length(commands); i++) {
-            catalog_run(psprintf("ALTER FOREIGN TABLE %s %s", catalog_table_name(relid),
-                                 (const char *)list_nth(commands, i)));
-        }
+    for (int i = 0; i < list_length(commands); i++) {
+        alter_run_locally(psprintf("ALTER FOREIGN TABLE %s %s", catalog_table_name(relid),
+                                   (const char *)list_nth(commands, i)));
     }
-    PG_FINALLY();
-    {
-        alter_is_suspended = was_suspended;
-    }
-    PG_END_TRY();
 }
 
 /* Points the table's struct published at the definition with this name. Returns that, or NULL. */

@@ -10,6 +10,7 @@
 #include "pgext/table/file_option.h"
 #include "pgext/row/segment.h"
 #include "pgext/row/text.h"
+#include "pgext/table/owned.h"
 
 #include "access/htup_details.h"
 #include "access/reloptions.h"
@@ -59,6 +60,8 @@ static const struct option_name option_names[] = {
     { "write_bytes_max", ForeignServerRelationId },
     { "on_invalid", ForeignServerRelationId },
     { "on_read_only", ForeignServerRelationId },
+    { "owns", ForeignServerRelationId },
+    { "joined", ForeignServerRelationId },
     { "prefix", ForeignTableRelationId },
     { "format", ForeignTableRelationId },
     { "updatable", ForeignTableRelationId },
@@ -158,6 +161,8 @@ Datum cairn_fdw_validator(PG_FUNCTION_ARGS)
     }
     if (catalog == ForeignTableRelationId) {
         (void)file_options_parse(options);
+    } else if (catalog == ForeignServerRelationId) {
+        owned_validate_server(options);
     }
     PG_RETURN_VOID();
 }
@@ -507,6 +512,8 @@ void server_options_get(Oid server_id, struct server_options *out)
             out->ignores_read_only = parse_on_read_only(defGetString(option));
         } else if (strcmp(name, "write_bytes_max") == 0) {
             out->write_bytes_max = parse_bytes(name, defGetString(option));
+        } else if (strcmp(name, "owns") == 0) {
+            out->owns = defGetString(option);
         }
     }
 }
@@ -589,6 +596,10 @@ struct table *table_describe_as(const ForeignTable *foreign, const char *name, T
     ListCell *cell;
 
     server_options_get(foreign->serverid, &server);
+    table->is_owned = server.owns != NULL;
+    if (table->is_owned) {
+        owned_check_table(foreign, name, server.owns);
+    }
     table->relid = foreign->relid;
     table->server_id = foreign->serverid;
     table->name = pstrdup(name);

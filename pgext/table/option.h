@@ -18,6 +18,7 @@ enum { FETCH_SIZE_MAX = 4096 };
 
 struct server_options {
     char *endpoints;
+    const char *owns;     /* NULL if it is not set, and in a connection */
     struct cairn_tls tls; /* tls.ca is NULL for unencrypted connections */
     struct cairn_identity identity;
     int timeout_ms, commit_timeout_ms;

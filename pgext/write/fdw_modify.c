@@ -39,6 +39,7 @@
 #include "pgext/unique/unique_error.h"
 #include "pgext/txn/write_buffer.h"
 #include "pgext/publish/table_copy.h"
+#include "pgext/write/sequence.h"
 
 #include "access/sysattr.h"
 #include "access/xact.h"
@@ -259,6 +260,10 @@ static void begin_modify(ModifyTableState *mtstate, ResultRelInfo *target, List 
         }
         state->uniques = unique_begin(state->connection, state->table, false);
     }
+    if (mtstate->operation == CMD_INSERT) {
+        state->serials =
+            sequence_begin_insert(state->connection, state->table, target->ri_RelationDesc);
+    }
     if (private == NIL) {
         /* A plain INSERT. A random key needs no early lookup; COMMIT still checks it. */
         state->checks_at_once = state->checks_at_once && !has_random_key(state, target, subplan);
@@ -296,6 +301,8 @@ static void begin_insert(ModifyTableState *mtstate, ResultRelInfo *target)
                   user_of(estate, target));
     old = MemoryContextSwitchTo(estate->es_query_cxt);
     table_copy_begin_write(state->connection, state->table, estate, target, CMD_INSERT);
+    state->serials =
+        sequence_begin_insert(state->connection, state->table, target->ri_RelationDesc);
     state->uniques = unique_begin(state->connection, state->table, false);
     MemoryContextSwitchTo(old);
     if (plan != NULL && plan->onConflictAction != ONCONFLICT_NONE) {
@@ -414,6 +421,9 @@ static void end_modify(EState *estate, ResultRelInfo *target)
     }
     if (state != NULL && state->uniques != NIL) {
         unique_check_statement(state->connection);
+    }
+    if (state != NULL && state->serials != NIL) {
+        sequence_advance();
     }
 }
 
@@ -825,6 +835,7 @@ TupleTableSlot *modify_insert(EState *estate, ResultRelInfo *target, TupleTableS
     if (state->upsert != NULL) {
         conflict_note_insert(target);
     }
+    sequence_note_row(state->serials, slot);
     state->rows_written++;
     MemoryContextSwitchTo(old);
     forget_attributes(state->table, slot, size);

@@ -33,6 +33,7 @@ struct modify_state {
     struct cairn_result *results;
     int pending_count, pending_capacity;
     List *uniques; /* struct unique_constraint *: those that can cover the table's keys */
+    List *serials; /* of sequence_begin_insert */
     List *moved; /* struct read_row *: those whose locks modify_lock_old_keys has to strengthen */
 
     /* The rest is for ON CONFLICT. */

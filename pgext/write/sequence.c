@@ -4,18 +4,27 @@
  * A session reserves a block of numbers with a conditional put, outside its transaction.
  *
  * I1: A session uses a block only after its put was acknowledged. After an unknown outcome it
- *     reserves another one. So numbers can be skipped, but are never returned twice. */
+ *     reserves another one. So numbers can be skipped, but are never returned twice.
+ * I2: A *serial column* is an integer column of an owned table whose default is cairn_nextval. Its
+ *     sequence has passed every inserted value before the row commits.
+ *
+ * While a statement inserts into such a table, its sequences need no privilege, because the executor
+ * has checked INSERT. I2 costs no request if all values have come from the sequence. */
 #include "pgext/cairn_fdw.h"
-#include "pgext/schema/sequence.h"
+#include "pgext/write/sequence.h"
 #include "pgext/cluster/function.h"
 #include "pgext/row/segment.h"
 #include "pgext/row/text.h"
 
 #include "access/htup_details.h"
 #include "catalog/pg_class.h"
+#include "catalog/pg_type.h"
 #include "commands/sequence.h"
 #include "common/pg_prng.h"
+#include "lib/ilist.h"
 #include "miscadmin.h"
+#include "nodes/nodeFuncs.h"
+#include "rewrite/rewriteHandler.h"
 #include "utils/builtins.h"
 #include "utils/fmgrprotos.h"
 #include "utils/hsearch.h"
@@ -42,13 +51,23 @@ struct block {
 
 static HTAB *blocks; /* only those with unused numbers */
 
-/* Reads the arguments that both functions have, and checks that the user may write. */
-static void sequence_init(struct sequence *sequence, FunctionCallInfo fcinfo, const char *function)
-{
-    const char *key = text_to_cstring(PG_GETARG_TEXT_PP(0));
-    struct connection *connection = function_connect(text_to_cstring(PG_GETARG_TEXT_PP(2)));
+/* A serial column of a running INSERT or COPY. It lives in the statement's memory. */
+struct serial_column {
+    dlist_node link;
+    MemoryContextCallback callback;
+    struct connection *connection;
+    const char *key; /* in the database's encoding */
+    int index;       /* attnum - 1 */
+    Oid type;
+    int64 inserted; /* the statement's highest value, or 0 */
+    int64 reached;  /* the sequence is known to be at least here */
+};
 
-    PreventCommandIfReadOnly(function);
+static dlist_head serial_columns = DLIST_STATIC_INIT(serial_columns); /* the innermost first */
+
+/* Checks that the server may be written. */
+static void sequence_init(struct sequence *sequence, struct connection *connection, const char *key)
+{
     if (!connection->options.updatable) {
         ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
                         errmsg("server \"%s\" is not updatable", connection->server_name)));
@@ -171,6 +190,123 @@ static struct block reserve(const struct sequence *sequence, int count)
     }
 }
 
+/* --- Serial columns */
+
+/* Returns the key if the expression is a call of cairn_nextval, and otherwise NULL. */
+static const char *key_in(Node *expression)
+{
+    const FuncExpr *call = (const FuncExpr *)strip_implicit_coercions(expression);
+    const Const *key;
+
+    if (!IsA(call, FuncExpr) || call->args == NIL ||
+        strcmp(get_func_name(call->funcid), "cairn_nextval") != 0) {
+        return NULL;
+    }
+    key = linitial(call->args);
+    return IsA(key, Const) && key->consttype == TEXTOID && !key->constisnull
+               ? TextDatumGetCString(key->constvalue)
+               : NULL;
+}
+
+static void forget_column(void *column)
+{
+    dlist_delete(&((struct serial_column *)column)->link);
+}
+
+List *sequence_begin_insert(struct connection *connection, const struct table *table,
+                            Relation relation)
+{
+    List *serials = NIL;
+
+    for (int i = 0; table->is_owned && i < table->column_count; i++) {
+        Oid type = table->columns[i].type;
+        const char *key =
+            segment_type_is_integer(type) && TupleDescAttr(RelationGetDescr(relation), i)->atthasdef
+                ? key_in(build_column_default(relation, i + 1))
+                : NULL;
+
+        if (key != NULL) {
+            struct serial_column *column = palloc(sizeof *column);
+
+            *column = (struct serial_column){ .callback = { .func = forget_column, .arg = column },
+                                              .connection = connection,
+                                              .key = key,
+                                              .index = i,
+                                              .type = type };
+            MemoryContextRegisterResetCallback(CurrentMemoryContext, &column->callback);
+            dlist_push_head(&serial_columns, &column->link);
+            serials = lappend(serials, column);
+        }
+    }
+    return serials;
+}
+
+void sequence_note_row(const List *serials, const TupleTableSlot *slot)
+{
+    ListCell *cell;
+
+    foreach (cell, serials) {
+        struct serial_column *column = lfirst(cell);
+        Datum value = slot->tts_values[column->index];
+
+        if (!slot->tts_isnull[column->index]) {
+            int64 number = column->type == INT8OID   ? DatumGetInt64(value)
+                           : column->type == INT4OID ? DatumGetInt32(value)
+                                                     : DatumGetInt16(value);
+
+            column->inserted = Max(column->inserted, number);
+        }
+    }
+}
+
+static void advance(struct serial_column *column)
+{
+    struct sequence sequence;
+    uint64 version;
+    int attempt = 0;
+
+    sequence_init(&sequence, column->connection, column->key);
+    hash_search(blocks, &sequence, HASH_REMOVE, NULL);
+    while (column->reached < column->inserted) {
+        column->reached = read_number(&sequence, &version);
+        if (column->reached < column->inserted &&
+            write_number(&sequence, version, column->inserted, attempt++ < UNKNOWN_OUTCOMES_MAX)) {
+            column->reached = column->inserted;
+        }
+    }
+}
+
+void sequence_advance(void)
+{
+    dlist_iter each;
+
+    dlist_foreach(each, &serial_columns)
+    {
+        struct serial_column *column = dlist_container(struct serial_column, link, each.cur);
+
+        if (column->reached < column->inserted) {
+            advance(column);
+        }
+    }
+}
+
+static struct serial_column *find_column(const char *key, const char *server)
+{
+    dlist_iter each;
+
+    dlist_foreach(each, &serial_columns)
+    {
+        struct serial_column *column = dlist_container(struct serial_column, link, each.cur);
+
+        if (strcmp(column->key, key) == 0 && strcmp(column->connection->server_name, server) == 0) {
+            return column;
+        }
+    }
+    return NULL;
+}
+
+/* --- The SQL functions */
+
 /* Makes lastval() return the number. PostgreSQL remembers the sequence of the session's last nextval,
  * and the session's last value of each sequence. So the extension has a local sequence for this
  * purpose. It is unlogged, so this writes no WAL, and it is changed with its owner's rights, so a
@@ -203,6 +339,9 @@ static void set_lastval(Oid function, int64 number)
 
 Datum cairn_fdw_nextval(PG_FUNCTION_ARGS)
 {
+    const char *key = text_to_cstring(PG_GETARG_TEXT_PP(0));
+    const char *server = text_to_cstring(PG_GETARG_TEXT_PP(2));
+    struct serial_column *column = find_column(key, server);
     struct sequence sequence;
     struct block *block;
     int64 number;
@@ -211,7 +350,11 @@ Datum cairn_fdw_nextval(PG_FUNCTION_ARGS)
         ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
                         errmsg("argument \"cache\" must be at least 1")));
     }
-    sequence_init(&sequence, fcinfo, "cairn_nextval()");
+    PreventCommandIfReadOnly("cairn_nextval()");
+    sequence_init(&sequence, column != NULL ? column->connection : function_connect(server), key);
+    if (column != NULL && column->reached < column->inserted) {
+        advance(column);
+    }
     block = hash_search(blocks, &sequence, HASH_FIND, NULL);
     if (block == NULL) {
         struct block reserved = reserve(&sequence, PG_GETARG_INT32(1));
@@ -221,6 +364,9 @@ Datum cairn_fdw_nextval(PG_FUNCTION_ARGS)
         block->last = reserved.last;
     }
     number = ++block->used;
+    if (column != NULL) {
+        column->reached = Max(column->reached, number);
+    }
     if (number == block->last) {
         hash_search(blocks, &sequence, HASH_REMOVE, NULL);
     }
@@ -234,7 +380,9 @@ Datum cairn_fdw_setval(PG_FUNCTION_ARGS)
     struct sequence sequence;
     uint64 version;
 
-    sequence_init(&sequence, fcinfo, "cairn_setval()");
+    PreventCommandIfReadOnly("cairn_setval()");
+    sequence_init(&sequence, function_connect(text_to_cstring(PG_GETARG_TEXT_PP(2))),
+                  text_to_cstring(PG_GETARG_TEXT_PP(0)));
     hash_search(blocks, &sequence, HASH_REMOVE, NULL);
     do {
         read_number(&sequence, &version);

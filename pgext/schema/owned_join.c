@@ -1,0 +1,146 @@
+/* owned_join.c: the two ways in which a database joins an owned directory (table/owned.h).
+ *
+ * Joining changes only the database's catalog, so it rolls back with its transaction. It needs USAGE
+ * on the server, as creating a table does. */
+#include "pgext/schema/owned_ddl.h"
+#include "pgext/index_ddl/index_tables.h"
+#include "pgext/lock/index_lock.h"
+#include "pgext/publish/publish.h"
+#include "pgext/publish/published.h"
+#include "pgext/schema/alter.h"
+#include "pgext/schema/stored_keys.h"
+#include "pgext/table/catalog.h"
+#include "pgext/table/owned.h"
+
+#include "access/relation.h"
+#include "catalog/pg_foreign_server.h"
+#include "miscadmin.h"
+#include "nodes/makefuncs.h"
+#include "storage/lmgr.h"
+#include "utils/builtins.h"
+#include "utils/lsyscache.h"
+
+PG_FUNCTION_INFO_V1(cairn_fdw_join);
+
+static struct connection *connect_unjoined(Oid server_id)
+{
+    struct connection *connection = connection_get_unjoined(server_id, GetUserId());
+
+    connection_keep_open(connection); /* joining alters the server */
+    return connection;
+}
+
+/* The sessions of one database join in turn. */
+static void lock_server(Oid server_id)
+{
+    LockDatabaseObject(ForeignServerRelationId, server_id, 0, ShareUpdateExclusiveLock);
+}
+
+static bool has_joined(struct connection *connection)
+{
+    return owned_has_joined(connection->server_id, connection_cluster_id(connection));
+}
+
+static void join(struct connection *connection)
+{
+    shape_set_server_option(
+        connection->server_id, "joined",
+        owned_membership(connection->server_id, connection_cluster_id(connection)));
+}
+
+void owned_join_if_empty(Oid server_id)
+{
+    struct connection *connection = connect_unjoined(server_id);
+    const char *directory = published_to_cluster(owned_directory(server_id));
+
+    if (!has_joined(connection)) {
+        lock_server(server_id);
+    }
+    if (has_joined(connection)) {
+        return;
+    }
+    /* Of two databases that find the directory empty, only one may join. */
+    index_lock_acquire(connection, &(struct table){ .name = owned_directory(server_id),
+                                                    .prefix = directory,
+                                                    .prefix_size = (int)strlen(directory) });
+    /* A first migration that was rolled back may have left sequences. */
+    if (stored_keys_find(connection, directory, psprintf("%s" DEFINITION_SEQUENCES, directory)) !=
+        NULL) {
+        owned_refuse_unjoined(server_id);
+    }
+    join(connection);
+}
+
+/* Returns true if it has changed the table. A current one gets no exclusive lock. One without a
+ * definition is not dropped, because the server may point at the wrong cluster. */
+static bool refresh(Oid relid)
+{
+    Relation relation = relation_open(relid, AccessShareLock);
+    enum publish_state state = publish_state_of(table_describe(relation));
+    bool is_whole; /* false if its defaults name the server as it was called before */
+
+    (void)definition_write_shared(relation, &is_whole);
+    relation_close(relation, AccessShareLock);
+    if (state == PUBLISH_ABSENT) {
+        ereport(WARNING,
+                (errmsg("owned table \"%s\" has no definition in the cluster", get_rel_name(relid)),
+                 errhint(PUBLISHED_HINT_IF_ABSENT)));
+        return false;
+    }
+    return (state == PUBLISH_OUTDATED || !is_whole) &&
+           DatumGetBool(DirectFunctionCall1(cairn_fdw_refresh, ObjectIdGetDatum(relid)));
+}
+
+/* Returns the number of tables that it has refreshed or imported. */
+static int follow_definitions(struct connection *connection, const ForeignServer *server)
+{
+    ImportForeignSchemaStmt missing = { .server_name = server->servername,
+                                        .list_type = FDW_IMPORT_SCHEMA_EXCEPT };
+    ListCell *cell;
+    int count = 0;
+
+    foreach (cell, index_tables_list(true)) {
+        const struct table_place *table = lfirst(cell);
+
+        if (table->server_id == server->serverid) {
+            count += refresh(table->relid);
+            missing.table_list =
+                lappend(missing.table_list, makeRangeVar(NULL, get_rel_name(table->relid), -1));
+        }
+    }
+    foreach (cell, publish_list(connection, published_to_cluster(owned_directory(server->serverid)),
+                                &missing)) {
+        const struct publish_entry *table = lfirst(cell);
+
+        if (table->command != NULL) {
+            alter_run_locally(table->command);
+            ereport(NOTICE, (errmsg("imported owned table \"%s\", without grants and triggers",
+                                    table->name)));
+            count++;
+        }
+    }
+    return count;
+}
+
+Datum cairn_fdw_join(PG_FUNCTION_ARGS)
+{
+    const ForeignServer *server =
+        GetForeignServerByName(text_to_cstring(PG_GETARG_TEXT_PP(0)), false);
+    struct connection *connection;
+
+    PreventCommandIfReadOnly("cairn_join()");
+    aclcheck_error(compat_server_aclcheck(server->serverid, GetUserId(), ACL_USAGE),
+                   OBJECT_FOREIGN_SERVER, server->servername);
+    lock_server(server->serverid);
+    if (owned_directory(server->serverid) == NULL) {
+        ereport(ERROR, (errcode(ERRCODE_WRONG_OBJECT_TYPE),
+                        errmsg("server \"%s\" owns no directory", server->servername),
+                        errhint("Create a server with \"cairn sql setup --owns\", or use IMPORT "
+                                "FOREIGN SCHEMA with this one.")));
+    }
+    connection = connect_unjoined(server->serverid);
+    if (!has_joined(connection)) {
+        join(connection);
+    }
+    PG_RETURN_INT32(follow_definitions(connection, server));
+}

@@ -1,0 +1,144 @@
+/* owned.c: see owned.h. */
+#include "pgext/table/owned.h"
+#include "pgext/table/catalog.h"
+
+#include "access/xlog.h"
+#include "commands/defrem.h"
+#include "common/string.h"
+#include "miscadmin.h"
+#include "nodes/makefuncs.h"
+#include "utils/builtins.h"
+
+/* This leaves room for the keys of definitions, sequences and rows. */
+enum { DIRECTORY_BYTES_MAX = 255 };
+
+/* Returns "" if the option is not set. */
+static const char *value_of(const List *options, const char *name)
+{
+    DefElem *option = catalog_find_option(options, name);
+
+    return option != NULL ? defGetString(option) : "";
+}
+
+const char *owned_directory(Oid server_id)
+{
+    const char *directory = value_of(GetForeignServer(server_id)->options, "owns");
+
+    return directory[0] != '\0' && catalog_is_cairn_server(server_id) ? directory : NULL;
+}
+
+bool owned_is_table(Oid relid)
+{
+    return catalog_is_cairn_table(relid) &&
+           owned_directory(GetForeignTable(relid)->serverid) != NULL;
+}
+
+static DefElem *make_option(char *name, char *value)
+{
+    return makeDefElem(name, (Node *)makeString(value), -1);
+}
+
+List *owned_fixed_options(const char *directory, const char *name)
+{
+    return list_make4(make_option("prefix", psprintf("%s%s/", directory, name)),
+                      make_option("format", "json"), make_option("keep_fields", "true"),
+                      make_option("on_invalid", "error"));
+}
+
+bool owned_is_local_option(const char *name)
+{
+    return strcmp(name, "as_of") == 0 || strcmp(name, "fetch_size") == 0 ||
+           strcmp(name, "rows") == 0 || strcmp(name, "updatable") == 0;
+}
+
+void owned_check_table(const ForeignTable *foreign, const char *name, const char *directory)
+{
+    bool fits = catalog_find_option(foreign->options, "published") != NULL;
+    ListCell *cell;
+
+    foreach (cell, owned_fixed_options(directory, name)) {
+        DefElem *fixed = lfirst(cell);
+
+        fits &= strcmp(value_of(foreign->options, fixed->defname), defGetString(fixed)) == 0;
+    }
+    if (!fits) {
+        ereport(
+            ERROR,
+            (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+             errmsg("foreign table \"%s\" lacks the options of an owned table", name),
+             errdetail("It was created or altered without the event triggers of cairn_fdw 1.6."),
+             errhint("Run ALTER EXTENSION cairn_fdw UPDATE, and enable its event triggers. Then "
+                     "drop the table, which deletes no rows, and create it again or run %s.",
+                     owned_join_sql(foreign->serverid))));
+    }
+}
+
+void owned_validate_server(const List *options)
+{
+    const char *directory = value_of(options, "owns");
+    const char *path = psprintf("/%s", directory);
+
+    if (catalog_find_option(options, "owns") == NULL) {
+        return;
+    }
+    if (!pg_str_endswith(directory, "/") || strstr(path, "//") != NULL ||
+        strstr(path, "/.") != NULL || strlen(directory) > DIRECTORY_BYTES_MAX) {
+        ereport(ERROR,
+                (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+                 errmsg("invalid value for option \"owns\": \"%s\"", directory),
+                 errhint("Specify a directory such as 'shop/', of at most %d bytes. It must "
+                         "end with a slash, and no name in it may be empty or begin with a dot.",
+                         DIRECTORY_BYTES_MAX)));
+    }
+    if (strcmp(value_of(options, "row_locks"), "local") == 0) {
+        ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+                        errmsg("a server with the option \"owns\" cannot have row_locks 'local'"),
+                        errdetail("Its migrations must lock out the other databases."),
+                        errhint("Leave out the option \"row_locks\".")));
+    }
+}
+
+char *owned_membership(Oid server_id, const char *cluster)
+{
+    const char *directory = owned_directory(server_id);
+
+    CHECK(directory != NULL);
+    return psprintf(UINT64_FORMAT " %u %s %s", GetSystemIdentifier(), MyDatabaseId, directory,
+                    cluster);
+}
+
+bool owned_has_joined(Oid server_id, const char *cluster)
+{
+    const char *own = owned_membership(server_id, cluster);
+
+    return strncmp(value_of(GetForeignServer(server_id)->options, "joined"), own, strlen(own)) == 0;
+}
+
+void owned_refuse_unjoined(Oid server_id)
+{
+    const ForeignServer *server = GetForeignServer(server_id);
+    const char *reason =
+        "A database joins by itself only when it creates the first table in an empty directory.";
+
+    if (owned_has_joined(server_id, "")) {
+        reason = "The server's endpoints lead to another cluster than the one that it has joined.";
+    } else if (catalog_find_option(server->options, "joined") != NULL) {
+        reason = "The database was copied, restored or upgraded, or the directory has changed.";
+    }
+    ereport(
+        ERROR,
+        (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+         errmsg("this database has not joined directory \"%s\" of server \"%s\"",
+                owned_directory(server_id), server->servername),
+         errdetail("%s", reason),
+         errhint("Joining shares the live rows: this database would read and change them. To do "
+                 "that, run %s. For tests or staging, first point the server at a cluster of "
+                 "their own, such as one from \"cairn dev up\".",
+                 owned_join_sql(server_id))));
+}
+
+char *owned_join_sql(Oid server_id)
+{
+    return psprintf("SELECT cairn_join(%s)",
+                    quote_literal_cstr(GetForeignServer(server_id)->servername));
+}
