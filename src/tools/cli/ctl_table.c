@@ -937,6 +937,8 @@ const struct ctl_command ctl_commands[] = {
         .arguments_max = 1,
         .run = ctl_sql_setup,
         .options = {
+            { "owns", 0, "DIRECTORY",
+              "instead of cairn and kv, create the server app for owned tables in DIRECTORY" },
             { "no-preload", 0, NULL, "do not change session_preload_libraries" },
             { "undo-preload", 0, NULL,
               "only remove the wrapper from the database's session_preload_libraries" },

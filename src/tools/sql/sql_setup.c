@@ -1,5 +1,6 @@
 /* `cairn sql setup URL`: the extension, the server and the table kv in one database, in one
- * transaction. What exists is kept; only the server's endpoints and certificates are brought up to date. */
+ * transaction. What exists is kept; only the server's endpoints and certificates are brought up to date.
+ * With --owns, the server is app and there is no kv. The command never joins a directory. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,12 +13,16 @@
 struct session {
     struct libpq pq;
     PGconn *connection;
+    const char *server; /* the foreign server's name */
 };
 
 static int fail_sql(struct session *session, const char *what)
 {
     const char *text = session->pq.PQerrorMessage(session->connection);
-    return ctl_fail(CAIRN_FAILED, "%s: %.*s", what, (int)strcspn(text, "\n"), text);
+    const char *hint = strstr(text, "\nHINT:  ");
+    hint = hint ? hint + strlen("\nHINT:  ") : "";
+    return ctl_fail(CAIRN_FAILED, "%s: %.*s%s%.*s", what, (int)strcspn(text, "\n"), text,
+                    hint[0] ? ". " : "", (int)strcspn(hint, "\n"), hint);
 }
 
 static int run_sql(struct session *session, const char *statement)
@@ -62,18 +67,18 @@ static int setup_extension(struct session *session)
 struct server_option {
     const char *name, *value;
 };
-enum { SERVER_OPTIONS = 4 };
+enum { SERVER_OPTIONS = 5 };
 
 /* "ADD name 'value', SET …, DROP …" of a server that exists, "name 'value', …" of a new one; false after a message. */
 static bool write_options(struct session *session, const struct server_option *options, bool exists,
                           struct buf *out)
 {
-    for (size_t i = 0; i < SERVER_OPTIONS; i++) {
+    for (size_t i = 0; i < SERVER_OPTIONS && options[i].name; i++) {
         char query[200];
         snprintf(query, sizeof query,
                  "SELECT 1 FROM pg_foreign_server, pg_options_to_table(srvoptions) "
-                 "WHERE srvname = 'cairn' AND option_name = '%s'",
-                 options[i].name);
+                 "WHERE srvname = '%s' AND option_name = '%s'",
+                 session->server, options[i].name);
         int rows = count_rows(session, query);
         const char *value = options[i].value;
         if (rows < 0) {
@@ -101,26 +106,29 @@ static bool write_options(struct session *session, const struct server_option *o
 
 static int setup_server(struct session *session, const struct ctl *ctl)
 {
+    const char *owns = ctl_option(ctl, "owns");
     const struct server_option options[SERVER_OPTIONS] = {
-        { "endpoints", ctl->endpoints },
-        { "tls_ca", ctl->tls.ca },
-        { "tls_cert", ctl->tls.cert },
-        { "tls_key", ctl->tls.key },
+        { "endpoints", ctl->endpoints }, { "tls_ca", ctl->tls.ca },
+        { "tls_cert", ctl->tls.cert },   { "tls_key", ctl->tls.key },
+        { owns ? "owns" : NULL, owns },
     };
-    int rows = count_rows(session, "SELECT 1 FROM pg_foreign_server WHERE srvname = 'cairn'");
+    char query[100];
+    snprintf(query, sizeof query, "SELECT 1 FROM pg_foreign_server WHERE srvname = '%s'",
+             session->server);
+    int rows = count_rows(session, query);
     struct buf text = { 0 };
     if (rows < 0 || !write_options(session, options, rows > 0, &text)) {
         buf_fini(&text);
         return 1;
     }
     char *statement =
-        mem_printf(rows ? "ALTER SERVER cairn OPTIONS (%.*s)"
-                        : "CREATE SERVER cairn FOREIGN DATA WRAPPER cairn_fdw OPTIONS (%.*s)",
-                   (int)text.size, (const char *)text.data);
+        mem_printf(rows ? "ALTER SERVER %s OPTIONS (%.*s)"
+                        : "CREATE SERVER %s FOREIGN DATA WRAPPER cairn_fdw OPTIONS (%.*s)",
+                   session->server, (int)text.size, (const char *)text.data);
     int exit_code = run_sql(session, statement);
     if (exit_code == 0) {
-        printf("server cairn: %s, endpoints %s%s\n", rows ? "updated" : "created", ctl->endpoints,
-               ctl->tls.ca ? ", TLS" : "");
+        printf("server %s: %s, endpoints %s%s\n", session->server, rows ? "updated" : "created",
+               ctl->endpoints, ctl->tls.ca ? ", TLS" : "");
     }
     mem_free(statement);
     buf_fini(&text);
@@ -174,21 +182,51 @@ static int check_key(struct session *session, const struct ctl *ctl)
                                   ctl->tls.key);
 }
 
+static int check_has_owned_tables(struct session *session)
+{
+    int rows = count_rows(session, "SELECT 1 FROM pg_proc WHERE prosrc = 'cairn_fdw_join'");
+    if (rows == 0) {
+        return ctl_fail(CAIRN_FAILED, "--owns needs version 1.6 of the extension; install it, and "
+                                      "run ALTER EXTENSION cairn_fdw UPDATE in this database");
+    }
+    return rows < 0;
+}
+
+static void print_advice(const char *owns)
+{
+    if (owns) {
+        printf("server app owns %s: create the first table with CREATE FOREIGN TABLE ... SERVER "
+               "app\nIf it has tables already, SELECT cairn_join('app') shares their live rows.\n",
+               owns);
+    } else {
+        printf("note: kv shows all keys to every role that is granted it, also by GRANT ... ON ALL "
+               "TABLES; for an application's tables, use --owns DIRECTORY\n");
+    }
+}
+
 static int setup_all(struct session *session, const struct ctl *ctl)
 {
+    const char *owns = ctl_option(ctl, "owns");
+    session->server = owns ? "app" : "cairn";
     int exit_code =
         ctl->client_file_error ? ctl_usage("%s", ctl->client_file_error) : check_key(session, ctl);
     if (exit_code == 0) {
         exit_code = setup_extension(session);
     }
+    if (exit_code == 0 && owns) {
+        exit_code = check_has_owned_tables(session);
+    }
     if (exit_code == 0) {
         exit_code = setup_server(session, ctl);
     }
-    if (exit_code == 0) {
+    if (exit_code == 0 && !owns) {
         exit_code = setup_table(session);
     }
     if (exit_code == 0 && !ctl_flag(ctl, "no-preload")) {
         exit_code = sql_preload_add(&session->pq, session->connection);
+    }
+    if (exit_code == 0) {
+        print_advice(owns);
     }
     return exit_code;
 }
