@@ -22,6 +22,7 @@
 #include "miscadmin.h"
 #include "storage/predicate.h"
 #include "storage/proc.h"
+#include "utils/memutils.h"
 #include "utils/timeout.h"
 #include "utils/timestamp.h"
 
@@ -82,12 +83,28 @@ void commit_order_begin(void)
 
 /* --- After it */
 
+/* A warning can have any SQLSTATE, and PostgreSQL shows a report's severity only in a copy. */
+static bool is_reporting_error(void)
+{
+    MemoryContext memory, old;
+    bool is_error;
+
+    if (CritSectionCount > 0 || geterrcode() == ERRCODE_OUT_OF_MEMORY) { /* it cannot allocate */
+        return CritSectionCount == 0;
+    }
+    memory = AllocSetContextCreate(TopMemoryContext, "cairn_fdw report", ALLOCSET_SMALL_SIZES);
+    old = MemoryContextSwitchTo(memory);
+    is_error = CopyErrorData()->elevel >= ERROR;
+    MemoryContextSwitchTo(old);
+    MemoryContextDelete(memory);
+    return is_error;
+}
+
 static void rewrite_error(void *arg)
 {
-    int code = geterrcode(), category = ERRCODE_TO_CATEGORY(code);
+    int code = geterrcode();
 
-    if (category == ERRCODE_SUCCESSFUL_COMPLETION || category == ERRCODE_WARNING ||
-        code == ERRCODE_T_R_STATEMENT_COMPLETION_UNKNOWN) {
+    if (code == ERRCODE_T_R_STATEMENT_COMPLETION_UNKNOWN || !is_reporting_error()) {
         return;
     }
     errhint("The transaction was partially applied. Do not retry it as a whole.");

@@ -141,6 +141,14 @@ subtest 'Cairn commits last' => sub {
         'BEGIN; UPDATE t SET v = 11 WHERE id = 1; INSERT INTO far VALUES (1), (1)', 'COMMIT', $rows, 'SELECT 1 / 0');
 };
 
+subtest 'a warning after the commit is no failure' => sub {
+    outcome('ours', "INSERT INTO kv (key, value) VALUES ('t/.1.swp', 'x')");
+    my $said = $sessions{A}->ask('SET client_min_messages = warning; UPDATE t SET v = v + 1');
+    like($said, qr/WARNING:  22021: skipped 1 record/, 'it keeps its SQLSTATE');
+    unlike($said, qr/partially applied/, 'and its hint');
+    $sessions{A}->ask("DELETE FROM kv WHERE key = 't/.1.swp'");
+};
+
 subtest 'snapshots' => sub {
     both("a STABLE function shares its caller's: $_", '30', "SELECT $_(1) + transfer() + $_(2)") for qw(stable stable_sql stable_loop);
     both('also with a scan of one key', '30', 'SELECT v + transfer() + stable(2) FROM t WHERE id = 1');
