@@ -18,3 +18,10 @@ COMMENT ON FUNCTION cairn_join IS 'shares the live rows of a server''s owned tab
 CREATE FUNCTION cairn_drop(relation regclass)
     RETURNS void LANGUAGE C STRICT VOLATILE AS 'MODULE_PATHNAME', 'cairn_fdw_drop';
 COMMENT ON FUNCTION cairn_drop IS 'deletes an owned table with its rows, indexes and sequences, for all databases';
+
+-- COMMENT ON INDEX must not pass over a Cairn index, even before the library is loaded.
+DROP EVENT TRIGGER cairn_fdw_ddl_start;
+CREATE EVENT TRIGGER cairn_fdw_ddl_start ON ddl_command_start
+    WHEN TAG IN ('CREATE INDEX', 'DROP INDEX', 'ALTER INDEX', 'COMMENT')
+    EXECUTE FUNCTION cairn_fdw_ddl_start();
+ALTER EVENT TRIGGER cairn_fdw_ddl_start ENABLE ALWAYS;

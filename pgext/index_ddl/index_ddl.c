@@ -353,6 +353,9 @@ static const RangeVar *other_name_of(const Node *statement)
     if (IsA(statement, AlterTableStmt)) {
         return ((const AlterTableStmt *)statement)->relation;
     }
+    if (IsA(statement, ReindexStmt)) {
+        return ((const ReindexStmt *)statement)->relation;
+    }
     if (IsA(statement, CommentStmt) && ((const CommentStmt *)statement)->objtype == OBJECT_INDEX) {
         return makeRangeVarFromNameList(castNode(List, ((const CommentStmt *)statement)->object));
     }
@@ -422,6 +425,7 @@ Datum cairn_fdw_ddl_start(PG_FUNCTION_ARGS)
         PG_RETURN_VOID();
     }
     statement = ((EventTriggerData *)fcinfo->context)->parsetree;
+    refuse_hidden_index(other_name_of(statement)); /* this call may have loaded the library */
     relid = is_create_or_rename(statement) ? table_of(statement) : InvalidOid;
     old = MemoryContextSwitchTo(GetMemoryChunkContext(statement));
     if (is_drop(statement)) {

@@ -159,7 +159,13 @@ subtest 'a name means the first schema of the search path that has it' => sub {
     }
     my $begin = "BEGIN; SET LOCAL search_path = $schema, l$schema";
     like($near->ask("$begin; $_; ROLLBACK"), qr/0A000.*Cairn index/, "$_ spares the native one")
-        for 'ALTER INDEX same SET (fillfactor = 50)', 'ALTER TABLE same RENAME TO other', "COMMENT ON INDEX same IS 'x'";
+        for 'ALTER INDEX same SET (fillfactor = 50)', 'ALTER TABLE same RENAME TO other', "COMMENT ON INDEX same IS 'x'",
+        'REINDEX INDEX same';
+    for my $first ('ALTER INDEX same SET (fillfactor = 50)', "COMMENT ON INDEX same IS 'x'") {
+        my $session = $servers[0]->select->session;
+        like($session->ask("$begin; $first; ROLLBACK"), qr/0A000.*Cairn index/, "also before the library is loaded: $first");
+        $session->close;
+    }
     like($near->ask("$begin; CREATE ROLE native; GRANT ALL ON SCHEMA $schema, l$schema TO native; "
         . "ALTER TABLE l$schema.t OWNER TO native; SET LOCAL ROLE native; DROP INDEX same; ROLLBACK"),
         qr/must be owner of index same/, 'so does a role that may not read the Cairn table');
