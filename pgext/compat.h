@@ -425,6 +425,13 @@ static inline JsonLexContext *compat_json_lexer(const char *text, int size)
 #endif
 }
 
+/* DecodeDateTime, without the details of an error. The caller includes utils/datetime.h. */
+#if PG_VERSION_NUM >= 160000
+#define compat_decode_time(...) DecodeDateTime(__VA_ARGS__, &(DateTimeErrorExtra){ 0 })
+#else
+#define compat_decode_time(...) DecodeDateTime(__VA_ARGS__)
+#endif
+
 /* The local transaction id of a PGPROC. */
 #if PG_VERSION_NUM >= 170000
 #define compat_local_xid(process) ((process)->vxid.lxid)

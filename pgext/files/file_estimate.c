@@ -76,7 +76,7 @@ double file_estimate_bytes(const struct table *table, Oid user_id, const struct 
         while ((status = connection_scan_next_quiet(connection, scan, &entry)) == 1) {
             listed++;
             if (set_contains(set, entry.key, (int)entry.key_size) &&
-                file_is_in_table(table, entry.key, (int)entry.key_size)) {
+                file_is_in_table(table, entry.key, (int)entry.key_size, 0)) {
                 bool is_link = entry.meta.attributes.form == CAIRN_NAME;
                 int ratio = file_name_is_gzip(entry.key, (int)entry.key_size) ? GZIP_RATIO : 1;
 

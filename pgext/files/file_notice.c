@@ -35,6 +35,12 @@ static const struct {
     [NOTICE_TIME_ZONE] = { "read", "line", "lines", " with a local time in the session's time zone",
                            "Set the table's option \"time_zone\" to the zone of the file, such as "
                            "'UTC'." },
+    [NOTICE_CUT_TIME] = { "read", "line", "lines", " without the offset or time of day of a value",
+                          "Change the column's type to timestamptz, and set the table's option "
+                          "\"time_zone\" for values without an offset." },
+    [NOTICE_OTHER_CASE] = { "skipped", "file", "files", " because its pattern is case-sensitive",
+                            "Widen the option \"pattern\", as in '*.[cC][sS][vV]', or name such "
+                            "files in the option \"exclude\"." },
 };
 
 void file_notices_init(struct file_notices *notices)

@@ -21,6 +21,8 @@ enum file_notice {
     NOTICE_POINT,
     NOTICE_DATE_ORDER,
     NOTICE_TIME_ZONE,
+    NOTICE_CUT_TIME,
+    NOTICE_OTHER_CASE,
     NOTICE_COUNT
 };
 

@@ -133,7 +133,7 @@ void file_rows_start(struct file_rows *rows, const struct file_pass *pass)
 {
     rows->file = NULL;
     resetStringInfo(&rows->previous_key);
-    file_source_start(rows->source, pass);
+    file_source_start(rows->source, pass, &rows->notices);
 }
 
 /* --- Messages */
@@ -455,6 +455,9 @@ static const char *call_input(struct input *input, const struct column *column, 
         *value =
             InputFunctionCall(&input->function, (char *)text, input->parameter, column->typmod);
     }
+    if (problem == NULL && column->notation != NULL && date_is_cut(column->type, text)) {
+        column->notation->doubts->cut = text;
+    }
     return problem;
 }
 
@@ -749,6 +752,7 @@ static bool store_line(struct file_rows *rows, TupleTableSlot *slot)
     note_doubt(rows, NOTICE_POINT, rows->doubts.number);
     note_doubt(rows, NOTICE_DATE_ORDER, rows->doubts.dates.date);
     note_doubt(rows, NOTICE_TIME_ZONE, rows->doubts.dates.time);
+    note_doubt(rows, NOTICE_CUT_TIME, rows->doubts.cut);
     return true;
 }
 

@@ -19,6 +19,8 @@
 #include "pgext/txn/write_buffer.h"
 
 #include "catalog/pg_type.h"
+#include <fnmatch.h>
+
 #include "miscadmin.h"
 #include "utils/builtins.h"
 
@@ -31,6 +33,7 @@ struct file_source {
     const struct table *table;
     struct connection *connection;
     struct file_pass pass;
+    struct file_notices *notices;
     struct file_counts counts;
     MemoryContext batch_context, file_context, scratch_context;
     MemoryContextCallback callback;
@@ -85,10 +88,12 @@ struct file_source *file_source_new(const struct table *table, struct connection
     return source;
 }
 
-void file_source_start(struct file_source *source, const struct file_pass *pass)
+void file_source_start(struct file_source *source, const struct file_pass *pass,
+                       struct file_notices *notices)
 {
     file_source_stop(source);
     source->pass = *pass;
+    source->notices = notices;
     source->position = 0;
     source->batch_size = BATCH_FILES_FIRST;
 }
@@ -355,10 +360,17 @@ static bool list_batch(struct file_source *source)
     source->files = MemoryContextAlloc(source->batch_context, sizeof file * source->batch_size);
     while (source->file_count < source->batch_size && next_listed(source, &file)) {
         CHECK_FOR_INTERRUPTS();
-        if (file_is_in_table(source->table, file.key, file.key_size)) {
+        if (file_is_in_table(source->table, file.key, file.key_size, 0)) {
             file.key = memcpy(MemoryContextAlloc(source->batch_context, file.key_size), file.key,
                               file.key_size);
             source->files[source->file_count++] = file;
+        } else if (source->notices != NULL &&
+                   source->pass.set.range_count > 0 && /* a single key may not exist */
+                   file_is_in_table(source->table, file.key, file.key_size, FNM_CASEFOLD) &&
+                   file_notices_count(source->notices, NOTICE_OTHER_CASE)) {
+            file_notices_describe(source->notices, NOTICE_OTHER_CASE,
+                                  psprintf("file %s", key_quote(file.key, file.key_size)),
+                                  "its name differs from the pattern only in case", NULL);
         }
         MemoryContextReset(source->scratch_context);
     }

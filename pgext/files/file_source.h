@@ -9,6 +9,7 @@
 #include "pgext/cairn_fdw.h"
 #include "pgext/cluster/connection.h"
 #include "pgext/table/key_set.h"
+#include "pgext/files/file_notice.h"
 
 /* The number of bytes that a reader asks for at a time. */
 enum { FILE_BLOCK_BYTES = 64 << 10 };
@@ -40,7 +41,9 @@ struct file_counts {
 
 extern struct file_source *file_source_new(const struct table *table,
                                            struct connection *connection);
-extern void file_source_start(struct file_source *source, const struct file_pass *pass);
+/* `notices` collects the files that miss the pattern only by their case. It may be NULL. */
+extern void file_source_start(struct file_source *source, const struct file_pass *pass,
+                              struct file_notices *notices);
 /* Ends the pass, and releases what it holds in the client library. */
 extern void file_source_stop(struct file_source *source);
 /* Opens the next regular file that is not empty. Returns NULL after the last one. The result is

@@ -36,14 +36,14 @@ enum { FETCHED_BYTES_MAX = 8 << 20, FETCH_FACTOR = 8 };
 enum { COLUMNS_MAX = MaxHeapAttributeNumber - KEY_COLUMNS_MAX };
 
 static const struct extension {
-    const char *suffix;
+    const char *suffix, *pattern;
     enum file_format format;
 } extensions[] = {
-    { ".csv", FILE_FORMAT_CSV },      { ".CSV", FILE_FORMAT_CSV },
-    { ".tsv", FILE_FORMAT_CSV },      { ".TSV", FILE_FORMAT_CSV },
-    { ".jsonl", FILE_FORMAT_JSONL },  { ".JSONL", FILE_FORMAT_JSONL },
-    { ".ndjson", FILE_FORMAT_JSONL }, { ".log", FILE_FORMAT_LINES },
-    { ".LOG", FILE_FORMAT_LINES },
+    { ".csv", ".[cC][sS][vV]", FILE_FORMAT_CSV },
+    { ".tsv", ".[tT][sS][vV]", FILE_FORMAT_CSV },
+    { ".jsonl", ".[jJ][sS][oO][nN][lL]", FILE_FORMAT_JSONL },
+    { ".ndjson", ".[nN][dD][jJ][sS][oO][nN]", FILE_FORMAT_JSONL },
+    { ".log", ".[lL][oO][gG]", FILE_FORMAT_LINES },
 };
 
 struct series {
@@ -135,7 +135,7 @@ static const struct extension *find_extension(const char *name, const char **res
         for (size_t i = 0; *at == '.' && i < lengthof(extensions); i++) {
             size_t length = strlen(extensions[i].suffix);
 
-            if (strncmp(at, extensions[i].suffix, length) == 0 &&
+            if (pg_strncasecmp(at, extensions[i].suffix, length) == 0 &&
                 strchr(".-", at[length]) != NULL) {
                 *rest = at + length;
                 return &extensions[i];
@@ -336,7 +336,7 @@ static void read_files(const struct listing *listing, struct series *series,
 
     file_text_init(&text, source);
     file_csv_init(&csv, options, &text);
-    file_source_start(source, &pass);
+    file_source_start(source, &pass, NULL);
     for (int left = set.key_count; (file = file_source_next(source)) != NULL; left--) {
         MemoryContext old = MemoryContextSwitchTo(scratch);
         const char *name = key_quote(file->key, file->key_size);
@@ -471,7 +471,7 @@ static void merge(struct series *series, const struct series *other)
  * removes those that end neither in a number nor in .gz. */
 static void set_pattern(struct file_guess *guess, const struct series *series, const char *stem)
 {
-    const char *suffix = series->extension->suffix, *exclude = ".*";
+    const char *suffix = series->extension->pattern, *exclude = ".*";
 
     if (series->is_rotated) {
         exclude = psprintf(".* *~ *%s[.-]*[!0-9z] *%s*[!g]z *%s*[!.]gz *.tar.gz *.bz2 *.lz4%s",

@@ -1,11 +1,13 @@
 /* date_style.c: the options date_order and time_zone, and the values that need them. */
 #include "pgext/row/date_style.h"
+#include "pgext/compat.h"
 
 #include <fnmatch.h>
 
 #include "catalog/pg_type.h"
 #include "commands/defrem.h"
 #include "miscadmin.h"
+#include "utils/datetime.h"
 
 static const char DIGITS[] = "0123456789";
 
@@ -159,6 +161,30 @@ static bool is_local_time(const char *text)
     }
     return *at == '\0' ||
            (*at != '-' && (pg_strcasecmp(at, "am") == 0 || pg_strcasecmp(at, "pm") == 0));
+}
+
+/* Returns false for an invalid text. If `zone` is NULL, that includes one with a zone. */
+static bool decode_time(const char *text, struct pg_tm *time, fsec_t *fraction, int *zone)
+{
+    char buffer[MAXDATELEN + MAXDATEFIELDS], *fields[MAXDATEFIELDS];
+    int types[MAXDATEFIELDS], count, kind;
+
+    return ParseDateTime(text, buffer, sizeof buffer, fields, types, MAXDATEFIELDS, &count) == 0 &&
+           compat_decode_time(fields, types, count, &kind, time, fraction, zone) == 0;
+}
+
+bool date_is_cut(Oid type, const char *text)
+{
+    struct pg_tm time;
+    fsec_t fraction;
+    int zone;
+
+    if (type == DATEOID) {
+        return strpbrk(text, ":T") != NULL && decode_time(text, &time, &fraction, &zone) &&
+               (time.tm_hour != 0 || time.tm_min != 0 || time.tm_sec != 0 || fraction != 0);
+    }
+    return type == TIMESTAMPOID && !is_local_time(text) &&
+           !decode_time(text, &time, &fraction, NULL) && decode_time(text, &time, &fraction, &zone);
 }
 
 bool date_style_applies(Oid type)

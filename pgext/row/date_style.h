@@ -40,6 +40,9 @@ extern bool date_style_applies(Oid type);
 /* Records the text in `doubts` if its meaning depends on a setting that the style lacks. */
 extern void date_style_check(const struct date_style *style, Oid type, const char *text,
                              struct date_doubts *doubts);
+/* Whether the type's input function ignores a part of the text: a timestamp's zone, or a date's time
+ * of day other than midnight. It may raise the error that the input function would raise. */
+extern bool date_is_cut(Oid type, const char *text);
 /* Parses three numbers with slashes, points or hyphens between them. Returns the text after them,
  * or NULL. */
 extern const char *date_read(const char *text, int parts[3], int digits[3]);

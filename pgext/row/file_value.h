@@ -21,6 +21,7 @@ struct file_number {
 struct file_doubts {
     struct date_doubts dates;
     const char *number;      /* a value such as 1.234, or NULL; only with checks_points */
+    const char *cut;         /* a value for which date_is_cut holds, or NULL */
     uint64 row;              /* counts the rows */
     bool checks_points;      /* the file may well use a point to separate thousands */
 };
@@ -28,7 +29,7 @@ struct file_doubts {
 /* Call before each row. The texts of the one before it need not stay valid. */
 static inline void file_doubts_clear(struct file_doubts *doubts)
 {
-    doubts->dates.date = doubts->dates.time = doubts->number = NULL;
+    doubts->dates.date = doubts->dates.time = doubts->number = doubts->cut = NULL;
     doubts->row++;
 }
 

@@ -297,6 +297,9 @@ static Datum decode(const struct table *table, struct column *column, const char
         if (text == NULL) {
             return (Datum)0;
         }
+        if (date_is_cut(column->type, text)) {
+            column->notation->doubts->cut = text;
+        }
     } else if (is_string && table->doubts != NULL && date_style_applies(column->type)) {
         date_style_check(&column->dates, column->type, text, table->doubts);
     }

@@ -408,9 +408,8 @@ void file_describe_path(struct table *table)
 }
 
 /* Backtracks only to the last double asterisk, so the cost is at most the product of the lengths. */
-static bool segments_match(const List *pattern, const List *path, bool includes_hidden)
+static bool segments_match(const List *pattern, const List *path, int flags)
 {
-    const int flags = includes_hidden ? 0 : FNM_PERIOD;
     int at = 0, retry_at = -1, retry_name = 0;
 
     for (int name = 0; name < list_length(path);) {
@@ -432,7 +431,7 @@ static bool segments_match(const List *pattern, const List *path, bool includes_
     return at == list_length(pattern);
 }
 
-bool file_is_in_table(const struct table *table, const char *key, int size)
+bool file_is_in_table(const struct table *table, const char *key, int size, int flags)
 {
     static const char internal[] = ".cairn-";
     const int internal_size = sizeof internal - 1;
@@ -448,7 +447,8 @@ bool file_is_in_table(const struct table *table, const char *key, int size)
     if (options->pattern == NIL) {
         return options->includes_hidden || (path[0] != '.' && strstr(path, "/.") == NULL);
     }
-    return segments_match(options->pattern, split_path(path), options->includes_hidden);
+    return segments_match(options->pattern, split_path(path),
+                          flags | (options->includes_hidden ? 0 : FNM_PERIOD));
 }
 
 bool file_name_is_gzip(const char *name, int size)

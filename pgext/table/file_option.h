@@ -21,8 +21,9 @@ extern bool file_option_applies(const char *name, enum file_format format);
 extern void file_describe_role(const struct table *table, struct column *column, bool has_role);
 /* Sets the table's key column, after all columns have been described. */
 extern void file_describe_path(struct table *table);
-/* Returns true if the key's name makes it one of the table's files. Allocates temporary memory. */
-extern bool file_is_in_table(const struct table *table, const char *key, int size);
+/* Returns true if the key's name makes it one of the table's files. Allocates temporary memory.
+ * `flags` is 0, or FNM_CASEFOLD to match the pattern in any case. */
+extern bool file_is_in_table(const struct table *table, const char *key, int size, int flags);
 /* Returns true if the name ends in .gz. A scan goes by a file's first bytes instead. */
 extern bool file_name_is_gzip(const char *name, int size);
 /* Returns the text that all paths matching the table's pattern begin with, in UTF-8. */

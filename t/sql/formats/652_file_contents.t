@@ -76,6 +76,31 @@ subtest 'lines of spaces' => sub {
     is(declared(" \n1\n \n", 'n int', "format 'csv'"), 1, 'a number cannot be a space');
 };
 
+subtest 'names in another case' => sub {
+    my %files = ('sales1.csv' => "id,n\n1,10\n", 'SALES2.CSV' => "id,n\n2,20\n", 'Sales3.Csv' => "id,n\n3,30\n");
+    my $sum   = 'SELECT sum(n) FROM x';
+    is(imported(\%files, $sum), 60, 'IMPORT takes an extension in any case');
+    is(imported("id,n\n1,10\n", "INSERT INTO kv (key, value) VALUES ('c@{[$cases + 1]}/B.CSV', E'id,n\\n2,20\\n'); $sum"),
+        30, 'also in a later file');
+    like(declared(\%files, 'n int', "$CSV, pattern '$_'", $sum), qr/^10 WARNING: .*skipped 2 files .*"SALES2.CSV"/, "$_ warns")
+        for '*.csv', 'sales*';
+    is(declared(\%files, 'n int', "$CSV, pattern '*.csv', exclude 'S*'", $sum), 10, 'but not of excluded files');
+};
+
+subtest 'a part of a time that its column drops' => sub {
+    my $read = sub { declared("$_[1]\n", "v $_[0]", "format 'csv', date_order 'DMY', on_invalid 'null'") };
+    my $lost = qr/WARNING: .*1 line without the offset or time of day/;
+    like($read->(timestamp => $_), $lost, "timestamp $_")
+        for '2026-02-05T23:30:00-08:00', '31.01.2026 10:00 CET', '20260102T030405Z';
+    like($read->(date => '2026-02-05 23:30'), $lost, 'date');
+    like(declared(qq({"v":"2026-02-05T23:30:00Z"}\n), 'v timestamp', "format 'jsonl'"), $lost, 'JSON lines');
+    unlike($read->(timestamp => $_), qr/$lost|ERROR/, "not timestamp $_")
+        for '2026-02-05T23:30:00', '05-OCT-2026', '0044-03-15 10:00 BC', 'infinity', 'epoch', 'now', '2026-02-05 10:00 No/Where';
+    like(declared(qq({"v":"2026-02-05 10:00 No/Where"}\n), 'v timestamp', "format 'jsonl', on_invalid 'null'"),
+        qr/^~ WARNING: .*invalid data/, 'an unknown zone is invalid data in JSON too');
+    unlike($read->(date => $_), qr/WARNING|ERROR/, "not date $_") for '2026-02-05 00:00:00', '5 February 2026';
+};
+
 subtest 'hidden files and copies' => sub {
     my %files = map { $_ => "x\n" } qw(a.csv .a.csv.Xy12 .b.csv .old/c.csv d/.old/e.csv d/f.csv);
     my %paths = (
