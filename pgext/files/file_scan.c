@@ -12,6 +12,7 @@
 #include "pgext/txn/statement.h"
 #include "pgext/row/segment.h"
 #include "pgext/publish/table_copy.h"
+#include "pgext/txn/other_writes.h"
 
 #include "miscadmin.h"
 #include "nodes/makefuncs.h"
@@ -28,6 +29,7 @@ struct file_scan {
     /* These three are NULL if the scan reads nothing: for a plain EXPLAIN, and for pg_dump. */
     const struct cairn_snapshot *past; /* as_of.h; NULL if the scan reads the present */
     struct reading *reading;
+    struct connection *connection;
     struct file_source *source;
     struct file_rows *rows;
     TupleTableSlot *file_slot; /* for the file filter */
@@ -67,6 +69,7 @@ static void begin(ForeignScanState *node, int eflags)
         scan->reading = reading_join(connection, statement_estate(estate), false);
     }
     statement_note_use(estate);
+    scan->connection = connection;
     scan->source = file_source_new(scan->table, connection);
     scan->rows = file_rows_new(scan->table, scan->source, desc,
                                list_nth(plan->fdw_private, FILE_SCAN_WANTED));
@@ -116,6 +119,11 @@ static bool accepts_file(void *arg, const struct listed_file *file)
     return passes;
 }
 
+static bool wants_key(void *scan, const char *key, int size)
+{
+    return file_is_in_table(((struct file_scan *)scan)->table, key, size, 0);
+}
+
 static TupleTableSlot *iterate(ForeignScanState *node)
 {
     struct file_scan *scan = node->fdw_state;
@@ -131,6 +139,10 @@ static TupleTableSlot *iterate(ForeignScanState *node)
                                   .arg = node };
 
         pass.is_past = scan->past != NULL;
+        if (!pass.is_past) {
+            other_writes_refuse((struct intended_read){ scan->connection, scan->table, &pass.set,
+                                                        pass.curcid, wants_key, scan });
+        }
         pass.snapshot = pass.is_past ? scan->past : reading_snapshot(scan->reading);
         file_rows_start(scan->rows, &pass);
         scan->is_started = true;

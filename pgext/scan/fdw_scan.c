@@ -38,6 +38,7 @@
 #include "pgext/txn/serial.h"
 #include "pgext/txn/write_buffer.h"
 #include "pgext/publish/table_copy.h"
+#include "pgext/txn/other_writes.h"
 
 #include "access/table.h"
 #include "access/xact.h"
@@ -516,6 +517,17 @@ void scan_rewind(struct scan_state *state)
     next_range(state);
 }
 
+static bool wants_key(void *arg, const char *key, int size)
+{
+    struct scan_state *state = arg;
+    MemoryContext old = MemoryContextSwitchTo(state->run_context);
+    bool is_row = row_store(state->table, &(struct stored_row){ .key = key, .key_size = size },
+                            state->wanted, &state->key_filter, state->row_slot, &state->oddities);
+
+    MemoryContextSwitchTo(old);
+    return is_row;
+}
+
 void scan_start(ForeignScanState *node)
 {
     struct scan_state *state = node->fdw_state;
@@ -526,6 +538,10 @@ void scan_start(ForeignScanState *node)
     state->has_returned_totals = false;
     state->runs++;
     state->curcid = node->ss.ps.state->es_snapshot->curcid;
+    if (state->past == NULL) {
+        other_writes_refuse((struct intended_read){ state->connection, state->table, &state->set,
+                                                    state->curcid, wants_key, state });
+    }
     if (state->is_reverse || state->limit_hint > 0 || state->node_query != NULL) {
         state->shape[0] = '\0';
     } else if (state->shape[0] != '\0' && own_writes(state) != NULL) {

@@ -4,6 +4,7 @@
 #include "pgext/cluster/function.h"
 #include "pgext/cluster/as_of.h"
 #include "pgext/txn/write_buffer.h"
+#include "pgext/txn/other_writes.h"
 
 #include "access/relation.h"
 #include "miscadmin.h"
@@ -82,6 +83,9 @@ void stored_rows_each(const struct table *table,
         options.snapshot = as_of_snapshot(
             walk.connection, as_of_resolve(walk.connection, table->as_of), CurrentMemoryContext);
         walk.buffer = NULL;
+    } else {
+        other_writes_refuse((struct intended_read){
+            .connection = walk.connection, .table = table, .curcid = InvalidCommandId });
     }
     scan = connection_scan_open(walk.connection, &options);
     walk.connection->scans++;

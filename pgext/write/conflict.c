@@ -33,6 +33,7 @@
 #include "pgext/unique/unique_check.h"
 #include "pgext/unique/unique_error.h"
 #include "pgext/txn/write_buffer.h"
+#include "pgext/txn/other_writes.h"
 
 #include "access/xact.h"
 #include "commands/trigger.h"
@@ -298,6 +299,12 @@ static struct keyed find_keyed(struct modify_state *state, const StringInfo key,
     struct keyed keyed = { .own = own_write(state, key) };
 
     if (keyed.own == NULL) {
+        struct key_set set = { .key_count = 1, .keys = &(struct key_item){ key->data, key->len } };
+
+        other_writes_refuse((struct intended_read){ .connection = state->connection,
+                                                    .table = state->table,
+                                                    .set = &set,
+                                                    .curcid = InvalidCommandId });
         keyed.existing = uses_batch ? state->batch : look_up(state, key, 1);
         keyed.index = uses_batch ? state->batch_index : 0;
     }

@@ -25,6 +25,7 @@
 #include "pgext/row/row.h"
 #include "pgext/row/segment.h"
 #include "pgext/txn/write_buffer.h"
+#include "pgext/txn/other_writes.h"
 
 #include "access/xact.h"
 #include "executor/executor.h"
@@ -287,6 +288,8 @@ static void truncate_table(Relation relation, bool commits_next)
     if (table->on_invalid == INVALID_IS_ERROR) { /* an invalid key stays, and stops nothing */
         table->on_invalid = INVALID_DEFAULT;
     }
+    other_writes_refuse((struct intended_read){
+        .connection = truncation->connection, .table = table, .curcid = InvalidCommandId });
     truncate_lock_rows();
     cluster_lock_acquire_deferred(); /* the holders of an earlier table's rows may add rows here */
     delete_own(truncation, &truncation->set.ranges[0]);

@@ -99,6 +99,16 @@ subtest 'roles' => sub {
         "BEGIN; CREATE SERVER twin FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '${\ $cluster->endpoints }')",
         "CREATE FOREIGN TABLE twin (key text, value text) SERVER twin OPTIONS (prefix 't/')",
         'UPDATE t SET v = 11 WHERE id = 1', "DELETE FROM twin WHERE key = '1'", 'COMMIT', $rows);
+    for my $write ('INSERT INTO t VALUES (3, 30)', 'DELETE FROM t WHERE id = 1') {
+        ours("$_ does not miss the other's $write", '0A000', "SET ROLE app; BEGIN; $write", $_)
+            for 'TABLE w', 'SELECT count(*) FROM w', 'SELECT v FROM w WHERE id IN (1, 3)', 'SELECT bump(3), bump(1)',
+            'DELETE FROM w WHERE v = 30', 'INSERT INTO w VALUES (1, 0), (3, 0) ON CONFLICT DO NOTHING',
+            'RESET ROLE; TRUNCATE t', 'RESET ROLE; ALTER TABLE t ADD CHECK (v < 30)',
+            "RESET ROLE; CREATE FOREIGN TABLE f (v int) SERVER cairn OPTIONS (prefix 't/', format 'jsonl'); TABLE f";
+    }
+    ours('writes that a read would not see are no obstacle', '2 20',
+        'SET ROLE app; BEGIN; SAVEPOINT s; DELETE FROM t; ROLLBACK TO s; SELECT count(*) FROM w',
+        'INSERT INTO t SELECT g, (SELECT sum(v) FROM w WHERE v > g) FROM generate_series(3, 4) g', 'SELECT v FROM w WHERE id = 2');
     ours('two keys can', '1|11 2|21', 'SET ROLE app; BEGIN; UPDATE w SET v = 11 WHERE id = 1; UPDATE t SET v = 21 WHERE id = 2; COMMIT', $rows);
     ours('what was read with the one is checked before the other writes', '20 40001 1|10 2|0',
         "SET ROLE app; $serializable; UPDATE w SET v = 11 WHERE id = 1; SELECT v FROM t WHERE id > 1",
