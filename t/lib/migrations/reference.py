@@ -111,6 +111,9 @@ def is_additive(old: Definition, new: Definition) -> bool:
     """Whether columns were only renamed or plainly added, so that an outdated server must work."""
     kept = [replace(now, name=was.name) for was, now in zip(old.columns, new.columns)]
     added = new.columns[len(old.columns):]
+    numbers = {column.name: column.number for column in old.columns}
+    if any(numbers.get(column.name, column.number) != column.number for column in new.columns):
+        return False  # one of its names now means another column
     return kept == old.columns and not any(
         column.generated or new.is_indexed(column) or column.is_not_null and not column.default
         for column in added)
