@@ -425,7 +425,7 @@ static inline JsonLexContext *compat_json_lexer(const char *text, int size)
 #endif
 }
 
-/* DecodeDateTime, without the details of an error. The caller includes utils/datetime.h. */
+/* DecodeDateTime, without the details of an error. The caller includes its declaration. */
 #if PG_VERSION_NUM >= 160000
 #define compat_decode_time(...) DecodeDateTime(__VA_ARGS__, &(DateTimeErrorExtra){ 0 })
 #else
