@@ -283,6 +283,22 @@ as_reader('sudo dpkg --remove cairn-server', 'db3');
 as_reader($reinstall, 'db3');
 isnt(node_pids('db3'), '', 'an installation after a removal starts the node');
 
+# Up to 0.4.0, cairnd.conf was a conffile with other comments. A question would fail without input.
+as_root('db3', <<'SH');
+cd "$(mktemp -d)"
+dpkg-deb -R /home/reader/cairn-server_*.deb old
+echo 'standalone = yes' >old/etc/cairn/cairnd.conf
+grep -q cairnd.conf old/DEBIAN/conffiles || echo /etc/cairn/cairnd.conf >>old/DEBIAN/conffiles
+sed -i 's/^Version:.*/Version: 0.4.0/' old/DEBIAN/control
+dpkg-deb -Znone -b old old.deb
+dpkg -i --force-confold old.deb
+rm -r old old.deb
+SH
+my $joined = as_root('db3', 'cat /etc/cairn/cairnd.conf');
+is($_->[0], 0, 'an upgrade from such a package asks nothing') or diag $_->[1]
+    for values %{ as_reader('sudo dpkg -i cairn-server_*.deb </dev/null', 'db3') };
+is(as_root('db3', 'cat /etc/cairn/cairnd.conf'), $joined, 'and keeps the file that join wrote');
+
 # --- Changes and accidents
 
 my $of_db4 = 'cairn partition list | grep -c db4';
