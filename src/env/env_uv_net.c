@@ -15,6 +15,7 @@
 #include <uv.h>
 
 #include "base/check.h"
+#include "base/hash.h"
 #include "base/mem.h"
 
 enum { ENV_KEEPALIVE_S = 60 };
@@ -86,6 +87,36 @@ void env_uv_address_format(const struct sockaddr_storage *address, char out[ENV_
     }
 }
 
+/* Returns 0 unless the last attempt at IP:PORT has failed. A later failure has a higher rank. */
+static size_t failure_rank(const struct env_uv *env, const char *peer)
+{
+    uint64_t hash = hash_bytes(peer, strlen(peer));
+    size_t rank = env->failed_count;
+
+    while (rank > 0 && env->failed[rank - 1] != hash) {
+        rank--;
+    }
+    return rank;
+}
+
+static void failure_forget(struct env_uv *env, size_t rank)
+{
+    if (rank > 0) {
+        memmove(env->failed + rank - 1, env->failed + rank,
+                (env->failed_count - rank) * sizeof *env->failed);
+        env->failed_count--;
+    }
+}
+
+static void failure_note(struct env_uv *env, const char *peer)
+{
+    failure_forget(env, failure_rank(env, peer));
+    if (env->failed_count == ENV_FAILED_ADDRESSES) {
+        failure_forget(env, 1);
+    }
+    env->failed[env->failed_count++] = hash_bytes(peer, strlen(peer));
+}
+
 static void conn_closed(uv_handle_t *handle);
 
 static void connect_next(struct env_conn *conn);
@@ -106,6 +137,9 @@ void env_uv_conn_begin_close(struct env_conn *conn, int status)
 {
     if (conn->state >= CONN_CLOSING) {
         return;
+    }
+    if (conn->state == CONN_CONNECTING) {
+        failure_note(conn->env, conn->peer);
     }
     conn->state = CONN_CLOSING;
     conn->status = status;
@@ -206,8 +240,8 @@ void env_uv_conn_tune(struct env_conn *conn, uint32_t stall_ms)
 
 static void connect_failed(struct env_conn *conn)
 {
-    if (conn->next_address) { /* a used handle can't connect again: close it and go on with a new
-                                 one */
+    if (conn->untried) { /* a used handle cannot connect again, so conn_closed makes a new one */
+        failure_note(conn->env, conn->peer);
         conn->is_retrying = true;
         uv_close((uv_handle_t *)&conn->tcp, conn_closed);
     } else {
@@ -226,6 +260,7 @@ static void connect_done(uv_connect_t *request, int status)
         connect_failed(conn);
         return;
     }
+    failure_forget(conn->env, failure_rank(conn->env, conn->peer));
     conn->state = CONN_OPEN;
     env_uv_conn_tune(conn, ENV_STALL_MS);
     conn->events->on_open(conn->ctx, conn);
@@ -243,12 +278,28 @@ static void connect_to(struct env_conn *conn, const struct sockaddr *address)
     }
 }
 
+/* Tries the first address of the name that has not failed, or else the one that failed longest ago.
+ * If an address drops packets, the owner gives up long before the kernel does. That counts as a
+ * failure, so the owner's next connection begins with another address. */
 static void connect_next(struct env_conn *conn)
 {
-    struct addrinfo *address = conn->next_address;
+    const struct addrinfo *best = NULL;
+    size_t best_rank = SIZE_MAX;
+    uint64_t best_bit = 0, bit = 1;
 
-    conn->next_address = address->ai_next;
-    connect_to(conn, address->ai_addr);
+    for (const struct addrinfo *at = conn->addresses; at; at = at->ai_next, bit <<= 1) {
+        char peer[ENV_PEER_BYTES];
+        env_uv_address_format((const struct sockaddr_storage *)at->ai_addr, peer);
+        size_t rank = failure_rank(conn->env, peer);
+        if ((conn->untried & bit) && rank < best_rank) {
+            best = at;
+            best_rank = rank;
+            best_bit = bit;
+        }
+    }
+    CHECK(best != NULL);
+    conn->untried &= ~best_bit;
+    connect_to(conn, best->ai_addr);
 }
 
 static void resolve_done(uv_getaddrinfo_t *request, int status, struct addrinfo *addresses)
@@ -265,7 +316,10 @@ static void resolve_done(uv_getaddrinfo_t *request, int status, struct addrinfo 
     }
     CHECK(conn->state == CONN_RESOLVING);
     conn->lookup = NULL;
-    conn->addresses = conn->next_address = addresses;
+    conn->addresses = addresses;
+    for (const struct addrinfo *at = addresses; at; at = at->ai_next) {
+        conn->untried = conn->untried << 1 | 1;
+    }
     if (status || !addresses) {
         env_uv_conn_begin_close(conn, ERR_CONNECT);
     } else {

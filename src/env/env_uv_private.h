@@ -17,6 +17,7 @@ enum {
     ENV_PEER_BYTES = 64,
     ENV_HOST_BYTES = 256,
     ENV_LISTEN_ADDRESSES = 8,
+    ENV_FAILED_ADDRESSES = 256,
     ENV_STALL_MS = 20 * 1000, /* the default of env_uv_listener_allow_stall */
 };
 
@@ -89,6 +90,8 @@ struct env_uv {
 
     struct list conns, listeners, locks;
     struct list lookups; /* running or queued */
+    uint64_t failed[ENV_FAILED_ADDRESSES]; /* hashes of IP:PORT, oldest first; see connect_next */
+    size_t failed_count;
     int conn_fd_max;  /* connections with a higher descriptor are refused */
     uint64_t refused; /* so many were */
     uv_buf_t *scratch; /* a write's parts as libuv wants them */
@@ -127,7 +130,8 @@ struct env_conn {
     uv_connect_t connect;
     uv_write_t write;
     struct host_lookup *lookup;                /* while resolving */
-    struct addrinfo *addresses, *next_address; /* of a host name */
+    struct addrinfo *addresses;                /* of a host name */
+    uint64_t untried;                          /* a bit for each of the first 64 of them */
     const struct env_conn_events *events;      /* NULL: not attached */
     void *ctx;
     void (*on_eof)(void *ctx); /* NULL: the end of input closes the connection */
