@@ -124,6 +124,24 @@ like((import_text($export{etcd}))[2], qr/warning: .*%E; --strip-prefix/, 'a lead
 is_deeply([ $exit, $found ], [ 1, { 'registry/a' => 'rooted' } ], '--strip-prefix removes it');
 like($err, qr{outside: shop/pool}, '... and names the keys that lack it');
 
+# --- Consul's locks, and a key that occurs twice
+for my $flags (qw(3304740253564472344 16210313421097356768)) {
+    my $text = consul('cron/.lock' => '', up => 1) =~ s/"flags":0/"flags":$flags/r;
+    ($exit, $found, $err) = import_text($text);
+    is_deeply([ $exit, $found ], [ 1, { up => 1 } ], "a key with the flags $flags is left out");
+    like($err, qr{lease: cron/\.lock: .*lock}, '... and is named as a lock');
+}
+my %twice = (
+    'two values' => consul(url => 'shop', map { $_ => 1 } 1 .. 100) . consul(url => 'mail'),
+    'two flags'  => consul(url => 'shop') . consul(url => 'shop') =~ s/"flags":0/"flags":1/r,
+    'etcd'       => '{"header":{},"kvs":[{"key":"dXJs","value":"c2hvcA=="},{"key":"dXJs"}]}',
+);
+for my $case (sort keys %twice) {
+    like(join(' ', (import_text($twice{$case}, '--check'))[0, 3]), qr/\A1 duplicate\turl\t.*\n\z/, "a key twice fails the check: $case");
+    ($exit, $found) = import_text($twice{$case});
+    is("$exit $found->{url}", '1 shop', '... and the import, which does not overwrite the first');
+}
+
 # --- What does not fit
 my $misfits = consul('k' x 512 => 1, '.cairn-links/1' => 1, huge => 'x' x (8 << 20 | 1), fits => 'y' x (8 << 20));
 ($exit, $out) = try_cairn(qw(import --check -), { input => $misfits });

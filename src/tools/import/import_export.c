@@ -6,6 +6,9 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/hash.h"
+#include "base/hashtab.h"
+#include "base/mem.h"
 #include "tools/import/import_sources.h"
 #include "tools/import/import_target.h"
 #include "tools/transfer/xattrs.h"
@@ -13,12 +16,23 @@
 #define FLAGS_XATTR "user.consul.flags"
 #define REPLACEMENT_CHARACTER "\xef\xbf\xbd"
 
+/* Consul's clients mark the keys of locks with these flags. `consul kv export` omits sessions. */
+static const uint64_t consul_lock_flags = 0x2ddccbc058a50c18;
+static const uint64_t consul_semaphore_flags = 0xe0f69a2baa414de0;
+
+struct seen_entry {
+    uint64_t key_hash;     /* with another seed than in the table, to tell colliding keys apart */
+    uint64_t content_hash; /* of the value and the flags */
+};
+
 struct importer {
     struct target target;
     struct kv_export export;
     struct span strip; /* --strip-prefix */
     struct buf key;
     uint64_t rooted_keys; /* that begin with a slash after --strip-prefix */
+    struct hashtab seen;  /* from a key's hash to its struct seen_entry */
+    struct arena arena;   /* holds those entries */
 };
 
 static int store_flags(struct ctl *ctl, uint64_t flags, struct cairn_request *put)
@@ -53,6 +67,24 @@ static bool ends_in_slash(struct span text)
     return text.size > 0 && text.data[text.size - 1] == '/';
 }
 
+/* Records the entry, and returns whether an earlier one had the same key and other contents. Equal
+ * entries do no harm, and occur where the pages of an export overlap. */
+static bool contradicts_earlier(struct importer *self, const struct kv_entry *entry)
+{
+    struct seen_entry own = { .key_hash = hash_key(1, buf_span(&entry->key)),
+                              .content_hash = hash_key(entry->flags, buf_span(&entry->value)) };
+    uint64_t slot = hash_key(0, buf_span(&entry->key));
+    for (const struct seen_entry *earlier; (earlier = hashtab_find(&self->seen, slot)); slot++) {
+        if (earlier->key_hash == own.key_hash) {
+            return earlier->content_hash != own.content_hash;
+        }
+    }
+    struct seen_entry *copy = arena_alloc(&self->arena, sizeof *copy);
+    *copy = own;
+    hashtab_put(&self->seen, slot, copy);
+    return false;
+}
+
 static int import_entry(struct importer *self)
 {
     struct target *target = &self->target;
@@ -63,6 +95,11 @@ static int import_entry(struct importer *self)
         misfits_add(&target->misfits, MISFIT_LEASE, name, "%s",
                     self->export.format == KV_ETCD ? "it would never expire without its lease"
                                                    : "it is locked by a session");
+        return 0;
+    }
+    if (entry->flags == consul_lock_flags || entry->flags == consul_semaphore_flags) {
+        misfits_add(&target->misfits, MISFIT_LEASE, name,
+                    "it belongs to a lock or a semaphore of Consul, and would never be released");
         return 0;
     }
     if (!span_has_prefix(name, self->strip)) {
@@ -78,6 +115,12 @@ static int import_entry(struct importer *self)
     struct span key = buf_span(&self->key);
     if ((key.size == 0 && is_folder && entry->flags == 0) || /* the top needs no marker */
         !target_fits(target, name, key, entry->value.size)) {
+        return 0;
+    }
+    if (contradicts_earlier(self, entry)) {
+        misfits_add(&target->misfits, MISFIT_DUPLICATE, name,
+                    "entry %" PRIu64 " repeats this key with another value or other flags",
+                    self->export.count);
         return 0;
     }
     if (self->export.format == KV_CONSUL &&
@@ -145,5 +188,7 @@ int import_export(struct ctl *ctl, struct table_reader *reader, enum kv_format f
     exit_code = target_close(&self.target, exit_code);
     kv_export_fini(&self.export);
     buf_fini(&self.key);
+    hashtab_fini(&self.seen);
+    arena_fini(&self.arena);
     return exit_code;
 }

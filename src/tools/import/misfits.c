@@ -20,6 +20,8 @@ static const struct {
     [MISFIT_CHANGED] = { "changed", "left out; stop their writers and repeat the import" },
     [MISFIT_CONFLICT] = { "conflict", "left out; remove what is in the way and repeat the import" },
     [MISFIT_LEASE] = { "lease", "left out; their owners must create them again" },
+    [MISFIT_DUPLICATE] = { "duplicate", "left out, and the first entry is kept; export each "
+                                        "namespace alone, and import it with its own --prefix" },
     [MISFIT_GARBLED] = { "garbled", "imported under the key that the export has; check the key" },
     [MISFIT_KEYS_ONLY] = { "keys-only", "imported as empty; export again without --keys-only" },
     [MISFIT_OUTSIDE] = { "outside", "left out; import them without --strip-prefix" },
