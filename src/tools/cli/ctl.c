@@ -29,9 +29,20 @@ enum { GLOBALS_MAX = 16 };
 
 static int print_error(int code, const char *format, va_list args)
 {
+    char start[512];
+    va_list copy;
+    va_copy(copy, args);
+    vsnprintf(start, sizeof start, format, copy);
+    va_end(copy);
     fflush(stdout);
     fprintf(stderr, "cairn: ");
     vfprintf(stderr, format, args);
+    /* The library has no error code for this cause (wire/frame.c). */
+    if (strstr(start, "the peer uses TLS")) {
+        fprintf(stderr, ". You need credentials: on a node, use sudo. Otherwise have an "
+                        "administrator run `cairn invite --client USER` and pass its output to "
+                        "`cairn join`, or use --tls-ca, --tls-cert and --tls-key");
+    }
     fprintf(stderr, " (%s)\n", cairn_error(code)->name);
     return cairn_error(code)->exit_code;
 }

@@ -98,9 +98,14 @@ static int find_authority(struct init *init)
     if (!setup->pending && (setup_exists(setup_path(files, directory, CLIENT_FILE_NAME)) ||
                             setup_exists(setup_path(files, directory, "client.key")))) {
         return ctl_fail(CAIRN_EXISTS,
-                        "%s has the credentials for another cluster; move that directory away, or "
-                        "only its files client.* to use the same CA again",
-                        directory);
+                        "%s has the credentials of an existing cluster. If this machine was its "
+                        "node %s and other nodes remain, keep these files and join again: run "
+                        "`cairn node remove %s`, and then `cairn invite %s --address %s | %s`. "
+                        "Only to create a new, empty cluster, move that directory away, or only "
+                        "its files client.* to use the same CA again",
+                        directory, setup->name, setup->name, setup->name, setup->address,
+                        setup->is_service ? "sudo cairn join"
+                                          : setup_text(files, "cairn join --dir %s", directory));
     }
     int exit_code = setup_read(files, cert_path, &authority->cert);
     exit_code = exit_code

@@ -76,6 +76,23 @@ static int read_authority(struct invite *invite)
     return exit_code;
 }
 
+static int load_cluster(struct invite *invite)
+{
+    int status = setup_load_status(ctl_open(invite->ctl), &invite->cluster);
+    if (status == 0) {
+        return 0;
+    }
+    int exit_code = ctl_fail_last(invite->ctl, status);
+    fprintf(stderr,
+            "cairn: inviting needs the cluster. If certificates have expired, renew them first:\n"
+            "  cairn cert node NAME HOST[,HOST...] --dir %s --renew\n"
+            "  cairn cert client admin --dir %s --renew\n"
+            "Copy the new files over each node's node.crt and node.key, and over your client.crt "
+            "and client.key.\n",
+            invite->directory, invite->directory);
+    return exit_code;
+}
+
 static int check_user(struct invite *invite)
 {
     struct buf packed = { 0 };
@@ -102,10 +119,15 @@ static int check_member(struct invite *invite, const json_t *member)
 {
     const char *address = cluster_text(member, "address");
     if (ctl_flag(invite->ctl, "address") && strcmp(address, invite->address) != 0) {
+        char host[TLS_HOST_BYTES];
+        tls_host_of(invite->address, host);
         return ctl_fail(CAIRN_EXISTS,
-                        "the cluster already has a node %s, at %s; choose another name, or run "
-                        "`cairn node remove %s` first",
-                        invite->name, address, invite->name);
+                        "the cluster already has a node %s, at %s. To move it with its data, run "
+                        "`cairn cert node %s %s --dir %s --renew`, copy the two files over its "
+                        "node.crt and node.key, set advertise and listen in its cairnd.conf, and "
+                        "restart it. For a new node, choose another name, or run `cairn node "
+                        "remove %s` first",
+                        invite->name, address, invite->name, host, invite->directory, invite->name);
     }
     snprintf(invite->address, sizeof invite->address, "%s", address);
     fprintf(stderr, "%s is already a member, so this token can only renew its certificate.\n",
@@ -241,8 +263,7 @@ int ctl_invite(struct ctl *ctl)
     int exit_code = check_arguments(&invite);
     exit_code = exit_code || !ctl_flag(ctl, "dir") ? exit_code : use_directory(&invite);
     exit_code = exit_code ? exit_code : read_authority(&invite);
-    int status = exit_code ? 0 : setup_load_status(ctl_open(ctl), &invite.cluster);
-    exit_code = status ? ctl_fail_last(ctl, status) : exit_code;
+    exit_code = exit_code ? exit_code : load_cluster(&invite);
     if (exit_code == 0) {
         exit_code = invite.is_client ? check_user(&invite) : check_node(&invite);
     }
