@@ -16,6 +16,11 @@
 #include "tools/setup/setup_address.h"
 #include "wire/tls_certificate.h"
 
+enum {
+    LINE_CHARACTERS = 76,
+    PASTE_CHARACTERS_MAX = 4095, /* Linux cuts a longer line that is pasted into a terminal */
+};
+
 struct invite {
     struct ctl *ctl;
     struct setup_files files;
@@ -183,6 +188,16 @@ static int keep_copy(struct invite *invite, const char *cert, char digits[FINGER
     return exit_code ? exit_code : setup_write(files, path, cert, 0644, NULL);
 }
 
+/* Scripts may rely on a single line, so a pipe or a file gets one, if it could still be pasted. */
+static void print_lines(const char *token)
+{
+    int size = (int)strlen(token);
+    int width = isatty(STDOUT_FILENO) || size > PASTE_CHARACTERS_MAX ? LINE_CHARACTERS : size;
+    for (int at = 0; at < size; at += width) {
+        printf("%.*s\n", width, token + at);
+    }
+}
+
 static int print_token(const struct invite *invite, const char *token, const char *digits)
 {
     struct stat output;
@@ -205,7 +220,7 @@ static int print_token(const struct invite *invite, const char *token, const cha
                                  "token", token),
                        invite->ctl->output == CTL_JSON);
     } else {
-        printf("%s\n", token);
+        print_lines(token);
     }
     return 0;
 }

@@ -1,7 +1,7 @@
 /* The token that `cairn invite` prints and `cairn join` reads. The code calls it an invitation, to
  * tell it from a user's token.
  *
- * It is one line: "cairn_invite_", and then these bytes in base64 for URLs.
+ * It is "cairn_invite_", and then these bytes in base64 for URLs.
  *
  *   offset size
  *        0    1 format, 1
