@@ -141,6 +141,19 @@ void tls_certificate_list_hosts(X509 *certificate, char out[TLS_NAMES_BYTES])
     }
 }
 
+static bool pack_host(const char *host, void *ctx)
+{
+    struct buf *out = ctx;
+
+    buf_printf(out, "%s%s", out->size ? "," : "", host);
+    return false;
+}
+
+void tls_certificate_pack_hosts(X509 *certificate, struct buf *out)
+{
+    find_host(certificate, pack_host, out);
+}
+
 void tls_host_of(const char *address, char out[TLS_HOST_BYTES])
 {
     const char *colon = strrchr(address, ':');

@@ -33,6 +33,8 @@ bool tls_certificate_fingerprints(struct x509_st *certificate, struct fingerprin
 void tls_certificate_name(struct x509_st *certificate, char *out, size_t room);
 /* The hosts in the subject alternative names, for messages: "127.0.0.1, db1.example". */
 void tls_certificate_list_hosts(struct x509_st *certificate, char out[TLS_NAMES_BYTES]);
+/* Appends all those hosts, in the form that tls_issue takes: "127.0.0.1,db1.example". */
+void tls_certificate_pack_hosts(struct x509_st *certificate, struct buf *out);
 /* The end of its validity, in seconds since 1970; 0 if that is malformed. */
 uint64_t tls_certificate_expiry_s(struct x509_st *certificate);
 

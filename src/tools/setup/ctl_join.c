@@ -8,6 +8,7 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -288,6 +289,50 @@ static int check_membership(const struct join *join, const struct setup *setup)
     return 0;
 }
 
+/* Returns "" if the text is NULL, or has no certificate with a host. */
+static const char *list_hosts(struct setup_files *files, const char *pem)
+{
+    struct x509_st *cert = pem ? tls_certificate_read(span_of_string(pem)) : NULL;
+    struct buf hosts = { 0 };
+    if (cert) {
+        tls_certificate_pack_hosts(cert, &hosts);
+    }
+    buf_append(&hosts, "", 1);
+    const char *text = setup_text(files, "%s", (const char *)hosts.data);
+    tls_certificate_free(cert);
+    buf_fini(&hosts);
+    return text;
+}
+
+/* A token's certificate has one host, and clients may reach the node by others, such as a load
+ * balancer's. A node that has lost its data is not refused, because only a token brings it back. */
+static int check_hosts(const struct join *join, struct setup *setup)
+{
+    struct setup_files *files = &setup->files;
+    const char *path = setup_path(files, setup->directory, "node.crt");
+    const char *cert;
+    int exit_code = setup_read(files, path, &cert);
+    if (exit_code) {
+        return exit_code;
+    }
+    const char *present = list_hosts(files, cert);
+    const char *offered = list_hosts(files, join->token.cert);
+    if (!present[0] || strcasecmp(present, offered) == 0) {
+        return 0;
+    }
+    const char *text = setup_text(
+        files,
+        "%s is valid for %s, but the token only for %s. To keep all names, run `cairn cert node %s "
+        "%s --renew` in the CA's directory, and copy the two files over node.crt and node.key",
+        path, present, offered, setup->name, present);
+    if (!setup->has_data) {
+        ctl_warn("%s", text);
+        return 0;
+    }
+    return ctl_fail(CAIRN_EXISTS, "%s. To drop them, delete node.crt and repeat this command",
+                    text);
+}
+
 /* Refuses a --set of a number that the cluster has already fixed. The node would ignore it. */
 static int check_fixed(struct setup *setup, const char *option, long long actual, const char *cure)
 {
@@ -453,6 +498,7 @@ static int join_node(struct join *join)
     exit_code = exit_code ? exit_code : setup_check_ca(&setup.files, setup.directory, token->ca);
     exit_code = exit_code ? exit_code : probe(join);
     exit_code = exit_code ? exit_code : check_membership(join, &setup);
+    exit_code = exit_code || !setup.installed ? exit_code : check_hosts(join, &setup);
     exit_code = exit_code || setup.has_data ? exit_code : check_settings(join, &setup);
     if (exit_code == 0 && !(setup.installed && setup.has_data)) {
         exit_code = setup_check_start(&setup);
