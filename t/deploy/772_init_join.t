@@ -128,6 +128,7 @@ like(scalar cairn(qw(init --dir), "$dir/n1"), qr/^n1 is already set up/, 'init c
 is(files(), $before, 'which changes nothing');
 is_refused('init with another name', qr/already set up for the node n1/, sub { cairn(qw(init other --dir), "$dir/n1") });
 is_refused('init with another option', qr/another value of zone/, sub { cairn(@init, qw(--set zone=b)) });
+is_refused('init with --http', qr/already set up without --http/, sub { cairn(@init, '--http') });
 stop('n1');
 cairn(@init);
 is(admin(qw(get a)), '1', 'a repetition starts a stopped node');
@@ -221,6 +222,7 @@ is_refused('a member without its data', qr/cairn node remove n2/, sub { join_as(
 is((admin(qw(node remove n2)))[0], 0, 'it is removed');
 like(scalar join_as('n2', scalar invite_node('n2')), qr/^n2 has joined/, 'and joins again');
 like(read_page("$dir/n2/cairnd.conf"), qr/^zone = b$/m, 'with its earlier options');
+unlike(read_page("$dir/n2/cairnd.conf"), qr/^http/m, 'and without an HTTP port');
 
 # --- Clients
 

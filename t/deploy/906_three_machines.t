@@ -364,7 +364,12 @@ $install->follow('Set up by hand',
     'client.env'  => is_healthy(3),
     'user remove' => prints('cairn user list', qr/\Aadmin \(no token\)\n +administrator\n\z/));
 $install->follow('Installing', 'apt' => prints('cairn health', qr/^ok: 1 node/));
-as_reader('sudo cairn init --set partitions=1', 'db4');
+as_reader('sudo cairn init --http --set partitions=1', 'db4');
+like(as_root('db4', <<'SH'), qr/^cairn_build_info.*invite serve HTTPS/ms, 'with --http, the service serves HTTPS by its name');
+cd /home/reader/.config/cairn
+curl -sS --retry 20 --cacert ca.crt --cert client.crt --key client.key https://db4:7480/metrics
+cat client.env
+SH
 is_refused('db4', 'sudo cairn init --address 10.77.0.4', qr/see "Starting over"/, 'init with another address');
 $install->follow('Starting over',
     'mv -T' => all_of(output_has(qr/\A\z/), $is_stopped, prints('ls .config', qr/\Acairn\.old\n\z/)));

@@ -1376,6 +1376,9 @@ const struct ctl_command ctl_commands[] = {
             { "dir", 0, "DIR",
               "keep all files in DIR and run the node in the background, without root and "
               "systemd" },
+            { "http", 0, NULL,
+              "serve HTTPS to users with a certificate or a token, also on nodes that join; the "
+              "port is the node's plus 80, usually 7480" },
             SET,
         },
         .details =

@@ -83,6 +83,7 @@ static int plan(struct init *init)
                          "connect to",
                          address);
     }
+    setup->serves_https = ctl_flag(ctl, "http");
     /* With only itself to join, a node that has lost its data refuses to start. */
     return setup_plan(setup, name, init->address, init->address);
 }
@@ -254,6 +255,12 @@ static int check_repetition(struct init *init)
                         "repeat this command",
                         setup->name, setup->data, setup->name);
     }
+    if (setup->serves_https && !setup_config_has(files, setup->installed, "http-tls", "yes")) {
+        return ctl_fail(CAIRN_EXISTS,
+                        "the node %s is already set up without --http; see \"Open the port\" in "
+                        "the manual (guides/programs.md), and then repeat this command",
+                        setup->name);
+    }
     const char *const names[] = { "ca.crt", "node.crt", "node.key" };
     const char **const texts[] = { &init->node.ca, &init->node.cert, &init->node.key };
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
@@ -285,6 +292,7 @@ static void report(struct init *init, const json_t *cluster)
         return;
     }
     printf("%s is the first node of a new cluster, at %s.\n", setup->name, setup->address);
+    setup_print_https(setup);
     setup_print_directory(setup);
     printf("You are its user %s, with the certificate in %s.\n", admin_name, directory);
     printf("%s/ca.key %s. Keep it secret, and keep a copy.\n", directory,
@@ -308,6 +316,13 @@ static int start(struct init *init)
     if (exit_code == 0) {
         setup_files_keep(files);
         exit_code = setup_write_node_client(setup, setup_list_members(files, cluster));
+    }
+    if (exit_code == 0 && setup->serves_https) {
+        setup_files_keep(files);
+        setup_files_act_as(files, init->user);
+        exit_code =
+            setup_note_https(files, setup_path(files, init->user_directory, CLIENT_FILE_NAME));
+        setup_files_act_as(files, setup_own_account());
     }
     if (exit_code == 0) {
         report(init, cluster);

@@ -232,10 +232,13 @@ static int issue(struct invite *invite)
     const char *endpoints = setup_list_members(files, invite->cluster);
     char digits[FINGERPRINT_TEXT_BYTES];
     struct setup_identity identity;
+    bool serves_https = false;
     int exit_code = setup_issue(files, &invite->authority, invite->name, address, &identity);
     exit_code = exit_code ? exit_code : keep_copy(invite, identity.cert, digits);
     if (exit_code == 0 && invite->ctl->client_file) {
         exit_code = setup_update_endpoints(files, invite->ctl->client_file, endpoints);
+        exit_code = exit_code ? exit_code
+                              : setup_read_https(files, invite->ctl->client_file, &serves_https);
     }
     if (exit_code) {
         return exit_code;
@@ -248,7 +251,8 @@ static int issue(struct invite *invite)
                                      .cert = identity.cert,
                                      .key = identity.key,
                                      .from_s = identity.from_s,
-                                     .until_s = identity.until_s };
+                                     .until_s = identity.until_s,
+                                     .serves_https = serves_https };
     struct buf token = { 0 };
     bool is_packed = invitation_pack(&invitation, &token);
     buf_append(&token, "", 1);

@@ -255,6 +255,9 @@ static int join_client(struct join *join)
                             ? setup_update_endpoints(&files, path, endpoints)
                             : setup_write_client_file(&files, directory, "client", endpoints);
         }
+        if (exit_code == 0 && join->token.serves_https) {
+            exit_code = setup_note_https(&files, path);
+        }
         if (exit_code == 0) {
             report_client(join, path);
         }
@@ -457,6 +460,7 @@ static void report_node(const struct join *join, struct setup *setup, bool is_fi
     printf("%s %s. The cluster has %zu node%s.\n", setup->name,
            is_new ? "has joined" : "is already a member, and has the token's certificate", nodes,
            nodes == 1 ? "" : "s");
+    setup_print_https(setup);
     setup_print_directory(setup);
     if (!is_filled) {
         printf("It does not have all its replicas yet; `cairn health` shows when it does.\n");
@@ -493,6 +497,7 @@ static int join_node(struct join *join)
     const struct invitation *token = &join->token;
     struct setup setup;
     int exit_code = setup_open(&setup, join->ctl);
+    setup.serves_https = token->serves_https;
     exit_code =
         exit_code ? exit_code : setup_plan(&setup, token->name, token->address, token->endpoints);
     exit_code = exit_code ? exit_code : setup_check_ca(&setup.files, setup.directory, token->ca);

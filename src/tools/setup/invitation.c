@@ -20,6 +20,9 @@ bool invitation_pack(const struct invitation *invitation, struct buf *out)
                   "address", invitation->address, "endpoints", invitation->endpoints, "cluster",
                   invitation->cluster, "ca", invitation->ca, "cert", invitation->cert, "key",
                   invitation->key, "from", invitation->from_s, "until", invitation->until_s);
+    if (object && invitation->serves_https) {
+        json_object_set_new(object, "https", json_true());
+    }
     char *body = object ? json_dumps(object, JSON_COMPACT) : NULL;
     json_decref(object);
     if (!body) {
@@ -62,6 +65,7 @@ static int parse_body(struct span body, struct invitation *out, struct err *err)
         invitation_fini(out);
         return err_set(err, ERR_USAGE, "the token is not one that `cairn invite` has printed");
     }
+    out->serves_https = json_is_true(json_object_get(out->owner, "https"));
     return 0;
 }
 

@@ -30,6 +30,7 @@ struct invitation {
     const char *cluster;         /* the cluster's id, in hexadecimal */
     const char *ca, *cert, *key; /* in PEM */
     json_int_t from_s, until_s;  /* the certificate's validity, in seconds since 1970 */
+    bool serves_https;           /* the cluster comes from `cairn init --http` */
     json_t *owner;               /* holds the strings after invitation_unpack; else NULL */
 };
 

@@ -18,6 +18,8 @@
 #include "tools/setup/setup_address.h"
 #include "tools/setup/setup_config.h"
 
+enum { HTTPS_PORT_OFFSET = 80 }; /* 7400 gives 7480, and nodes on one host get different ports */
+
 /* --- Opening */
 
 const char *setup_choose_directory(struct setup_files *files, const struct ctl *ctl,
@@ -307,6 +309,39 @@ static int choose_listen(struct setup *setup)
     return 0;
 }
 
+static bool is_given(const struct setup *setup, const char *option)
+{
+    size_t at = 0;
+    for (const char *setting; (setting = ctl_next_value(setup->ctl, "set", &at));) {
+        if (strncmp(setting, option, strlen(option)) == 0 && setting[strlen(option)] == '=') {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Serves HTTPS on the interfaces of `listen`. A --set overrides each of the options. */
+static int choose_https(struct setup *setup)
+{
+    struct setup_files *files = &setup->files;
+    const char *listen = setup_config_get(files, setup->config, "listen");
+    if (!setup_address_is_valid(listen)) {
+        return ctl_usage("listen: \"%s\" is not HOST:PORT", listen);
+    }
+    const char *port = setup_address_port(listen);
+    const char *address = setup_text(files, "%.*s%ld", (int)(port - listen), listen,
+                                     strtol(port, NULL, 10) + HTTPS_PORT_OFFSET);
+    const char *const lines[][2] = { { "http", address },
+                                     { "http-tls", "yes" },
+                                     { "http-tokens", "yes" } };
+    for (size_t i = 0; i < sizeof lines / sizeof *lines; i++) {
+        if (!is_given(setup, lines[i][0])) {
+            setup->config = setup_config_set(files, setup->config, lines[i][0], lines[i][1]);
+        }
+    }
+    return 0;
+}
+
 int setup_plan(struct setup *setup, const char *name, const char *address, const char *join)
 {
     struct setup_files *files = &setup->files;
@@ -327,6 +362,9 @@ int setup_plan(struct setup *setup, const char *name, const char *address, const
         setup->config = setup_config_set(files, setup->config, "join", join);
     }
     exit_code = exit_code ? exit_code : choose_listen(setup);
+    if (exit_code == 0 && setup->serves_https && !setup->installed) {
+        exit_code = choose_https(setup);
+    }
     exit_code = exit_code ? exit_code : check_data_path(setup);
     if (exit_code == 0 && setup->installed && strcmp(installed_data, setup->data) != 0 &&
         !setup->pending && !setup_is_empty(setup->data)) {
@@ -474,9 +512,10 @@ int setup_commit(struct setup *setup)
 int setup_write_node_client(struct setup *setup, const char *endpoints)
 {
     const char *path = setup_path(&setup->files, setup->directory, CLIENT_FILE_NAME);
-    return setup_exists(path)
-               ? setup_update_endpoints(&setup->files, path, endpoints)
-               : setup_write_client_file(&setup->files, setup->directory, "node", endpoints);
+    int exit_code = setup_exists(path) ? setup_update_endpoints(&setup->files, path, endpoints)
+                                       : setup_write_client_file(&setup->files, setup->directory,
+                                                                 "node", endpoints);
+    return exit_code || !setup->serves_https ? exit_code : setup_note_https(&setup->files, path);
 }
 
 int setup_await_node(struct setup *setup, struct cairn *cairn, json_t **cluster)
@@ -497,6 +536,19 @@ int setup_await_node(struct setup *setup, struct cairn *cairn, json_t **cluster)
                                     status ? ": " : "", status ? cairn_last_error(cairn) : ""));
     }
     return exit_code;
+}
+
+void setup_print_https(struct setup *setup)
+{
+    const char *http = setup_config_get(&setup->files, setup->config, "http");
+    if (!setup_address_is_valid(http) ||
+        !setup_config_has(&setup->files, setup->config, "http-tls", "yes")) {
+        return;
+    }
+    int host_size = (int)(setup_address_port(setup->address) - setup->address);
+    printf("It serves https://%.*s%s/. A browser needs ca.crt, and a user's token as the password "
+           "(see `cairn user token --help`).\n",
+           host_size, setup->address, setup_address_port(http));
 }
 
 void setup_print_directory(struct setup *setup)

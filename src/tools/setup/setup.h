@@ -41,6 +41,7 @@ struct setup {
     const char *pending;   /* the text that an interrupted command has left; else NULL */
     bool is_packaged;      /* cairnd.conf is the package's */
     int lock_fd;
+    bool serves_https; /* `cairn init --http`; the caller sets it before setup_plan */
 
     /* Set by setup_plan: */
     const char *name, *address;
@@ -77,6 +78,8 @@ int setup_commit(struct setup *setup);
 int setup_write_node_client(struct setup *setup, const char *endpoints);
 /* Waits until the node answers at its address, and loads the status, which the caller owns. */
 int setup_await_node(struct setup *setup, struct cairn *cairn, json_t **cluster);
+/* Prints the URL, if the node serves HTTPS. */
+void setup_print_https(struct setup *setup);
 /* With --dir, prints how to use and stop the node. */
 void setup_print_directory(struct setup *setup);
 /* Returns exit_code. */

@@ -16,6 +16,8 @@
 
 static const char update_comment[] =
     "# While this line is here, `cairn init`, `invite` and `join` update the endpoints.\n";
+static const char https_comment[] =
+    "# While this line is here, the nodes that you invite serve HTTPS.\n";
 
 /* --- Certificates */
 
@@ -108,6 +110,12 @@ int setup_write_client_file(struct setup_files *files, const char *directory, co
     return setup_write(files, setup_path(files, directory, CLIENT_FILE_NAME), text, 0600, NULL);
 }
 
+/* Replacing any other file would break a link, or change the owner. */
+static bool is_own_file(const struct setup_files *files, const char *path, struct stat *file)
+{
+    return lstat(path, file) == 0 && S_ISREG(file->st_mode) && file->st_uid == files->actor.uid;
+}
+
 int setup_update_endpoints(struct setup_files *files, const char *path, const char *endpoints)
 {
     static const char start[] = "\nCAIRN_ENDPOINTS=";
@@ -115,14 +123,33 @@ int setup_update_endpoints(struct setup_files *files, const char *path, const ch
     struct stat file;
     int exit_code = setup_read(files, path, &text);
     const char *line = text && strstr(text, update_comment) ? strstr(text, start) : NULL;
-    if (exit_code || !line || !endpoints[0] || lstat(path, &file) != 0 || !S_ISREG(file.st_mode) ||
-        file.st_uid != files->actor.uid) {
+    if (exit_code || !line || !endpoints[0] || !is_own_file(files, path, &file)) {
         return exit_code;
     }
     const char *value = line + strlen(start);
     text = setup_text(files, "%.*s%s%s", (int)(value - text), text, endpoints,
                       value + strcspn(value, "\n"));
     return setup_write(files, path, text, file.st_mode & ACCESSPERMS, NULL);
+}
+
+int setup_note_https(struct setup_files *files, const char *path)
+{
+    const char *text;
+    struct stat file;
+    int exit_code = setup_read(files, path, &text);
+    if (exit_code || !text || strstr(text, https_comment) || !is_own_file(files, path, &file)) {
+        return exit_code;
+    }
+    text = setup_text(files, "%s\n%s", text, https_comment);
+    return setup_write(files, path, text, file.st_mode & ACCESSPERMS, NULL);
+}
+
+int setup_read_https(struct setup_files *files, const char *path, bool *is_noted)
+{
+    const char *text;
+    int exit_code = setup_read(files, path, &text);
+    *is_noted = exit_code == 0 && text && strstr(text, https_comment);
+    return exit_code;
 }
 
 /* --- Connections */

@@ -31,6 +31,12 @@ int setup_write_client_file(struct setup_files *files, const char *directory, co
 /* Replaces the endpoints in a client file, if it exists and has the comment that allows this. */
 int setup_update_endpoints(struct setup_files *files, const char *path, const char *endpoints);
 
+/* `cairn init --http` is recorded as a comment in client files, and each token carries it on to the
+ * next file. The nodes are not asked, because a port that was opened by hand on one of them must not
+ * open on others. Both functions accept a file that does not exist. */
+int setup_note_https(struct setup_files *files, const char *path);
+int setup_read_https(struct setup_files *files, const char *path, bool *is_noted);
+
 /* A handle whose credentials are only in memory. */
 struct setup_connection {
     struct cairn *cairn;
