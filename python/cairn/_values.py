@@ -1,0 +1,112 @@
+"""Converts arguments for libcairn, and its records for Python.
+
+ctypes truncates a number that does not fit, so every number is checked here.
+"""
+
+import math
+from dataclasses import dataclass
+from datetime import datetime, timedelta, timezone
+from typing import Any, TypeAlias
+
+from . import _native as c
+from ._errors import UsageError
+
+Key: TypeAlias = str | bytes
+Value: TypeAlias = str | bytes | bytearray | memoryview
+Duration: TypeAlias = float | timedelta
+
+FOREVER_MS = 2**32 - 1
+INTERNAL = ".cairn-"
+_EPOCH = datetime.fromtimestamp(0, timezone.utc)
+_LATEST_US = (datetime.max.replace(tzinfo=timezone.utc) - _EPOCH) // timedelta(microseconds=1)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Entry:
+    """A key with its value. Pass `version` as `if_version` to write only if it is unchanged."""
+    key: str
+    value: bytes
+    version: int
+    modified_at: datetime
+    expires_at: datetime | None
+
+
+def encode(data: Value) -> bytes:
+    if isinstance(data, str):
+        return data.encode("utf-8", "surrogateescape")
+    if isinstance(data, bytes):
+        return data
+    if isinstance(data, (bytearray, memoryview)):
+        return bytes(data)
+    raise TypeError(f"a key or value must be str or bytes, not {type(data).__name__}")
+
+
+def decode(key: bytes) -> str:
+    return key.decode("utf-8", "surrogateescape")
+
+
+def is_hidden(key: str, prefix: bytes) -> bool:
+    """Return whether the key is Cairn's own, and the prefix does not ask for such keys."""
+    return key.startswith(INTERNAL) and not decode(prefix).startswith(INTERNAL)
+
+
+def seconds(duration: Duration) -> float:
+    return duration.total_seconds() if isinstance(duration, timedelta) else duration
+
+
+def milliseconds(name: str, duration: Duration, most: int = FOREVER_MS) -> int:
+    if not 0 < seconds(duration) < most / 1000:
+        raise UsageError(f"{name} must be above 0 and below {most // 1000} seconds, not {duration}")
+    return math.ceil(seconds(duration) * 1000)
+
+
+def positive(name: str, number: int) -> int:
+    if not 0 < number < 2**64:
+        raise UsageError(f"{name} must be a positive 64-bit number, not {number}")
+    return number
+
+
+def write_request(verb: int, key: Key, value: Value = b"", ttl: Duration | None = None,
+                  if_absent: bool = False, if_version: int | None = None,
+                  fence: int | None = None) -> Any:
+    key, value = encode(key), encode(value)
+    request = c.Request(verb, key, len(key), value, len(value))
+    if ttl is not None:
+        request.attributes.mask = c.ATTR_TTL
+        request.attributes.expires_at_us = milliseconds("ttl", ttl, _LATEST_US // 1000) * 1000
+    if if_absent:
+        request.condition = c.IF_ABSENT
+    if if_version is not None:
+        if if_absent:
+            raise UsageError("pass either if_absent or if_version, not both")
+        request.condition = c.IF_VERSION
+        request.version = positive("if_version", if_version)
+    if fence is not None:
+        request.fence = positive("fence", fence)
+    return request
+
+
+def key_of(record: Any) -> str:
+    return decode(record.key[:record.key_size])
+
+
+def value_of(record: Any) -> bytes:
+    value: bytes = record.value[:record.value_size]
+    return value
+
+
+def version_of(record: Any) -> int:
+    version: int = record.meta.version
+    return version
+
+
+def entry_of(key: str, record: Any) -> Entry:
+    meta = record.meta
+    expires_us = meta.attributes.expires_at_us if meta.attributes.mask & c.ATTR_EXPIRES else 0
+    return Entry(key=key, value=value_of(record), version=meta.version,
+                 modified_at=_date(meta.time_us),
+                 expires_at=_date(expires_us) if expires_us else None)
+
+
+def _date(time_us: int) -> datetime:
+    return _EPOCH + timedelta(microseconds=min(time_us, _LATEST_US))
