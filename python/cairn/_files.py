@@ -1,0 +1,69 @@
+"""Values of any size as binary files."""
+
+import io
+from ctypes import c_char
+from typing import Any
+
+from . import _native as c
+from ._errors import UsageError
+from ._handles import Pool, Resource
+from ._values import Key, encode, version_of
+
+
+class _File(io.RawIOBase):
+    def __init__(self, content: Resource) -> None:
+        self.content = content
+        self._position = 0
+
+    def seekable(self) -> bool:
+        return True
+
+    def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
+        size = self.content.call(c.content_size)
+        origins = {io.SEEK_SET: 0, io.SEEK_CUR: self._position, io.SEEK_END: size}
+        if whence not in origins or not 0 <= origins[whence] + offset < 2**63:
+            raise UsageError(f"cannot seek to offset {offset} with whence {whence}")
+        self._position = origins[whence] + offset
+        return self._position
+
+
+class Reader(_File):
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        room = (c_char * memoryview(buffer).nbytes).from_buffer(buffer)
+        size = self.content.call(c.content_read, self._position, room, len(room))
+        self._position += size
+        return size
+
+    def close(self) -> None:
+        self.content.close()
+        super().close()
+
+
+class Writer(_File):
+    """Closing does not store, because wrappers and the collector also close unfinished files."""
+
+    def __init__(self, pool: Pool, key: Key) -> None:
+        super().__init__(Resource(pool, c.content_close, "writer", key))
+        self.content.open(c.content_open, encode(key), len(encode(key)), None)
+        self._unfinished_writes = 0
+
+    def writable(self) -> bool:
+        return True
+
+    def write(self, buffer: Any) -> int:
+        data = buffer if isinstance(buffer, bytes) else bytes(memoryview(buffer))
+        self._unfinished_writes += 1
+        self.content.call(c.content_write, self._position, data, len(data))
+        self._position += len(data)
+        self._unfinished_writes -= 1
+        return len(data)
+
+    def store(self, request: Any) -> int:
+        if self._unfinished_writes:
+            raise UsageError("the value was not stored, because an earlier write to it failed")
+        result = c.Result()
+        self.content.call(c.content_store, request, result)
+        return version_of(result)
