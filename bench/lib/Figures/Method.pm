@@ -87,6 +87,12 @@ Both systems accept 1 MiB in one request by default. The second table times the 
 command, including its start, on a value that is stored in chunks. Chunks are written past the page
 cache, so its reads come from the disk. One value is read back and compared with the original.
 
+== python
+One thread makes one blocking call at a time, on 100 keys with values of 256 bytes.
+Both systems have three nodes, and reads are linearizable. `bench/calls.c` and the Python package
+use the same shared library. etcd's client is connected to the leader. The three clients take turns
+of 0.1 seconds, and a figure is the median of the turns' mean times.
+
 == sql
 One PostgreSQL server runs all statements, with `fsync` on and its default buffer size.
 Cairn's table has the `json` format, and a commit waits for a sync on a majority. The other two
