@@ -2,7 +2,7 @@
 # Usage: mk/deb-check.sh DIRECTORY [SUITE]
 #
 # Installs the packages in DIRECTORY into a fresh Debian and uses them: the tour, three nodes, keys, a
-# mount, SQL, a C program, TLS and users, and `cairn init`. Finally it removes and purges them.
+# mount, SQL, C, Python, TLS and users, and `cairn init`. Finally it removes and purges them.
 # SUITE is the release that they were built for; the default is this machine's.
 #
 # It needs root, mmdebstrap and a Debian mirror. It changes nothing outside a temporary directory.
@@ -134,6 +134,7 @@ C
 # shellcheck disable=SC2046
 gcc -o /tmp/get /tmp/get.c $(pkg-config --cflags --libs cairn)
 check 'a C program reads it with the shared library' 'from SQL' "$(/tmp/get)"
+check 'so does Python' 'from SQL' "$(python3 -c 'import cairn; print(cairn.connect().get("users/3").decode())')"
 
 umount /mnt/cairn
 end_nodes
@@ -144,9 +145,9 @@ end_nodes
 . /check-setup
 pg_ctlcluster "$pg_major" main stop
 
-apt-get remove -yq cairn-server cairn-client cairn-fuse "postgresql-$pg_major-cairn" libcairn1 >/tmp/remove.log 2>&1 || { cat /tmp/remove.log; fail 'removing'; }
+apt-get remove -yq cairn-server cairn-client cairn-fuse "postgresql-$pg_major-cairn" libcairn1 python3-cairn >/tmp/remove.log 2>&1 || { cat /tmp/remove.log; fail 'removing'; }
 check 'removing leaves the data and the configuration' 'yes' "$([ -d /var/lib/cairn/n1/log ] && [ -f /etc/cairn/cairnd.conf ] && echo yes)"
-check 'and no program' '' "$(find /usr/bin /usr/sbin /usr/lib/systemd -name '*cairn*')"
+check 'and no program' '' "$(find /usr/bin /usr/sbin /usr/lib/systemd /usr/lib/python3 -name '*cairn*')"
 pg_ctlcluster "$pg_major" main start
 check 'a database that preloads the wrapper still accepts sessions' 1 "$(sql psql -qAtc 'SELECT 1')"
 pg_ctlcluster "$pg_major" main stop

@@ -38,17 +38,17 @@ for group; do
     check) more="libcmocka-dev attr procps git openssl python3-grpcio python3-protobuf" ;;
     tests) more="python3-yaml python3-jsonschema nodejs valgrind iproute2 python3-django python3-sqlalchemy
         python3-psycopg2 inotify-tools python3-watchdog dnsmasq-base bind9-dnsutils rsync rclone gdb
-        nghttp2-client sqlite3 zsh fish libjson-xs-perl" ;;
+        nghttp2-client sqlite3 zsh fish libjson-xs-perl python3-pip python3-setuptools python3-wheel" ;;
     lint) more="clang-tidy shellcheck flake8 mypy eslint node-typescript systemd" ;;
     coverage) more=gcovr ;;
     fuzz) more="clang libclang-rt-dev" ;;
     doors) more="prometheus chromium wrk nghttp2-client" ;;
     monitoring) more=prometheus ;;
     manual) more="mkdocs python3-markdown-it" ;;
-    deb) more="debhelper po-debconf" ;;
+    deb) more="debhelper dh-python po-debconf" ;;
     deb-check) more="dpkg-dev mmdebstrap" ;;
     bench) more="redis-server etcd-server etcd-client sshfs openssh-sftp-server strace linux-perf git
-        moosefs-master moosefs-chunkserver moosefs-client glusterfs-server sqlite3 valgrind" ;;
+        moosefs-master moosefs-chunkserver moosefs-client glusterfs-server python3-etcd3 sqlite3 valgrind" ;;
     *) echo "mk/deps.sh: unknown group $group" >&2; exit 2 ;;
     esac
     packages="$packages $more"

@@ -2,7 +2,7 @@
 # Usage: mk/install-check.sh [MAKE-ARGUMENT…]
 #
 # Clones the current commit by its file:// URL, runs `make install`, deletes the clone, and uses what was
-# installed: the tour, mount(8), and a C program. It needs root. It runs in its own namespaces with an
+# installed: the tour, mount(8), Python and C. It needs root. It runs in its own namespaces with an
 # overlay on /usr, so the machine does not change and nothing is left running.
 set -eu
 
@@ -48,6 +48,7 @@ check 'mount(8) shows the row that SQL inserted' 'from SQL' "$(cat mnt/tour/row)
 printf installed >mnt/tour/last
 umount mnt
 check 'SQL shows the file' installed "$(psql -XAtc "SELECT value FROM kv WHERE key = 'tour/last'")"
+check 'so does Python' installed "$(python3 -c 'import cairn; print(cairn.connect().get("tour/last").decode())')"
 
 cat >use.c <<'C'
 #include <cairn.h>

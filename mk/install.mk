@@ -10,9 +10,12 @@ ZSH_COMPLETIONS  ?= $(PREFIX)/share/zsh/site-functions
 FISH_COMPLETIONS ?= $(PREFIX)/share/fish/vendor_completions.d
 # The build to install.
 FROM        ?= $(RELEASE)
-# Only the packages install the shared library. Under other prefixes the dynamic linker might not
-# find it, and programs linked with `pkg-config --libs cairn` would fail to start.
+# Only with the packages do C programs link the shared library. Under other prefixes the dynamic
+# linker might not find it, and they would fail to start. Python finds it there by a symbolic link.
 SHARED      ?=
+PYTHON      ?= $(firstword $(wildcard /usr/bin/python3) python3)
+# Empty without Python 3.11 or later.
+PYTHONDIR   ?= $(shell $(PYTHON) mk/python_directory.py $(PREFIX) 2>/dev/null)
 
 # The shared client library.
 $(BUILD)/lib/$(SONAME): $(BUILD)/lib/libcairn.a src/client/cairn.map
@@ -26,16 +29,16 @@ install: release ## main: build the optimized programs and install them (PREFIX=
 	@$(MAKE) --no-print-directory install-built
 
 # Installs without building anything.
-.PHONY: install-built install-node install-mount install-extension
-install-built: install-node $(if $(MOUNT_LACKS),,install-mount) $(if $(EXTENSION_LACKS),,install-extension)
+.PHONY: install-built install-node install-python install-mount install-extension
+install-built: install-node install-python $(if $(MOUNT_LACKS),,install-mount) $(if $(EXTENSION_LACKS),,install-extension)
 	@$(call name_absent_parts,left out)
 
 install-node:
 	@install -d $(DESTDIR)$(PREFIX)/bin $(DESTDIR)$(LIBDIR)/pkgconfig $(DESTDIR)$(PREFIX)/include $(DESTDIR)$(COMPLETIONS)
 	@install -m 755 $(FROM)/bin/cairnd $(FROM)/bin/cairn $(DESTDIR)$(PREFIX)/bin
 	@install -m 644 src/client/cairn.h $(DESTDIR)$(PREFIX)/include/cairn.h
-	@install -m 644 $(FROM)/lib/libcairn.a $(DESTDIR)$(LIBDIR)
-	@$(if $(SHARED),install -m 644 $(FROM)/lib/$(SONAME) $(DESTDIR)$(LIBDIR) && ln -sf $(SONAME) $(DESTDIR)$(LIBDIR)/libcairn.so)
+	@install -m 644 $(FROM)/lib/libcairn.a $(FROM)/lib/$(SONAME) $(DESTDIR)$(LIBDIR)
+	@$(if $(SHARED),ln -sf $(SONAME) $(DESTDIR)$(LIBDIR)/libcairn.so)
 	@printf '%s\n' 'prefix=$(PREFIX)' 'libdir=$(LIBDIR)' 'Name: cairn' 'Description: client library of Cairn' 'Version: $(VERSION)' \
 	  'Libs: -L$${libdir} -lcairn$(if $(SHARED),, $(CLIENT_LIBS))' $(if $(SHARED),'Libs.private: $(CLIENT_LIBS)') \
 	  'Cflags: -I$${prefix}/include' > $(DESTDIR)$(LIBDIR)/pkgconfig/cairn.pc
@@ -45,6 +48,15 @@ install-node:
 	@$(FROM)/bin/cairn completion zsh > $(DESTDIR)$(ZSH_COMPLETIONS)/_cairn
 	@$(FROM)/bin/cairn completion fish > $(DESTDIR)$(FISH_COMPLETIONS)/cairn.fish
 	@echo "installed cairnd, cairn and the client library under $(DESTDIR)$(PREFIX)"
+
+define install_python
+@install -D -m 644 -t $(1) python/cairn/*.py python/cairn/py.typed
+@$(if $(SHARED),,ln -sfr $(DESTDIR)$(LIBDIR)/$(SONAME) $(1))
+@echo "installed the Python package in $(1)"
+endef
+
+install-python:
+	$(if $(PYTHONDIR),$(call install_python,$(DESTDIR)$(PYTHONDIR)/cairn),@echo "left out the Python package: it needs Python 3.11" >&2)
 
 install-mount:
 	@install -d $(DESTDIR)$(PREFIX)/bin $(DESTDIR)/sbin

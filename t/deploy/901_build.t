@@ -123,13 +123,13 @@ subtest 'mistakes' => sub {
 
 # A system like Ubuntu 22.04. The objects of the build under test are reused, except those that
 # depend on PostgreSQL.
-subtest 'libfuse is too old, and PostgreSQL absent' => sub {
+subtest 'libfuse is too old, and PostgreSQL and Python are absent' => sub {
     write_file('pc/fuse3.pc', "Name: fuse3\nDescription: fuse3\nVersion: 3.10.5\n");
     local $ENV{PKG_CONFIG_PATH} = "$dir/pc";
     make_path("$dir/old");
     is(system('cp', '-a', (map {"$build/$_"} qw(embedded obj proto)), "$dir/old"), 0, 'objects are copied');
     unlink glob "$dir/old/obj/src/tools/sql/* $dir/old/obj/src/tools/dev/dev_pg.*";
-    my @old = ("BUILD=$dir/old", 'PG_CONFIG=/nonexistent/pg_config');
+    my @old = ("BUILD=$dir/old", 'PG_CONFIG=/nonexistent/pg_config', 'PYTHON=/nonexistent/python3');
 
     my ($exit, $out, $err) = make(@old);
     is($exit, 0, 'make succeeds') or diag $out, $err;
@@ -137,8 +137,9 @@ subtest 'libfuse is too old, and PostgreSQL absent' => sub {
     is($exit, 0, 'make install succeeds') or diag $out, $err;
     like($err, qr/^left out the mount: it needs libfuse 3\.14 or later \(found 3\.10\.5\)$/m, 'it names the mount');
     like($err, qr/^left out the PostgreSQL extension: it needs .*PostgreSQL 15 to 18/m, 'and the extension');
+    like($err, qr/^left out the Python package: it needs Python 3\.11$/m, 'and Python');
     is_deeply([ sort map { s{^\Q$dir\E/root/usr/local/}{}r } split /\n/, `find $dir/root ! -type d` ],
-        [ qw(bin/cairn bin/cairnd include/cairn.h lib/libcairn.a lib/pkgconfig/cairn.pc
+        [ qw(bin/cairn bin/cairnd include/cairn.h lib/libcairn.a lib/libcairn.so.1 lib/pkgconfig/cairn.pc
              share/bash-completion/completions/cairn share/fish/vendor_completions.d/cairn.fish
              share/man/man1/cairn.1 share/man/man8/cairnd.8 share/zsh/site-functions/_cairn) ],
         'and installs the rest');

@@ -64,6 +64,7 @@ my %holds = (
         "/usr/share/postgresql/$major/extension/cairn_fdw.control"],
     'libcairn1'    => [],
     'libcairn-dev' => [qw(/usr/include/cairn.h)],
+    'python3-cairn' => [qw(/usr/lib/python3/dist-packages/cairn/py.typed)],
 );
 my $root = "$dir/root";
 for my $package (sort keys %holds) {
