@@ -20,6 +20,7 @@ my $ALWAYS = qr{^t/source/00[1-9]_|^t/sim/051_};
 my @RULES = (
     [ qr{^(pgext|sql)/}, qr{pgext|cairn_fdw|private-pg|--pg\b|mk/tour\.sh} ],
     [ qr{^fuse/},        qr{cairn-fuse|Cairn::Mount->|can_mount|/dev/fuse|--mount\b|simfs|/t/fuse/|mk/tour\.sh} ],
+    [ qr{^(t/)?python/}, qr{Cairn::Python|Cairn::Packages} ],
     [ qr{^t/(times\.txt|\w+/mutants/)}, qr{mutants} ],
     [ qr{^t/sim/(?!checkers/|mount/files).*\.([ch]|txt)$}, qr{t/sim|hotpath} ],
     [ qr{^t/(released|soak)/.*(?<!\.t)$},                  qr{Released|Soak|t/released} ],

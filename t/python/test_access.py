@@ -1,0 +1,48 @@
+"""TLS, users and the client file. NODE is the node, and the directory PKI has the credentials."""
+
+import os
+import unittest
+from contextlib import chdir
+from pathlib import Path
+from unittest import mock
+
+import cairn
+from .common import take_lock
+
+NODE, PKI = os.environ["NODE"], Path(os.environ["PKI"])
+
+
+def connect(name, **options):
+    return cairn.connect([NODE], tls_ca=PKI / "ca.crt", tls_cert=PKI / f"{name}.crt",
+                         tls_key=PKI / f"{name}.key", **options)
+
+
+class Access(unittest.TestCase):
+    def test_user_without_rights(self):
+        token = PKI / "shop.token"
+        for db in (connect("shop", timeout=None), connect("admin", user="shop"),
+                   connect("admin", token_file=token),
+                   connect("admin", token=token.read_text().strip())):
+            db.put("shop/a", "v")
+            for call in (db.get, db.delete, db.reader, lambda key: db.watch(key, exact=True),
+                         lambda key: db.put(key, "v"), lambda key: take_lock(db, key),
+                         lambda key: db.transact(lambda t: t.put(key, "v"))):
+                self.assertRaisesRegex(cairn.AccessError, "permission denied", call, "secret")
+
+    def test_unusable_credentials(self):
+        self.assertRaisesRegex(cairn.Error, "nobody", connect, "nobody")
+        self.assertRaises(cairn.AccessError, connect("shop", user="admin").get, "shop/a")
+        self.assertRaises(cairn.UsageError, cairn.connect, NODE, tls_cert=PKI / "shop.crt")
+        self.assertRaises(cairn.Error, cairn.connect(NODE, timeout=0.3).get, "shop/a")
+
+    def test_client_file_is_read_once(self):
+        file = PKI / "client.env"
+        file.touch(0o600)
+        with chdir(PKI), mock.patch.dict(os.environ, CAIRN_CLIENT_FILE="client.env"):
+            self.assertRaisesRegex(cairn.UsageError, "client file", cairn.connect)
+            file.write_text(f"CAIRN_ENDPOINTS={NODE}\nCAIRN_TLS_CA=ca.crt\n"
+                            "CAIRN_TLS_CERT=shop.crt\nCAIRN_TLS_KEY=shop.key\n")
+            db = cairn.connect()
+        with db.watch("shop/b") as watch:
+            db.put("shop/b", "v")  # opens a second handle
+            self.assertEqual(next(watch).value, b"v")

@@ -1,0 +1,75 @@
+"""Many calls, on a node that remembers few changes for watches."""
+
+import ctypes
+import gc
+import os
+import sys
+import threading
+
+import cairn
+from .common import Case, increment, take_lock, wait_until
+
+
+class Mallinfo(ctypes.Structure):
+    _fields_ = [(name, ctypes.c_size_t) for name in
+                "arena ordblks smblks hblks hblkhd usmblks fsmblks uordblks fordblks keep".split()]
+
+
+mallinfo = ctypes.CDLL(None).mallinfo2
+mallinfo.restype = Mallinfo
+
+
+def usage():
+    """Return the bytes from malloc, Python's small blocks, and the descriptors."""
+    wait_until(lambda: threading.active_count() == 1)
+    gc.collect()
+    sys._clear_type_cache()
+    heap = mallinfo()
+    return heap.uordblks + heap.hblkhd, sys.getallocatedblocks(), len(os.listdir("/proc/self/fd"))
+
+
+class Volume(Case):
+    def make_calls(self, count):
+        """Make at least that many calls, and one of each kind that opens an object."""
+        db, key = self.db, self.key
+        for _ in range(count // 200):
+            db.put(key, bytes(100))
+            self.assertRaises(cairn.ConditionError, db.put, key, "v", if_absent=True)
+        for _ in range(count // 3):
+            db.get(key), db.entry(key), db.get("absent")
+        increment(db, "count")
+        take_lock(db, "lock")
+        with db.writer(key) as file:
+            file.write(b"v")
+        # These objects are left to the collector.
+        db.reader(key).read()
+        db.snapshot().get(key)
+        next(db.scan(key))
+        next(db.mirror(key))
+        cairn.connect().get(key)
+
+    def test_leaks(self):
+        for _ in range(30):
+            self.make_calls(200)
+        before, calls = usage(), int(os.environ.get("CALLS", 20000))
+        for _ in range(100):
+            self.make_calls(calls // 100)
+        heap, blocks, descriptors = (now - then for now, then in zip(usage(), before))
+        print(f"{calls} calls added {heap} bytes, {blocks} blocks and {descriptors} descriptors")
+        self.assertLess(heap, 64 << 10)
+        self.assertLess(blocks, 100)
+        self.assertLess(descriptors, 5)  # a handle connects when it first needs to
+
+    def test_mirror_recovers_where_a_watch_falls_behind(self):
+        self.db.put("m/gone", "v")
+        watch, mirror = self.db.watch("m/"), self.db.mirror("m/")
+        self.assertEqual(next(mirror), {"m/gone": b"v"})
+        for n in range(2000):
+            self.db.put("m/busy", bytes(1000))
+            if n == 1000:
+                self.db.delete("m/gone")
+        self.db.put("m/busy", "last")
+        with self.assertRaises(cairn.TooOldError):
+            next(change for change in watch if change.value == b"last")
+        self.assertEqual(next(state for state in mirror if state.get("m/busy") == b"last"),
+                         {"m/busy": b"last"})
