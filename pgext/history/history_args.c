@@ -4,6 +4,8 @@
 #include "pgext/cluster/function.h"
 #include "pgext/row/segment.h"
 #include "pgext/row/text.h"
+#include "pgext/publish/publish.h"
+#include "pgext/publish/published.h"
 
 #include "access/relation.h"
 #include "catalog/pg_type.h"
@@ -127,6 +129,9 @@ void history_table_open(Oid relid, const char *prefix, struct history_table *out
                                table->name),
                         errhint("Use cairn.as_of, or a table with format 'raw' and the same "
                                 "prefix.")));
+    }
+    if (table->is_owned && publish_state_of(table) == PUBLISH_ABSENT) {
+        published_refuse_absent(table->name, published_key(table->prefix, table->name));
     }
     *out = (struct history_table){
         .table = table,

@@ -28,6 +28,7 @@
 #include "access/htup_details.h"
 #include "access/table.h"
 #include "access/xact.h"
+#include "catalog/namespace.h"
 #include "catalog/partition.h"
 #include "catalog/pg_depend.h"
 #include "catalog/pg_inherits.h"
@@ -143,6 +144,20 @@ static void reach_definitions(struct reach *reach, const CollectedCommand *comma
 
         if (done->def != NULL && IsA(done->def, ColumnDef) && done->subtype != AT_AlterColumnType) {
             reach->definitions = lappend(reach->definitions, done->def);
+        }
+    }
+}
+
+/* PostgreSQL reports only the constraint. Its name matters only to an owned table. */
+static void reach_renamed_constraint(struct reach *reach, const Node *statement)
+{
+    const RenameStmt *rename = (const RenameStmt *)statement;
+
+    if (IsA(statement, RenameStmt) && rename->renameType == OBJECT_TABCONSTRAINT) {
+        Oid relid = RangeVarGetRelid(rename->relation, NoLock, true);
+
+        if (owned_is_table(relid)) {
+            reach_relation(reach, relid);
         }
     }
 }
@@ -436,6 +451,7 @@ Datum cairn_fdw_ddl_end(PG_FUNCTION_ARGS)
         elog(ERROR, "could not connect to SPI");
     }
     reach = find_reach(is_drop);
+    reach_renamed_constraint(&reach, trigger->parsetree);
     foreach (cell, reach.relations) {
         owned_ddl_check_parents(lfirst_oid(cell));
     }

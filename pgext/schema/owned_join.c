@@ -111,8 +111,12 @@ static int follow_definitions(struct connection *connection, const ForeignServer
     foreach (cell, publish_list(connection, published_to_cluster(owned_directory(server->serverid)),
                                 &missing)) {
         const struct publish_entry *table = lfirst(cell);
+        struct table place = { .server_id = server->serverid,
+                               .name = table->name,
+                               .prefix = table->prefix };
 
-        if (table->command != NULL) {
+        /* The list does not show this transaction's cairn_drop. */
+        if (table->command != NULL && publish_state_of(&place) != PUBLISH_ABSENT) {
             alter_run_locally(table->command);
             ereport(NOTICE, (errmsg("imported owned table \"%s\", without grants and triggers",
                                     table->name)));

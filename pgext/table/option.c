@@ -11,6 +11,7 @@
 #include "pgext/row/segment.h"
 #include "pgext/row/text.h"
 #include "pgext/table/owned.h"
+#include "pgext/table/catalog.h"
 
 #include "access/htup_details.h"
 #include "access/reloptions.h"
@@ -75,6 +76,7 @@ static const struct option_name option_names[] = {
     { "dropped_fields", ForeignTableRelationId },
     { "unrecorded_drops", ForeignTableRelationId },
     { "published", ForeignTableRelationId },
+    { "owned", ForeignTableRelationId },
     { "pattern", ForeignTableRelationId },
     { "encoding", ForeignTableRelationId },
     { "header", ForeignTableRelationId },
@@ -597,7 +599,7 @@ struct table *table_describe_as(const ForeignTable *foreign, const char *name, T
 
     server_options_get(foreign->serverid, &server);
     table->is_owned = server.owns != NULL;
-    if (table->is_owned) {
+    if (table->is_owned || catalog_find_option(foreign->options, "owned") != NULL) {
         owned_check_table(foreign, name, server.owns);
     }
     table->relid = foreign->relid;

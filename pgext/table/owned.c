@@ -40,9 +40,9 @@ static DefElem *make_option(char *name, char *value)
 
 List *owned_fixed_options(const char *directory, const char *name)
 {
-    return list_make4(make_option("prefix", psprintf("%s%s/", directory, name)),
+    return list_make5(make_option("prefix", psprintf("%s%s/", directory, name)),
                       make_option("format", "json"), make_option("keep_fields", "true"),
-                      make_option("on_invalid", "error"));
+                      make_option("on_invalid", "error"), make_option("owned", "true"));
 }
 
 bool owned_is_local_option(const char *name)
@@ -56,6 +56,14 @@ void owned_check_table(const ForeignTable *foreign, const char *name, const char
     bool fits = catalog_find_option(foreign->options, "published") != NULL;
     ListCell *cell;
 
+    if (directory == NULL) {
+        ereport(ERROR,
+                (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+                 errmsg("foreign table \"%s\" is an owned table, but its server owns no directory",
+                        name),
+                 errhint("Drop the table, which deletes no rows. Then create a server with \"cairn "
+                         "sql setup --owns\".")));
+    }
     foreach (cell, owned_fixed_options(directory, name)) {
         DefElem *fixed = lfirst(cell);
 

@@ -7,7 +7,8 @@
  *     option `joined` names the PostgreSQL system, the database, the cluster and the directory. A
  *     dump or a template copies that option, but there it names another database. connection_get
  *     compares it, and only joining itself gets a connection in any other way.
- * I2: table_describe refuses a table of such a server that lacks the fixed options.
+ * I2: table_describe refuses a table of such a server that lacks the fixed options. One of them,
+ *     `owned`, makes other servers and older extensions refuse the table, as when it is restored.
  * I3: A copy differs from the published definition only by being outdated (schema/owned_ddl.c).
  * I4: A copy without a published definition is unusable (publish/table_copy.c). */
 #ifndef PGEXT_OWNED_H
@@ -25,7 +26,7 @@ extern bool owned_is_table(Oid relid);
 extern List *owned_fixed_options(const char *directory, const char *name);
 /* Whether each database sets this table option for itself, so that it is not published. */
 extern bool owned_is_local_option(const char *name);
-/* I2 */
+/* I2. `directory` is the server's, or NULL. */
 extern void owned_check_table(const ForeignTable *foreign, const char *name, const char *directory);
 /* The validator's part for any server's options. */
 extern void owned_validate_server(const List *options);
