@@ -1,0 +1,248 @@
+#!/usr/bin/perl
+# Owned tables: only databases that have joined reach the rows, each migration is published or fails,
+# and only cairn_drop deletes. The databases a and b share the directory shop/. Nothing is preloaded.
+#
+# Tier: gate
+use strict;
+use warnings;
+use lib 't/lib';
+use Cairn::Cluster qw(run_command);
+use Cairn::Postgres;
+use List::Util qw(min);
+use Test::More;
+
+my $KEY      = "OPTIONS (key '1')";
+my $JOIN     = "SELECT cairn_join('app')";
+my $UNJOINED = qr/55000: this database has not joined.*Joining shares the live rows/s;
+my $OUTDATED = qr/55000: the definition of foreign table "\w+" is outdated.*cairn_join/s;
+my $ABSENT   = qr/55000: owned table "\w+" has no definition in the cluster/;
+
+sub new_cluster { return Cairn::Cluster->new(standalone => 1, args => [ qw(--partitions 4), @_ ]) }
+
+my $cluster  = new_cluster();
+my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
+
+# Runs statements in a new session. Returns their rows, or the error.
+sub ask { local $ENV{PGDATABASE} = shift; return $postgres->value(join ";\n", @_) }
+sub must    { my $said = ask(@_); die $said if $said =~ /ERROR|FATAL|closed/; return $said }
+sub session { local $ENV{PGDATABASE} = shift; return $postgres->session }
+sub create  { return "CREATE FOREIGN TABLE $_[0] (id bigserial $KEY, " . ($_[1] // 'n int') . ') SERVER app' }
+sub stored  { return must('postgres', "SELECT key, version FROM kv WHERE key ~ '$_[0]' ORDER BY 1") }
+sub put     { return must('postgres', "INSERT INTO kv VALUES ('$_[0]', '$_[1]')") }
+
+sub setup {
+    my ($database, $directory, $target) = @_;
+    return join '', ($target // $cluster)->cairn(qw(sql setup --no-preload --owns), $directory, "dbname=$database");
+}
+
+sub new_database {
+    my ($database) = @_;
+    must('postgres', "CREATE DATABASE $database");
+    like(setup(@_), qr/^0.*server app: created/s, "sql setup --owns in $database");
+    return must($database, "ALTER SERVER app OPTIONS (timeout '30s', commit_timeout '30s')");
+}
+
+sub refused {
+    my ($database, $sql, $error) = @_;
+    return like(ask($database, $sql), qr/ERROR: .*$error.*^HINT: /ms, $sql);
+}
+
+# Returns the answer to `$sql` in one database, sent while the other has not committed `$held`.
+sub race {
+    my ($first, $held, $second, $sql) = @_;
+    my ($holder, $waiter) = map { session($_) } $first, $second;
+    my $pid = $waiter->value('SELECT pg_backend_pid()');
+    $holder->value('BEGIN', $held);
+    $waiter->send($sql);
+    Cairn::Cluster::wait_until('the second statement to wait',
+        sub { must('postgres', "SELECT wait_event_type FROM pg_stat_activity WHERE pid = $pid") eq 'Lock' });
+    $holder->value('COMMIT');
+    my $answer = $waiter->receive;
+    $_->close for $holder, $waiter;
+    return $answer;
+}
+
+# The fewest of several runs, because a session sometimes reads definitions and indexes again.
+sub round_trips {
+    my ($schema, $sql) = @_;
+    my $count  = "SELECT 'trips', sum(round_trips) FROM public.cairn_connections";
+    my @totals = must('a', "SET search_path = $schema", ($sql, $count) x 8) =~ /^trips\|(\d+)/mg;
+    return min(map { $totals[$_] - $totals[ $_ - 1 ] } 1 .. $#totals) || die "no round trip for $sql";
+}
+
+subtest 'setting up and joining' => sub {
+    new_database($_, 'shop/') for qw(a b);
+    is(ask('a', "SELECT to_regclass('kv')", 'TABLE cairn_indexes'), '', 'there is no kv');
+    like(($cluster->cairn(qw(sql setup --no-preload dbname=postgres)))[1], qr/kv shows all keys/, 'without --owns');
+    like(setup('a', $_), qr/^1.*such as 'shop\/'/s, "--owns '$_'") for 'shop', '/', '.a/';
+    must('b', 'BEGIN', create('t'), 'INSERT INTO t (n) VALUES (1)', 'ROLLBACK');
+    like(race('a', create('t'), 'b', create('other')), $UNJOINED, 'only the first CREATE joins');
+    is(ask('a', 'INSERT INTO t (n) VALUES (5) RETURNING id', 'CREATE UNIQUE INDEX once ON t (n)'), 1, 'ids start at 1');
+    like(ask('b', 'BEGIN', $JOIN, 'TABLE t', 'ROLLBACK', "SELECT cairn_nextval('x', 1, 'app')"),
+        $UNJOINED, 'joining rolls back');
+    is(ask('b', $JOIN, $JOIN, 'TABLE t'), "1\n0\n1|5", 'cairn_join imports the table once');
+    like(setup('a', 'shop/'),  qr/^0/, 'setup can be repeated');
+    like(setup('a', 'other/'), qr/^1.*which has tables/s, 'but not with another directory');
+};
+
+subtest 'a copy of the database changes nothing' => sub {
+    my $before = stored('');
+    must('postgres', 'CREATE DATABASE copy TEMPLATE a');
+    like(ask('copy', $_), $UNJOINED, s/\n.*//sr) for 'TABLE t', 'INSERT INTO t VALUES (9, 9)', 'UPDATE t SET n = 0',
+        'DELETE FROM t WHERE id = 1', 'TRUNCATE t', "COPY t FROM PROGRAM 'echo 9,9' (FORMAT csv)", 'ANALYZE t',
+        'CREATE INDEX ON t (n)', 'DROP INDEX once', 'ALTER INDEX once RENAME TO twice', 'ALTER TABLE t DROP n',
+        'ALTER TABLE t RENAME n TO m', create('u'), 'IMPORT FOREIGN SCHEMA shop FROM SERVER app INTO public',
+        (map { "SELECT cairn_$_" } "drop('t')", "publish('t', true)", "refresh('t')", "undo('t', '1s')",
+            "setval('shop/t/2', 1, 'app')"),
+        'CREATE USER MAPPING FOR PUBLIC SERVER app; DELETE FROM t',
+        'SET session_replication_role = replica; ALTER TABLE t ADD m int',
+        'SET check_function_bodies = off; SET row_security = off; ALTER TABLE t ADD r float DEFAULT random()',
+        q{CREATE TABLE l (); CREATE FUNCTION f() RETURNS trigger SECURITY DEFINER LANGUAGE plpgsql
+          AS 'BEGIN DELETE FROM t; END'; CREATE TRIGGER f AFTER TRUNCATE ON l EXECUTE FUNCTION f(); TRUNCATE l};
+    refused('copy', 'ALTER SERVER app OPTIONS (DROP owns)', 'which has tables');
+
+    my $staging = new_cluster();
+    setup('copy', 'shop/', $staging);
+    like(ask('copy', $JOIN, 'TABLE t'), $ABSENT, 'an empty cluster lacks the definition');
+    is(ask('copy', "SELECT cairn_publish('t')", 'INSERT INTO t (n) VALUES (7)', 'TABLE t'),
+        "shop/.sql-tables/t\n1|7", 'cairn_publish stores it');
+    setup('copy', 'shop/');
+    refused('copy', 'DELETE FROM t', 'another cluster');
+    like(($postgres->run("\\c copy\nDROP SERVER app CASCADE"))[2], qr/"t" only from this database/, 'DROP is local');
+    is(stored(''), $before, 'no key has changed');
+};
+
+subtest 'dumps' => sub {
+    must('a', 'ALTER TABLE t ADD CHECK (n > 0), ALTER n SET STATISTICS 10');
+    my $before = stored('');
+    my $dump = (run_command([qw(pg_dump --clean --if-exists a)]))[1];
+    must('postgres', 'CREATE DATABASE restored');
+    must($_, $dump) for qw(a restored);
+    is(ask('a', 'TABLE t'), '1|5', 'a restore in place stays joined');
+    like(ask('restored', 'TABLE t'), $UNJOINED, 'another one does not');
+    is(ask('restored', $JOIN, 'TABLE t'), "0\n1|5", 'until it joins');
+    is(ask('restored', 'ALTER SERVER app RENAME TO s', "SELECT cairn_join('s')"), 1, 'defaults follow a renamed server');
+    must('postgres', 'CREATE DATABASE plain');
+    like(ask('plain', $dump =~ s/^\s*owns '.*'/fetch_size '9'/mr, 'DELETE FROM public.t'),
+        qr/its server owns no directory/, 'a plain server refuses the restored table');
+    is(stored(''), $before, 'no key has changed');
+};
+
+subtest 'refusals' => sub {
+    put('shop/taken/x', '');
+    must('postgres', create('i') =~ s/app/cairn OPTIONS (prefix 'shop\/i\/', format 'json')/r, 'CREATE INDEX ON i (n)');
+    must('a', 'CREATE TABLE p (id bigint, n int) PARTITION BY LIST (id)', 'CREATE TABLE parent ()');
+    refused('a', create('u') . " OPTIONS ($_)", 'option') for "prefix 'shop/t/'", "format 'raw'",
+        "keep_fields 'false'", "on_invalid 'skip'", "exclude '1*'", "published 't/1'";
+    refused('a', $_, 'a parent, a child or a partition') for 'CREATE TABLE c () INHERITS (t)',
+        'ALTER TABLE t INHERIT parent', 'ALTER TABLE p ATTACH PARTITION t DEFAULT';
+    refused('a', "ALTER $_ t RENAME TO u", 'cannot rename') for 'TABLE', 'FOREIGN TABLE', 'INDEX';
+    refused('a', @$_) for [ create('taken'), 'key .* exists' ], [ create('i'), 'index .* exists' ],
+        [ create('".sequences"'), 'cannot create' ], [ 'CREATE FOREIGN TABLE u (n int) SERVER app', 'no key' ],
+        [ 'CREATE SCHEMA s; ' . create('s.t'), 'already exists in the cluster' ],
+        [ create('u', 'n int GENERATED ALWAYS AS IDENTITY'), 'identity' ],
+        [ 'ALTER TABLE t OPTIONS (DROP keep_fields)', 'option' ],
+        [ "ALTER TABLE t ALTER n OPTIONS (key '2')", 'key columns' ],
+        [ 'ALTER TABLE t ADD CHECK (n > 9) NOT VALID', 'NOT VALID' ],
+        [ 'ALTER TABLE t ALTER n SET DEFAULT pg_backend_pid()', 'cannot publish' ],
+        [ "ALTER SERVER app OPTIONS (row_locks 'local')", 'row_locks' ],
+        [ 'IMPORT FOREIGN SCHEMA shop FROM SERVER app INTO s', 'cannot import' ];
+    refused('a', "BEGIN; ALTER EVENT TRIGGER cairn_fdw_$_ DISABLE; " . create('u') . '; TABLE u', '55000')
+        for qw(alter_start ddl_end);
+    must('postgres', "CREATE FOREIGN TABLE t (id int $KEY) SERVER cairn OPTIONS (prefix 'shop/t/', format 'json')");
+    refused('postgres', $_, 'is an owned table') for 'IMPORT FOREIGN SCHEMA shop FROM SERVER cairn INTO public',
+        'DELETE FROM t', "SELECT cairn_publish('t', true)";
+    refused('postgres', "SELECT cairn_drop('t')",     'not an owned table');
+    refused('postgres', "SELECT cairn_join('cairn')", 'owns no directory');
+
+    my $old = new_cluster(qw(--feature-level-max 15));
+    setup('copy', 'shop/', $old);
+    refused('copy', create('t'), 'feature level 16');
+};
+
+subtest 'migrations' => sub {
+    must('b', $JOIN, "ALTER TABLE t OPTIONS (fetch_size '7')");
+    is(ask('a', $JOIN), 0, 'fetch_size stays local');
+    like(race('a', 'ALTER TABLE t ADD m int', 'b', 'ALTER TABLE t ADD m int'), $OUTDATED, 'the same one twice at once');
+    like(ask('b', $_), $OUTDATED, $_) for 'ALTER TABLE t DROP IF EXISTS m', "SELECT cairn_drop('t')",
+        "SELECT cairn_publish('t', true)";
+    for ('ALTER m SET DEFAULT 3', 'RENAME m TO k', 'RENAME CONSTRAINT t_n_check TO c', 'ADD s serial', 'DROP k') {
+        must('a', "ALTER TABLE t $_");
+        is(ask('b', $JOIN), 1, "$_ is published");
+    }
+    is(ask('b', 'TABLE t'), '1|5|1', 'the serial column was filled');
+    like(race('a', create('twice'), 'b', create('twice')), qr/already exists/, 'the same CREATE twice at once');
+
+    must($_, "CREATE TYPE mood AS ENUM ('ok', 'sad')") for qw(a b);
+    must('a', create('e', 'm mood'));
+    must('b', $JOIN);
+    for my $change ("ADD VALUE 'glad'", "RENAME VALUE 'sad' TO 'blue'") {
+        must($_, "ALTER TYPE mood $change") for qw(a b);
+        is(ask('b', $JOIN, "INSERT INTO e (m) VALUES ('glad') RETURNING m"), "1\nglad", "ALTER TYPE $change");
+    }
+
+    must('a', create('big'), 'INSERT INTO big SELECT generate_series(1, 2000)');
+    my $small = "BEGIN; ALTER SERVER app OPTIONS (write_bytes_max '64kB')";
+    refused('a', "$small; ALTER TABLE big ADD u uuid DEFAULT gen_random_uuid()", 'could not fill');
+    refused('a', "$small; SELECT cairn_drop('big')", '54000');
+};
+
+subtest 'serial columns' => sub {
+    my $next = 'INSERT INTO q (n) VALUES (0) RETURNING id';
+    must('a', create('q'), 'CREATE ROLE web', 'GRANT INSERT, SELECT ON q TO web');
+    must('b', $JOIN);
+    is(ask('a', 'SET ROLE web', $next, 'SELECT lastval()'), "1\n1", 'INSERT is the only grant needed');
+    like(ask('a', 'SET ROLE web', $next, "SELECT cairn_$_"), qr/42501/, "it does not cover cairn_$_")
+        for "nextval('shop/t/7', 1, 'app')", "join('app')", "drop('q')";
+    for ([ 'INSERT INTO q VALUES (10)', 11 ], [ 'INSERT INTO q VALUES (5)', 12 ],
+        [ "COPY q (id) FROM PROGRAM 'echo 20'", 21 ], [ 'INSERT INTO q VALUES (22), (DEFAULT)', 24 ],
+        [ "LOAD 'cairn_fdw'; INSERT INTO q VALUES (30) ON CONFLICT (id) DO UPDATE SET n = 1", 31 ]) {
+        must('a', $_->[0]);
+        is(ask('b', $next), $_->[1], "after $_->[0]");
+    }
+};
+
+subtest "editors' files, and the cost of statements" => sub {
+    must('a', create('w'), "CREATE SERVER cairn FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '@{[ $cluster->endpoints ]}')",
+        "CREATE FOREIGN TABLE s.w (id bigint $KEY NOT NULL, n int) SERVER cairn "
+            . "OPTIONS (prefix 'shoq/w/', format 'json', keep_fields 'true')",
+        "SELECT cairn_publish('s.w')", map { "INSERT INTO $_ SELECT i, i FROM generate_series(1, 50) i; ANALYZE $_" } qw(w s.w));
+    for my $sql ('SELECT count(*) FROM w', 'SELECT sum(n) FROM w WHERE n > 7', 'SELECT n FROM w WHERE id = 3',
+        'TABLE w ORDER BY n LIMIT 2', 'UPDATE w SET n = 3 WHERE id = 3', 'DELETE FROM w WHERE id = 99') {
+        my ($owned, $published) = map { must('a', "SET search_path = $_", "EXPLAIN (COSTS OFF) $sql") } qw(public s);
+        is($owned, $published =~ s/shoq/shop/gr, "the plan of $sql");
+    }
+    must('a', "ALTER TABLE s.w ALTER id SET DEFAULT cairn_nextval('shoq/.sequences/w')",
+        "SELECT cairn_publish('s.w'), cairn_setval('shoq/.sequences/w', 50)");
+    for my $sql ('SELECT count(*) FROM w', 'SELECT n FROM w WHERE id = 3', 'UPDATE w SET n = n + 1 WHERE id = 3',
+        'INSERT INTO w (n) VALUES (0)') {
+        is(round_trips('public', $sql), round_trips('s', $sql), "the round trips of $sql");
+    }
+    must('a', 'DELETE FROM w WHERE id > 50');
+    put("shop/w/$_", 'x') for '.1.swp', '1~';
+    is(join('', $postgres->run("\\c a\nSELECT count(*) FROM w; UPDATE w SET n = 2; SELECT sum(n) FROM w")),
+        "050\n100\n", 'they are left out silently');
+    put('shop/w/51', '{"n": 1,}');
+    refused('a', 'SELECT sum(n) FROM w', 'not a valid row');
+};
+
+subtest 'cairn_drop' => sub {
+    my $drop = "SELECT cairn_drop('t')";
+    must('a', "SELECT cairn_drop('w')");
+    is(stored('^shop.*/w(/|$)'), '', 'it deletes rows, other files, the sequence and the definition');
+    is(ask('a', 'BEGIN', $drop, 'ROLLBACK', 'SELECT n FROM t', "SELECT name FROM cairn_indexes WHERE relation = 't'::regclass"),
+        "\n5\nonce", 'it rolls back');
+    is(ask('a', 'BEGIN', 'INSERT INTO t (n) VALUES (6)', $drop, create('t'), 'INSERT INTO t (n) VALUES (6), (6)',
+        'COMMIT', 'INSERT INTO t (n) VALUES (6)', 'SELECT id FROM t ORDER BY 1'), "\n1\n2\n3", 'the name is free at once');
+    my ($writer, $reader) = map { session('b') } 1, 2;
+    $reader->value($JOIN, 'TABLE t');
+    $writer->value('BEGIN', 'INSERT INTO t (n) VALUES (9)');
+    is(ask('a', 'BEGIN', $drop, $JOIN, 'COMMIT'), "\n0", 'its transaction does not import the table again');
+    like($writer->value('COMMIT'), $ABSENT, 'an open transaction cannot commit');
+    like($reader->value($_), $ABSENT, $_) for 'SELECT count(*) FROM t', 'INSERT INTO t VALUES (7)',
+        'ALTER TABLE t ADD m int', 'CREATE INDEX ON t (n)', "SELECT cairn_undo('t', '1s')";
+    is(stored('^shop.*/t(/|$)'), '', 'nothing is left');
+    $_->close for $writer, $reader;
+};
+
+done_testing;
