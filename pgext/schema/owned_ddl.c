@@ -84,13 +84,19 @@ static void check_columns(const struct shape *shape)
 }
 
 /* With other key columns, the table would silently skip its stored rows. */
-static void check_same_key(const struct table *old, const struct table *new)
+static void check_same_key(const struct shape *old, const struct shape *new)
 {
-    if (old->key_count != new->key_count ||
-        memcmp(old->key_attnums, new->key_attnums, sizeof(AttrNumber) * old->key_count) != 0) {
-        ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-                        errmsg("cannot change the key columns of owned table \"%s\"", new->name),
-                        errhint(OWNED_HINT_TO_COPY)));
+    for (AttrNumber attnum = 1; attnum <= shape_last(new); attnum++) {
+        bool is_key = shape_has_role(new, attnum, "key");
+
+        if (is_key != shape_has_role(old, attnum, "key") ||
+            (is_key && !equal(catalog_find_option(old->options[attnum - 1], "key"),
+                              catalog_find_option(new->options[attnum - 1], "key")))) {
+            ereport(ERROR,
+                    (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+                     errmsg("cannot change the key columns of owned table \"%s\"", new->name),
+                     errhint(OWNED_HINT_TO_COPY)));
+        }
     }
 }
 
@@ -221,10 +227,9 @@ bool owned_ddl_begin_alter(const struct shape *old, struct shape *new, Node *sta
     CommandTag tag = CreateCommandTag(statement);
     bool alters_type =
         (tag == CMDTAG_ALTER_TYPE || tag == CMDTAG_ALTER_DOMAIN) && !dump_is_restored();
-    const struct table *before, *table;
 
     if (!owned_prepare_is_migration(statement, new->foreign.relid) &&
-        !((differs || alters_type) && is_current(new))) {
+        !((differs || alters_type) && is_current(old))) {
         if (differs) {
             LockRelationOid(new->foreign.relid, ShareLock);
             shape_set_option(new, 0, "published", published_stamp(new->name, PG_UINT32_MAX));
@@ -232,12 +237,8 @@ bool owned_ddl_begin_alter(const struct shape *old, struct shape *new, Node *sta
         return false;
     }
     check_columns(new);
-    before = shape_try_describe(old);
-    table = shape_describe(new);
-    if (before != NULL) {
-        check_same_key(before, table);
-    }
-    lock_current(table);
+    check_same_key(old, new);
+    lock_current(shape_describe(old)); /* the new columns do not have their members yet */
     return true;
 }
 

@@ -166,7 +166,8 @@ subtest 'migrations' => sub {
     like(race('a', 'ALTER TABLE t ADD m int', 'b', 'ALTER TABLE t ADD m int'), $OUTDATED, 'the same one twice at once');
     like(ask('b', $_), $OUTDATED, $_) for 'ALTER TABLE t DROP IF EXISTS m', "SELECT cairn_drop('t')",
         "SELECT cairn_publish('t', true)";
-    for ('ALTER m SET DEFAULT 3', 'RENAME m TO k', 'RENAME CONSTRAINT t_n_check TO c', 'ADD s serial', 'DROP k') {
+    for ('ALTER m SET DEFAULT 3', 'RENAME m TO k', 'RENAME CONSTRAINT t_n_check TO c', 'ADD s serial',
+        'ADD m int', 'DROP k, DROP m') {
         must('a', "ALTER TABLE t $_");
         is(ask('b', $JOIN), 1, "$_ is published");
     }
