@@ -191,13 +191,13 @@ static void name_key(void *key)
 void published_check_kind(const struct definition *definition, bool is_owned)
 {
     if (definition->is_owned != is_owned) {
-        ereport(ERROR, (errcode(ERRCODE_INVALID_TABLE_DEFINITION),
-                        errmsg("the published table \"%s\" is %s", definition->name,
-                               is_owned ? "not an owned table" : "an owned table"),
-                        errdetail("Its \"format\" does not suit this server."),
-                        is_owned ? errhint("Import it from a server without the option \"owns\".")
-                                 : errhint("Create a server with \"cairn sql setup --owns\", and "
-                                           "call cairn_join(). That shares the live rows.")));
+        ereport(ERROR,
+                (errcode(ERRCODE_INVALID_TABLE_DEFINITION),
+                 errmsg("the published table \"%s\" is %s, according to its \"format\"",
+                        definition->name, is_owned ? "not an owned table" : "an owned table"),
+                 is_owned ? errhint("Import it from a server without the option \"owns\".")
+                          : errhint("Create a server with \"cairn sql setup --owns\", and "
+                                    "call cairn_join(). That shares the live rows.")));
     }
 }
 

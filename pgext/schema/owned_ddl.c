@@ -225,8 +225,10 @@ bool owned_ddl_begin_alter(const struct shape *old, struct shape *new, Node *sta
                            bool differs)
 {
     CommandTag tag = CreateCommandTag(statement);
-    bool alters_type =
-        (tag == CMDTAG_ALTER_TYPE || tag == CMDTAG_ALTER_DOMAIN) && !dump_is_restored();
+    /* A dump's settings alone prove nothing, because they outlast the dump. */
+    bool is_of_dump =
+        dump_is_restored() && (IsA(statement, AlterOwnerStmt) || IsA(statement, AlterDomainStmt));
+    bool alters_type = (tag == CMDTAG_ALTER_TYPE || tag == CMDTAG_ALTER_DOMAIN) && !is_of_dump;
 
     if (!owned_prepare_is_migration(statement, new->foreign.relid) &&
         !((differs || alters_type) && is_current(old))) {

@@ -13,6 +13,7 @@ use Test::More;
 
 my $KEY      = "OPTIONS (key '1')";
 my $JOIN     = "SELECT cairn_join('app')";
+my $AS_DUMP  = 'SET check_function_bodies = off; SET row_security = off';
 my $UNJOINED = qr/55000: this database has not joined.*Joining shares the live rows/s;
 my $OUTDATED = qr/55000: the definition of foreign table "\w+" is outdated.*cairn_join/s;
 my $ABSENT   = qr/55000: owned table "\w+" has no definition in the cluster/;
@@ -96,7 +97,7 @@ subtest 'a copy of the database changes nothing' => sub {
             "setval('shop/t/2', 1, 'app')"),
         'CREATE USER MAPPING FOR PUBLIC SERVER app; DELETE FROM t',
         'SET session_replication_role = replica; ALTER TABLE t ADD m int',
-        'SET check_function_bodies = off; SET row_security = off; ALTER TABLE t ADD r float DEFAULT random()',
+        "$AS_DUMP; ALTER TABLE t ADD r float DEFAULT random()",
         q{CREATE TABLE l (); CREATE FUNCTION f() RETURNS trigger SECURITY DEFINER LANGUAGE plpgsql
           AS 'BEGIN DELETE FROM t; END'; CREATE TRIGGER f AFTER TRUNCATE ON l EXECUTE FUNCTION f(); TRUNCATE l};
     refused('copy', 'ALTER SERVER app OPTIONS (DROP owns)', 'which has tables');
@@ -115,7 +116,9 @@ subtest 'a copy of the database changes nothing' => sub {
 subtest 'dumps' => sub {
     must('a', 'ALTER TABLE t ADD CHECK (n > 0), ALTER n SET STATISTICS 10');
     my $before = stored('');
-    my $dump = (run_command([qw(pg_dump --clean --if-exists a)]))[1];
+    my ($bin) = (run_command([ $ENV{PG_CONFIG} // 'pg_config', '--bindir' ]))[1] =~ /(.+)/;
+    my ($failed, $dump, $error) = run_command([ "$bin/pg_dump", qw(--clean --if-exists a) ]);
+    die $error if $failed;
     must('postgres', 'CREATE DATABASE restored');
     must($_, $dump) for qw(a restored);
     is(ask('a', 'TABLE t'), '1|5', 'a restore in place stays joined');
@@ -178,7 +181,7 @@ subtest 'migrations' => sub {
     must('a', create('e', 'm mood'));
     must('b', $JOIN);
     for my $change ("ADD VALUE 'glad'", "RENAME VALUE 'sad' TO 'blue'") {
-        must($_, "ALTER TYPE mood $change") for qw(a b);
+        must($_, $AS_DUMP, "ALTER TYPE mood $change") for qw(a b);
         is(ask('b', $JOIN, "INSERT INTO e (m) VALUES ('glad') RETURNING m"), "1\nglad", "ALTER TYPE $change");
     }
 
