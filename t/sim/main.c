@@ -8,7 +8,7 @@
  *   sim --self-test[=PART]
  *
  * --calendar: each run is so many days of snapshot schedules (scenarios/calendar.c).
- * --skip RULE,…: leaves these rules unchecked (mount/README.md; here only `clocks`).
+ * --skip RULE,…: leaves these rules unchecked (mount/README.md; here `clocks` and `advice`).
  * --cold: all runs have cold reads (world/world_cold.c).
  * --like: all runs get the nodes, settings, workloads and kinds of faults of that seed.
  * --partitions: all runs have so few, except with the biases `health` and `replicas`.

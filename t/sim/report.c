@@ -69,6 +69,10 @@ void report_add(struct report *report, const struct world_report *run, double cp
         report->diagnoses[i] += run->diagnoses[i];
     }
     report->losses += run->losses;
+    for (size_t i = 0; i < sizeof run->rooms / sizeof *run->rooms; i++) {
+        report->rooms[i] += run->rooms[i];
+    }
+    report->disks_enlarged += run->disks_enlarged;
     report->validated += run->validated;
     report->invalidated += run->invalidated;
     report->exact += run->exact;
@@ -259,6 +263,10 @@ void report_print(const struct report *report)
     if (report->diagnoses[0] > 0) {
         printf("health checked: %lu ok, %lu degraded, %lu down; %lu survivable losses tried\n",
                report->diagnoses[0], report->diagnoses[1], report->diagnoses[2], report->losses);
+    }
+    if (report->rooms[0] + report->rooms[1] + report->rooms[2] > 0) {
+        printf("room checked: %lu short, %lu once full, %lu busy; %lu disks enlarged\n",
+               report->rooms[0], report->rooms[1], report->rooms[2], report->disks_enlarged);
     }
     if (report->chunk_files > 0) {
         printf("chunk files: %lu written, %lu linked\n", report->chunk_files, report->chunk_links);

@@ -160,13 +160,22 @@ void disk_count_outside(struct disk *disk, const char *path)
     disk->outside = mem_strdup(path);
 }
 
+void disk_show_outside(struct disk *disk)
+{
+    disk->shows_outside = true;
+}
+
+uint64_t disk_outside_bytes(const struct disk *disk)
+{
+    struct stat outside;
+    return disk->outside && stat(disk->outside, &outside) == 0 ? (uint64_t)outside.st_size : 0;
+}
+
 /* Counted anew each time, as only growing files ask. (The durable names don't count: a file system
  * gives blocks back before the journal is written.) */
 uint64_t disk_used(const struct disk *disk)
 {
-    struct stat outside;
-    bool is_outside = disk->outside && stat(disk->outside, &outside) == 0;
-    uint64_t used = is_outside ? (uint64_t)outside.st_size : 0;
+    uint64_t used = disk_outside_bytes(disk);
     for (size_t i = 0; i < disk->now.count; i++) {
         const struct inode *inode = disk->now.items[i].inode;
         used += !inode ? 0 : inode->names == 1 ? inode->size : inode->size / inode->names;

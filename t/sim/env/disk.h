@@ -38,6 +38,8 @@ void disk_free(struct disk *disk);
 void disk_prepare(struct disk *disk, const char *path);
 /* Another file's bytes count as used, too: LMDB's, which lies on the real disk. */
 void disk_count_outside(struct disk *disk, const char *path);
+/* Lets the process open that file to learn its size, and so count the free pages in it as room. */
+void disk_show_outside(struct disk *disk);
 /* Bytes of the files that have a name or are open; what is removed or cut off makes room at once. */
 uint64_t disk_used(const struct disk *disk);
 uint64_t disk_room(const struct disk *disk);

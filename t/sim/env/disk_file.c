@@ -49,6 +49,12 @@ static int open_inode(struct disk *disk, const char *path, int flags, struct ino
         *out = name->inode;
         return 0;
     }
+    if (disk->shows_outside && flags == ENV_FILE_READ && strcmp(path, disk->outside) == 0) {
+        *out = MEM_NEW(struct inode);
+        (*out)->disk = disk;
+        (*out)->size = disk_outside_bytes(disk);
+        return 0;
+    }
     if (!(flags & ENV_FILE_CREATE) || !names_is_reachable(&disk->now, path)) {
         disk->stats.chunk_files_missed += !(flags & ENV_FILE_CREATE) && path_is_chunk_file(path);
         return err_set(err, ERR_NOT_FOUND, "%s: no such file or directory", path);

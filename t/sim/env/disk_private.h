@@ -80,6 +80,7 @@ struct disk {
     uint64_t log_writes;                            /* ever */
     uint64_t capacity_bytes;
     char *outside; /* a real file that takes room as well; NULL: none */
+    bool shows_outside;
     struct names now, durable;
     struct operation *journal;
     size_t journal_count, journal_capacity;
@@ -108,6 +109,7 @@ static inline bool bytes_are_zero(const uint8_t *data, size_t size)
 
 /* NULL is fine. */
 void disk_inode_unref(struct disk *disk, struct inode *inode);
+uint64_t disk_outside_bytes(const struct disk *disk);
 /* Writes bytes, or zeroes when data is NULL (which makes no chunk that does not exist). The size is left alone. */
 void inode_write(struct inode *inode, uint64_t offset, const uint8_t *data, size_t size);
 void inode_read(const struct inode *inode, uint64_t offset, uint8_t *out, size_t size);

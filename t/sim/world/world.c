@@ -125,7 +125,7 @@ const char *world_bias_name(enum world_bias bias)
         "txns",     "snapshots", "watches",   "expiry",  "chunks", "kept",    "lost",   "looks",
         "restarts", "members",   "handovers", "leaps",   "pins",   "rejoins", "ranges", "history",
         "distance", "compact",   "rowlocks",  "indexes", "shares", "congestion", "health", "locks",
-        "patches",  "wal",       "closes",    "files",   "replicas"
+        "patches",  "wal",       "closes",    "files",   "replicas", "room"
     };
     return names[bias];
 }
@@ -1007,6 +1007,8 @@ void world_run(const struct world_options *options, struct world_report *report)
         world_program.live(world);
     } else if (world->bias == BIAS_HEALTH) {
         world_live_health(world);
+    } else if (world->bias == BIAS_ROOM) {
+        world_live_room(world);
     } else {
         live(world);
     }

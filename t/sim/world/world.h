@@ -84,6 +84,7 @@ enum world_bias {
     BIAS_CLOSES,  /* by option only: connections to live nodes are closed and refused */
     BIAS_FILES,   /* by option, and in some runs with large values: chunks get files of their own */
     BIAS_REPLICAS, /* by option only: the number of replicas is raised during the faults */
+    BIAS_ROOM,     /* by option only: moves and repairs on small disks, under writes */
     BIAS_COUNT,
     BIAS_DRAWN = BIAS_COUNT /* as option: each run draws its own */
 };
@@ -143,6 +144,7 @@ struct world_report {
     uint64_t congestions, queued_max_us; /* bottlenecks, and the longest wait at one */
     uint64_t diagnoses[3];               /* that were checked, by enum health */
     uint64_t losses;                     /* that health called survivable, and that were tried */
+    uint64_t rooms[3], disks_enlarged;   /* see world_room.c; runs by story */
     uint64_t closes, hurried; /* links to live nodes; elections after a closed link */
     uint64_t raises, raises_refused, raises_survived; /* see world_replicas.c */
     uint64_t chunk_files, chunk_links; /* that were created, and linked */

@@ -425,6 +425,9 @@ static void bend_run(struct world *world, struct random *draw)
     case BIAS_DISTANCE:
         bend_distance(world, draw);
         return;
+    case BIAS_ROOM:
+        world_bend_room(world, draw);
+        return;
     case BIAS_HEALTH:
         world_bend_health(world, draw);
         return;
@@ -811,7 +814,8 @@ void world_init(struct world *world)
         to += (size_t)snprintf(world->endpoints + to, sizeof world->endpoints - to, "%s%s",
                                i ? "," : "", world->nodes[i].address);
     }
-    bool is_plain = world_program.live != NULL || world->bias == BIAS_HEALTH;
+    bool has_own_course = world->bias == BIAS_HEALTH || world->bias == BIAS_ROOM;
+    bool is_plain = world_program.live != NULL || has_own_course;
     if (!is_plain && world->partitions >= LIMIT_PARTITIONS_BASE) {
         draw_builds(world);
     }
@@ -823,13 +827,15 @@ void world_init(struct world *world)
          world->bias == BIAS_REJOINS)) {
         world_init_guest(world);
     }
+    if (world->bias == BIAS_ROOM) {
+        world_init_guest(world);
+    }
     world->machine_count = world->node_count + (world->guest.node ? 1 : 0);
     init_workload(world);
     draw_chunk_files(world);
     draw_compactions(world);
     world_draw_cold(world);
-    if (world->node_count > 1 && world->bias != BIAS_HEALTH &&
-        random_percent(&world->draw, MOVER_PERCENT)) {
+    if (world->node_count > 1 && !has_own_course && random_percent(&world->draw, MOVER_PERCENT)) {
         /* Clients find one that moved by what the others tell. */
         world->mover = &world->nodes[random_below(&world->draw, world->node_count)];
     }
@@ -868,6 +874,7 @@ void world_fini(struct world *world)
     network_fini(&world->network);
     workload_fini(&world->workload);
     world_fini_probes(world);
+    world_fini_room(world);
     if (world->watchers) {
         watchers_free(world->watchers);
     }

@@ -114,7 +114,8 @@ static void run_bury(struct schedule_event *event)
 {
     struct world_node *node = container_of(event, struct world_node, bury);
     LOG_INFO(&node->world->logger, "world: %s stopped: %s", node->name, node->stop_text);
-    if (world_dismiss_guest(node)) {
+    if (world_dismiss_guest(node) ||
+        (node->is_removed && node->stop_status == ERR_CLUSTER_MISMATCH)) {
         world_end_process(node, ENV_SIM_CRASH);
         return;
     }

@@ -51,6 +51,7 @@ struct world_node {
     uint32_t flips_due;     /* in its store, before it starts again */
     uint32_t log_flips_due; /* in its log, soon after it started */
     bool is_leaving;        /* it was asked to stop, and hands over */
+    bool is_removed; /* from the cluster, so it may exit */
     bool was_filled; /* its disk was full at some time in this run */
     bool is_stopping;       /* it told that it stopped; to be buried */
     int stop_status;
@@ -173,6 +174,7 @@ struct world {
         struct topology *topology; /* the first; it says which partition has a key */
         uint64_t backup_us;        /* when the last backup was reported */
     } health;
+    struct world_room *room; /* with BIAS_ROOM */
     struct world_reigns {
         uint32_t group;
         uint64_t until_us; /* 0: not under way */
@@ -286,6 +288,14 @@ void world_bend_health(struct world *world, struct random *draw);
 void world_live_health(struct world *world);
 /* After network_fini. */
 void world_fini_probes(struct world *world);
+
+/* --- world_room.c: with BIAS_ROOM */
+
+void world_bend_room(struct world *world, struct random *draw);
+/* Replaces the workloads and the course of the run. */
+void world_live_room(struct world *world);
+/* After network_fini. */
+void world_fini_room(struct world *world);
 
 /* --- world_replicas.c: with BIAS_REPLICAS */
 
