@@ -13,6 +13,9 @@ enum {
     LOG_KEEP_ROOM = 4,
     /* See log_wants_flush. */
     LOG_NEW_PART = 4,
+    /* See is_log_cramped: the log asks for flushes, and then keeps nothing for other nodes. */
+    CRAMPED_FLUSH_PERCENT = 100,
+    CRAMPED_CUT_PERCENT = 150,
     /* See has_chunks_for and node_log_bytes. Parts of --flush-bytes: 8 and 32 MiB as a rule. */
     CHUNKS_FLUSH_PART = 32,
     CHUNKS_REFUSE_PART = 8,
@@ -117,11 +120,23 @@ static bool mark_wants_flush(struct node *node)
     return node->marked_us != 0 && now_us - node->marked_us > patience_ms * 1000;
 }
 
+/* Whether the log must free a segment before it has filled the current one, because the disk
+ * cannot spare another. */
+static bool is_log_cramped(const struct node *node, unsigned segment_percent)
+{
+    return !disk_reserve_lets_log_grow(node->reserve) &&
+           node_log_bytes(node) > node_log_segment_bytes(node) / 100 * segment_percent;
+}
+
 /* A log may stay long after a flush: it is kept for replicas that lag, or are being filled. Another flush at once would free next to nothing, and
  * write a page for each key. So some part of the log must be new, unless writers feel its length. */
 static bool log_wants_flush(const struct node *node)
 {
     uint64_t new_bytes = log_stats(node->log)->bytes - node->frozen_log_bytes;
+    if (is_log_cramped(node, CRAMPED_FLUSH_PERCENT) &&
+        new_bytes >= node_log_segment_bytes(node) / LOG_NEW_PART) {
+        return true;
+    }
     return node_log_bytes(node) >= node->config.log_bytes &&
            (new_bytes >= node->config.log_bytes / LOG_NEW_PART || node_log_is_full(node) ||
             node->frozen_log_bytes == 0);
@@ -285,6 +300,9 @@ static enum raft_cut cut_level_of(const struct node *node)
     uint64_t live = node_log_bytes(node), budget = node_log_budget(node);
     if (disk_reserve_is_spent(node->reserve)) {
         return log_admit_vital(node->log, 0) == ERR_DISK_FULL ? RAFT_CUT_ALL : RAFT_CUT_OWN;
+    }
+    if (is_log_cramped(node, CRAMPED_CUT_PERCENT)) {
+        return RAFT_CUT_ALL;
     }
     uint64_t none = budget / 200 * (LIMIT_LOG_SLOW_PERCENT + LIMIT_LOG_REFUSE_PERCENT);
     return live <= budget           ? RAFT_CUT_SPARING

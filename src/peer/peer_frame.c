@@ -201,7 +201,8 @@ static uint8_t *pack_message(uint8_t *at, const struct raft_message *message)
     put_u64(at + 108, message->episode);
     at[116] = message->is_full;
     at[117] = message->no_lease;
-    memset(at + 118, 0, PEER_MESSAGE_BYTES - 118);
+    at[118] = message->to_learner;
+    memset(at + 119, 0, PEER_MESSAGE_BYTES - 119);
     return at + PEER_MESSAGE_BYTES;
 }
 
@@ -252,6 +253,7 @@ static void unpack_message(const uint8_t *at, struct raft_message *message)
         .episode = get_u64(at + 108),
         .is_full = at[116] != 0,
         .no_lease = at[117] != 0,
+        .to_learner = at[118] != 0,
     };
 }
 

@@ -74,6 +74,7 @@ struct raft_message {
     bool needs_image; /* APPEND_REPLY, IMAGE_REPLY: the sender's log is good, its store is not; APPEND: the receiver's is not */
     bool is_full;     /* APPEND_REPLY: the sender takes no entries for now, but trifles */
     bool no_lease;    /* APPEND: it asks for no promise; APPEND_REPLY: none was made for `echo` (raft/lease.h) */
+    bool to_learner;  /* APPEND, IMAGE, between the drivers: the receiver is not a member yet */
     uint32_t group;
     uint64_t from, to;  /* replica ids */
     uint64_t term;      /* sender's term; PRE_VOTE: the term it would campaign in, echoed by a granted PRE_VOTE_REPLY */

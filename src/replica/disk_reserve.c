@@ -20,6 +20,9 @@
  * which never shrinks. The new reserve then takes what the file system has left, and writes may
  * pause again whenever the log has to wait for a freed segment.
  *
+ * I4  New replicas leave a margin above the limit of I2: a segment, which the log may take at any
+ * time, and half a segment for users' writes and for the snapshot pieces that are on their way.
+ *
  * Room is what the file system says, and what the store's file holds beyond what is in use: deletes
  * make that, so they bring writes back on a disk where nothing else changes. The reserve's own
  * blocks don't count.
@@ -39,6 +42,8 @@ enum {
     LOOK_SOON_US = 100 * 1000, /* and so often at most */
     SMALL_PART = 20, /* the reserve takes at most that part of what is free when it is made, */
     SMALLEST = 4,    /* but at least that part of what was asked for */
+    REFUSED_US = 60 * 1000 * 1000,
+    NOTABLE_PART = 4, /* less than this part of a segment is too little to count as more room */
 };
 
 enum reserve_task { RESERVE_LOOK, RESERVE_MAKE, RESERVE_REMOVE };
@@ -69,6 +74,8 @@ struct disk_reserve {
     uint64_t admitted;         /* since the tick */
     uint64_t admitted_looked;  /* since the last look began */
     uint64_t admitted_looking; /* of those, before the look under way */
+    uint64_t refused_until_us; /* the last refused write counts until then */
+    uint64_t refused_usable;   /* the least room since that write */
 };
 
 static uint64_t min_u64(uint64_t a, uint64_t b)
@@ -227,16 +234,21 @@ void disk_reserve_close(struct disk_reserve *reserve)
 
 /* --- Asking */
 
-/* Room for ordinary writes; the segment that the log may need is not among it, nor are `stranded`
- * bytes inside the store's file. */
-static uint64_t free_room(const struct disk_reserve *reserve, uint64_t stranded)
+/* The room on the disk and inside the store's file, without `stranded` bytes of the latter. */
+static uint64_t usable_room(const struct disk_reserve *reserve, uint64_t stranded)
 {
     uint64_t inside = reserve->store_file - min_u64(reserve->store_file, reserve->used + stranded);
     uint64_t room = reserve->room;
     if (room > UINT64_MAX / 2) {
         return room;
     }
-    room += inside - inside / 8; /* some pages come back only two transactions later */
+    return room + inside - inside / 8; /* some pages come back only two transactions later */
+}
+
+/* Room for ordinary writes, which leave a segment to the log. */
+static uint64_t free_room(const struct disk_reserve *reserve, uint64_t stranded)
+{
+    uint64_t room = usable_room(reserve, stranded);
     return room > reserve->config.segment_bytes ? room - reserve->config.segment_bytes : 0;
 }
 
@@ -261,14 +273,58 @@ int disk_reserve_admit(struct disk_reserve *reserve, uint64_t bytes)
         }
         return ERR_DISK_FULL;
     }
+    disk_reserve_count(reserve, bytes);
+    return 0;
+}
+
+void disk_reserve_count(struct disk_reserve *reserve, uint64_t bytes)
+{
     reserve->admitted += bytes;
     reserve->admitted_looked += bytes;
-    return 0;
+}
+
+void disk_reserve_note_refusal(struct disk_reserve *reserve)
+{
+    reserve->refused_until_us = env_now_us(reserve->config.env) + REFUSED_US;
+    reserve->refused_usable = usable_room(reserve, 0);
+}
+
+bool disk_reserve_has_refused(const struct disk_reserve *reserve)
+{
+    uint64_t room = usable_room(reserve, 0), freed = room - min_u64(room, reserve->refused_usable);
+    return env_now_us(reserve->config.env) < reserve->refused_until_us &&
+           freed < reserve->config.segment_bytes / NOTABLE_PART;
+}
+
+uint64_t disk_reserve_usable(const struct disk_reserve *reserve)
+{
+    return usable_room(reserve, 0);
+}
+
+static uint64_t margin(const struct disk_reserve *reserve)
+{
+    return reserve->config.segment_bytes + reserve->config.segment_bytes / 2; /* I4 */
+}
+
+uint64_t disk_reserve_spare(const struct disk_reserve *reserve)
+{
+    uint64_t room = reserve->is_spent ? 0 : free_room(reserve, 0);
+    uint64_t due = 2 * (reserve->unflushed + reserve->admitted) + reserve->admitted_looked; /* I2 */
+    return room - min_u64(room, due + margin(reserve));
+}
+
+bool disk_reserve_lets_log_grow(const struct disk_reserve *reserve)
+{
+    return reserve->room >= margin(reserve) && free_room(reserve, 0) >= margin(reserve);
 }
 
 bool disk_reserve_wants_flush(const struct disk_reserve *reserve)
 {
     uint64_t in_memory = reserve->unflushed + reserve->admitted;
+    if (in_memory > reserve->config.segment_bytes / NOTABLE_PART &&
+        (disk_reserve_spare(reserve) == 0 || reserve->room < in_memory + margin(reserve))) {
+        return true;
+    }
     return in_memory > 0 && (reserve->is_spent || free_room(reserve, 0) < 4 * in_memory);
 }
 
@@ -316,6 +372,7 @@ void disk_reserve_tick(struct disk_reserve *reserve, uint64_t unflushed, uint64_
     reserve->unflushed = unflushed;
     reserve->used = store_used;
     reserve->admitted = 0;
+    reserve->refused_usable = min_u64(reserve->refused_usable, usable_room(reserve, 0));
     if (reserve->is_busy) {
         return;
     }

@@ -35,6 +35,11 @@ void disk_reserve_tick(struct disk_reserve *reserve, uint64_t unflushed, uint64_
 void disk_reserve_flushed(struct disk_reserve *reserve);
 /* May an ordinary write of so many bytes be admitted? 0 or ERR_DISK_FULL. What is admitted counts until the disk was looked at. */
 int disk_reserve_admit(struct disk_reserve *reserve, uint64_t bytes);
+/* Counts bytes of a new replica like an admitted write. */
+void disk_reserve_count(struct disk_reserve *reserve, uint64_t bytes);
+/* Notes that a write was refused for disk space. That counts for a minute, or until room is freed. */
+void disk_reserve_note_refusal(struct disk_reserve *reserve);
+bool disk_reserve_has_refused(const struct disk_reserve *reserve);
 /* Whether it would be refused; counts nothing. */
 bool disk_reserve_refuses(const struct disk_reserve *reserve, uint64_t bytes);
 /* The same for a write that cannot use `stranded` of the free bytes inside the store's file. */
@@ -43,6 +48,12 @@ bool disk_reserve_refuses_stranded(const struct disk_reserve *reserve, uint64_t 
 bool disk_reserve_wants_flush(const struct disk_reserve *reserve);
 /* Free bytes on the disk, as last seen; UINT64_MAX where nobody knows a limit. */
 uint64_t disk_reserve_room(const struct disk_reserve *reserve);
+/* The same with the store's reusable pages. This is the room that writes and moves are judged by. */
+uint64_t disk_reserve_usable(const struct disk_reserve *reserve);
+/* The part of that room which new replicas may take (I4). */
+uint64_t disk_reserve_spare(const struct disk_reserve *reserve);
+/* Whether ordinary writes would go on if the log took another segment. */
+bool disk_reserve_lets_log_grow(const struct disk_reserve *reserve);
 /* The reserve was given back and is not made again yet. */
 bool disk_reserve_is_spent(const struct disk_reserve *reserve);
 /* Spent, or the room beside it is less than the reserve and two log segments: what only grows the files can wait. */

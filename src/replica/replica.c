@@ -226,6 +226,9 @@ static void append_received(struct replica *replica)
         bytes += scratch->blobs[out->append_skip + i]->size;
     }
     log_budget_took(replica->host->budget, bytes, out->append_count);
+    if (replica->is_learner) {
+        disk_reserve_count(replica->host->reserve, bytes);
+    }
 }
 
 /* Reports the log's holes to the core: the first one that it must allow for, and the first one to
@@ -430,8 +433,15 @@ void replica_message(struct replica *replica, uint64_t node_id, const struct raf
     if (is_append && !take_entries(replica, message, entries, payloads)) {
         return;
     }
+    if ((is_append || message->type == RAFT_IMAGE) && message->term >= replica->raft.term) {
+        /* The control group is small, and a full cluster needs it to change its nodes. */
+        replica->is_learner = message->to_learner && message->group != 0;
+    }
+    if (message->from == replica->imaged) {
+        replica_image_check_done(replica);
+    }
     raft_clock(&replica->raft, *replica->host->now_ms);
-    raft_take(&replica->raft, log_budget_room(replica->host->budget, replica->is_damaged));
+    raft_take(&replica->raft, replica_room_for_entries(replica));
     raft_step(&replica->raft, message, entries);
     if ((message->type == RAFT_READ || message->type == RAFT_READ_REPLY) &&
         replica_settle_round(replica)) {
@@ -451,7 +461,7 @@ bool replica_beat(struct replica *replica, uint64_t node_id, const struct raft_b
     struct raft *raft = &replica->raft;
     const struct topology_replica *leader = replica_member_on(replica, node_id);
     raft_clock(raft, *replica->host->now_ms);
-    raft_take(raft, log_budget_room(replica->host->budget, replica->is_damaged));
+    raft_take(raft, replica_room_for_entries(replica));
     bool is_followed = leader && raft_beat_hear(raft, leader->id, beat);
     if (is_followed) {
         raft_applied(raft, replica->applied); /* updates the freshness for stale reads */

@@ -159,6 +159,13 @@ bool replica_needs_node(const struct replica *replica, uint64_t node_id);
 bool replica_is_moving_to(const struct replica *replica, uint64_t id);
 /* The same, whether they are well or not, while `topology pause` holds: it is said for work on machines. Nothing is read for it then. */
 bool replica_holds_move_to(const struct replica *replica, uint64_t id);
+/* Primary: an earlier snapshot was sent to that replica, wholly or in part, and did not suffice. */
+bool replica_image_is_repeated(const struct replica *replica, uint64_t to);
+/* How many more bytes of new replicas the node takes; see replica_room.c. */
+uint64_t replica_host_room(const struct replica_host *host);
+/* Whether this is a new replica of a partition, and whether it must now wait for room. */
+bool replica_is_learner(const struct replica *replica);
+bool replica_lacks_room(const struct replica *replica);
 /* Primary: whether that member is heard, and needs an image or entries that only the disk has: it is of no help to a majority for now. */
 bool replica_is_far_ahead_of(const struct replica *replica, uint64_t id);
 /* Whether the topology names this replica. If not: asks the group now and then whether it may end; then it is dismissed, and to be retired. */

@@ -309,6 +309,21 @@ void replica_image_is_read(struct replica *replica, uint64_t to)
     replica->imaged = to;
 }
 
+bool replica_image_is_repeated(const struct replica *replica, uint64_t to)
+{
+    return replica->imaged_again == to;
+}
+
+void replica_image_check_done(struct replica *replica)
+{
+    const struct raft_progress *peer = replica_find_progress(&replica->raft, replica->imaged);
+    if (peer && peer->state == RAFT_STREAM && !peer->is_damaged &&
+        peer->match >= replica->raft.commit) {
+        replica->imaged_again = replica->imaged_again == peer->id ? 0 : replica->imaged_again;
+        replica->imaged = 0;
+    }
+}
+
 void replica_image_withdraw(struct replica *replica, uint64_t to)
 {
     raft_image_withdraw(&replica->raft, to);

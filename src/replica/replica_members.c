@@ -231,6 +231,11 @@ static bool is_taken(const struct replica *replica, uint64_t node_id)
 static bool is_ready(const struct replica *replica, const struct raft_progress *peer)
 {
     const struct raft *raft = &replica->raft;
+    /* A few entries can be large, and a member takes them even if it lacks room. */
+    if (peer && raft->commit > peer->match &&
+        (peer->is_full || replica_is_far_ahead_of(replica, peer->id))) {
+        return false;
+    }
     return is_heard(replica, peer, replica->host->election_timeout_ms) && peer->match > 0 &&
            peer->match + CAUGHT_UP >= raft->last_index && peer->state == RAFT_STREAM &&
            !peer->episode && !peer->is_damaged;

@@ -68,6 +68,7 @@ struct replica {
     struct topology_partition target; /* whom the topology of target_epoch names */
     uint64_t target_epoch;
     struct topology_replica stranger; /* who spoke last of those that are neither */
+    bool is_learner;                  /* of a partition, as its primary last said */
     uint64_t imaged, imaged_again;    /* who has had a piece of an image last; who was offered another one then */
     bool is_steered;                  /* the members are those that are wanted */
     bool is_dismissed;                /* it may end */
@@ -256,5 +257,10 @@ static inline bool replica_is_alone(const struct replica *replica)
 {
     return replica->group.replica_count == 1 && replica->group.replicas[0].id == replica->self;
 }
+
+/* Which of the primary's entries this replica takes now (replica_room.c). */
+enum raft_room replica_room_for_entries(const struct replica *replica);
+/* Forgets the transfers to `imaged` if it has caught up, so that its next repair is throttled. */
+void replica_image_check_done(struct replica *replica);
 
 #endif

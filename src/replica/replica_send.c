@@ -31,7 +31,7 @@ void replica_send_messages(struct replica *replica, struct blob **fetched, uint6
 {
     struct raft *raft = &replica->raft;
     for (size_t i = 0; i < raft->out.message_count; i++) {
-        const struct raft_message *message = &raft->out.messages[i];
+        struct raft_message *message = &raft->out.messages[i];
         uint64_t node_id = replica_node_of(replica, message->to);
         CHECK(message->count <= LIMIT_RAFT_APPEND_ENTRIES);
         if (node_id == 0) {
@@ -43,6 +43,8 @@ void replica_send_messages(struct replica *replica, struct blob **fetched, uint6
              !find_payloads(replica, message, fetched, fetched_first, fetched_count))) {
             continue; /* Raft repeats */
         }
+        message->to_learner = (message->type == RAFT_APPEND || message->type == RAFT_IMAGE) &&
+                              !raft_members_find(raft_members_newest(raft), message->to);
         replica->host->send(replica->host->ctx, node_id, message, replica->host->scratch->terms,
                             replica->host->scratch->blobs);
     }

@@ -121,6 +121,9 @@ void replica_write(struct replica *replica, struct replica_write *write)
 {
     list_append(&replica->queued, &write->link);
     int status = admit(replica, write);
+    if (status == ERR_DISK_FULL) {
+        disk_reserve_note_refusal(replica->host->reserve);
+    }
     bool is_full = status == ERR_DISK_FULL || status == ERR_STORE_FULL;
     if (is_full) {
         replica->host->no_room(replica->host->ctx, write->payload->size);

@@ -9,6 +9,7 @@
  * move keeps to the pace of those, too (replica/move_pace.h). An *urgent* image, without which its
  * group has no majority, is not throttled. While it waits for a place, neither are the others.
  * The receiver has further places for urgent images, because other senders may be throttled.
+ * A repeated transfer is not throttled either, because writes could outrun it for ever.
  *
  * Receiving: a state per group.
  *
@@ -23,7 +24,8 @@
  * and flushes (src/replica/disk_reserve.h). An open image pins pages, so that LMDB's file grows with each flush; a
  * stage takes room until it is swapped in. The exceptions: a sender whose group has no majority
  * without the follower, for then nothing is written anyway; and a stage that is complete, whose swap
- * lets the log be cut.
+ * lets the log be cut. A sender stops as soon as it refuses writes, and the receiver of a new replica
+ * before that (replica/replica_room.c).
  *
  * Users' writes go before an image where it pins so much of LMDB's map or of the disk that flushes come to an end of it
  * (measure_pinned): the oldest is given up, the scrub too, and begun anew later, for a while one at a time: together they share the
@@ -76,6 +78,8 @@ enum {
     CROWDED_US = 1000 * 1000,
     /* Then none is begun for so long: all that arrived of it was for nothing. */
     NO_ROOM_US = 30 * 1000 * 1000,
+    /* A new replica waits this long for room, which a flush or a look at the disk may bring. */
+    SHORT_US = 3 * 1000 * 1000,
     /* After one that is sent was given up for the pages that it kept, they are sent one by one for so long. */
     ALONE_US = 30 * 1000 * 1000,
 };
@@ -130,6 +134,8 @@ struct images {
     uint64_t
         given_up_us; /* when one that was sent was given up for the pages that it kept; 0: never */
     uint64_t yielded_us; /* when one that was received was given up for want of room; 0: never */
+    uint64_t had_room_us; /* when no new replica's transfer last waited for room */
+    uint64_t learners_from_us; /* no transfer of a new replica begins before this time */
     uint64_t urgent_until_us; /* an urgent image waits for a place */
     uint64_t warn_at_us; /* when a snapshot that cannot be opened may be logged again */
 };
@@ -281,8 +287,11 @@ static bool is_urgent(const struct replica *replica)
 /* Whether an image of the group may be open here. */
 static bool may_send(const struct images *images, const struct replica *replica)
 {
+    const struct disk_reserve *reserve = images->node->reserve;
+    /* A disk that is not tight refuses writes only until the next flush. */
+    bool has_room = !disk_reserve_is_tight(reserve) || !disk_reserve_refuses(reserve, 0);
     return store_pinned(images->node->store) != STORE_PINNED_ALL &&
-           (!disk_reserve_is_tight(images->node->reserve) || is_urgent(replica));
+           (has_room || is_urgent(replica));
 }
 
 /* Like store_pinned, but the disk may have less room than the map. The store's file never shrinks
@@ -484,8 +493,9 @@ static void read_if_due(struct sending *sending)
     if (!sending->has_question || sending->is_reading) {
         return;
     }
+    const struct replica *replica = node_find_replica(node, sending->group);
     sending->is_throttled = env_now_us(node->env) >= sending->images->urgent_until_us &&
-                            !is_urgent(node_find_replica(node, sending->group));
+                            !is_urgent(replica) && !replica_image_is_repeated(replica, sending->to);
     if (sending->is_throttled && sending->images->tokens <= 0) {
         return;
     }
@@ -722,11 +732,16 @@ static bool is_complete(const struct receiving *receiving)
     return receiving->stage && store_stage_is_complete(receiving->stage);
 }
 
+static bool lacks_room(const struct receiving *receiving)
+{
+    return replica_lacks_room(node_find_replica(receiving->images->node, receiving->group));
+}
+
 static void go_on(struct receiving *receiving)
 {
     if (is_complete(receiving)) {
         install(receiving);
-    } else if (is_full(receiving->images)) {
+    } else if (is_full(receiving->images) || lacks_room(receiving)) {
         receiving_rest(receiving, 0); /* images_tick ends it */
     } else {
         ask(receiving);
@@ -837,6 +852,35 @@ static void receiving_give_way(struct images *images, uint64_t now_us)
     }
 }
 
+/* Discards the newest unfinished copy of a new replica if room stays short. Older ones may then
+ * fit, and users get the room back if none does. */
+static void learners_give_way(struct images *images, uint64_t now_us)
+{
+    struct receiving *newest = NULL;
+    LIST_FOR(at, &images->receivings)
+    {
+        struct receiving *receiving = container_of(at, struct receiving, link);
+        if (receiving->state == IDLE && !is_complete(receiving) && lacks_room(receiving)) {
+            newest = receiving;
+        }
+    }
+    if (newest && now_us - images->had_room_us < SHORT_US) {
+        return;
+    }
+    images->had_room_us = now_us;
+    if (newest) {
+        note_discarded(newest, "this node has no room for a new replica (see `cairn health`)");
+        receiving_free(newest);
+        images->learners_from_us = now_us + NO_ROOM_US;
+    }
+}
+
+bool images_await_room(const struct images *images, const struct replica *replica)
+{
+    bool is_resting = env_now_us(images->node->env) < images->learners_from_us;
+    return replica_lacks_room(replica) || (is_resting && replica_is_learner(replica));
+}
+
 /* Whether the other members of the group that this node reaches are no majority. */
 static bool is_needed_for_majority(const struct node *node, const struct replica *replica)
 {
@@ -855,6 +899,9 @@ void images_offered(struct images *images, struct replica *replica, const struct
     uint64_t now_us = env_now_us(node->env);
     struct receiving *receiving = find_receiving(images, replica_group(replica));
     if (!receiving && (is_full(images) || is_crowded(images, now_us))) {
+        return; /* the offer comes again */
+    }
+    if (!receiving && images_await_room(images, replica)) {
         return; /* the offer comes again */
     }
     if (!receiving) {
@@ -914,6 +961,9 @@ void images_answer(struct images *images, struct peer_link *link, const struct f
         memcpy(chunk->data, frame->payload.data, frame->payload.size);
         receiving->bytes += chunk->size;
         images->node->counters.image_bytes_received += chunk->size;
+        if (replica_is_learner(node_find_replica(images->node, receiving->group))) {
+            disk_reserve_count(images->node->reserve, chunk->size);
+        }
         receiving->state = WRITING;
         store_stage_write(receiving->stage, chunk, on_written, receiving);
         blob_unref(chunk);
@@ -963,6 +1013,7 @@ void images_tick(struct images *images)
     fill_bucket(images, now_us);
     give_way(images);
     receiving_give_way(images, now_us);
+    learners_give_way(images, now_us);
     LIST_FOR_SAFE(at, &images->sendings)
     {
         tick_sending(container_of(at, struct sending, link), now_us);

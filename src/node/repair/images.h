@@ -35,5 +35,7 @@ void images_link_lost(struct images *images, struct peer_link *link);
 void images_drop(struct images *images, uint32_t group);
 /* Every NODE_TICK_US: throttle, deadlines, images that are not on offer any more. */
 void images_tick(struct images *images);
+/* Whether this new replica gets no data for now, because the node lacks room for it. */
+bool images_await_room(const struct images *images, const struct replica *replica);
 
 #endif

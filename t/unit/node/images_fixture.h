@@ -31,16 +31,17 @@ struct replica {
     int offer_status; /* what the core answers to an offer */
     uint64_t offered_to, offered_id, offered_index; /* offered_id 0: none */
     unsigned withdrawn;
-    bool is_moving;
+    bool is_moving, is_repeated;
     /* The follower's: */
+    bool is_learner, lacks_room;
     bool may_not_install, is_installing;
     uint64_t installed_index, installed_term;
     unsigned failed;
 };
 
 struct disk_reserve {
-    bool is_tight, is_spent;
-    uint64_t room;
+    bool is_tight, is_spent, refuses;
+    uint64_t room, counted;
 };
 
 struct scrub {
@@ -168,6 +169,31 @@ void replica_image_failed(struct replica *replica)
     assert_true(replica->is_installing);
     replica->is_installing = false;
     replica->failed++;
+}
+
+bool replica_image_is_repeated(const struct replica *replica, uint64_t to)
+{
+    return replica->is_repeated;
+}
+
+bool replica_is_learner(const struct replica *replica)
+{
+    return replica->is_learner;
+}
+
+bool replica_lacks_room(const struct replica *replica)
+{
+    return replica->lacks_room;
+}
+
+void disk_reserve_count(struct disk_reserve *reserve, uint64_t bytes)
+{
+    reserve->counted += bytes;
+}
+
+bool disk_reserve_refuses(const struct disk_reserve *reserve, uint64_t bytes)
+{
+    return reserve->refuses;
 }
 
 bool disk_reserve_is_tight(const struct disk_reserve *reserve)

@@ -608,6 +608,30 @@ static void a_full_disk_keeps_only_what_is_complete(void **state)
     assert_whole(pair, 2);
 }
 
+static void a_new_replica_gives_room_back(void **state)
+{
+    struct pair *pair = *state;
+    struct replica *learner = &pair->to.partitions[2];
+    learner->is_learner = true;
+    receive_some(pair, 2, 3);
+    assert_true(pair->to.reserve.counted > 0);
+    learner->lacks_room = true;
+    side_keep_warnings(&pair->to);
+    step(pair);
+    assert_int_equal(pair->to.conn.count, 0);
+    pass(pair, 4 * (uint64_t)SECOND_US);
+    side_assert_abandoned(&pair->to, 1, "no room for a new replica");
+
+    learner->lacks_room = false;
+    offer(pair, 2);
+    assert_false(has_stage(&pair->to, 2));
+    offer(pair, 1); /* a member does not wait */
+    run(pair);
+    assert_whole(pair, 1);
+    pass(pair, 30 * (uint64_t)SECOND_US);
+    assert_false(images_await_room(pair->to.images, learner));
+}
+
 /* The sender holds 6 MB more, in pieces of 100 KB. */
 static void make_large(struct pair *pair, uint32_t group)
 {
@@ -705,6 +729,7 @@ int main(void)
         TEST(a_long_one_may_pause_for_a_minute),
         TEST(both_nodes_report_a_restart),
         TEST(a_full_disk_keeps_only_what_is_complete),
+        TEST(a_new_replica_gives_room_back),
         cmocka_unit_test_setup_teardown(one_for_which_there_is_no_room_is_given_up, setup_small,
                                         teardown),
         TEST(a_swap_is_tried_again),

@@ -403,6 +403,9 @@ static void a_full_disk_is_left_to_others(void **state)
     side_want(side, 2);
     side->reserve.is_tight = true;
     images_tick(side->images);
+    assert_true(side_is_offering(side, 1)); /* it still takes writes */
+    side->reserve.refuses = true;
+    images_tick(side->images);
     assert_int_equal(side->partitions[1].withdrawn, 1);
     assert_true(side_is_offering(side, 2));
     side_want(side, 3);
