@@ -223,15 +223,35 @@ groups:
           runbook: docs/guides/repair.md#a-full-node
           entry: "--map-bytes"
 
-      # The log can grow to three times its budget. 0 free bytes means unknown.
+      # The log can grow to three times its budget. Nodes before 0.5.0 report only the free bytes,
+      # where 0 means unknown.
       - alert: CairnDiskAlmostFull
-        expr: (cairn_disk_free_bytes > 0) < 3 * cairn_log_budget_bytes
+        expr: (cairn_disk_room_bytes or cairn_disk_free_bytes > 0) < 3 * cairn_log_budget_bytes
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "The disk of {{ $labels.instance }} has {{ $value | humanize1024 }}B left"
           runbook: docs/guides/repair.md#a-full-node
           entry: "Free disk space"
+
+      - alert: CairnNoRoomForReplicas
+        expr: max_over_time(cairn_replicas_without_room[5m]) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has no room for its new replicas"
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
+          entry: "no room for new replicas"
+
+      # Primaries report it. They can change, and the gauge can drop between two transfers.
+      - alert: CairnReplicasBehind
+        expr: sum by (job) (max_over_time(cairn_replicas_behind[2m])) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Replicas have been far behind for 15 minutes; stop no node"
+          runbook: docs/reference/messages.md#troubles-in-cairn-health
+          entry: "behind"
 
       - alert: CairnRepairTakesLong
         expr: cairn_replicas_suspect + cairn_replicas_in_repair > 0

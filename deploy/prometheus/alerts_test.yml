@@ -364,6 +364,12 @@ tests:
       - { series: 'cairn_disk_free_bytes{instance="good"}', values: 1600x12 }
       - { series: 'cairn_log_budget_bytes{instance="bad"}', values: 512x12 }
       - { series: 'cairn_log_budget_bytes{instance="good"}', values: 512x12 }
+      - { series: 'cairn_disk_free_bytes{instance="emptied"}', values: 100x12 }
+      - { series: 'cairn_disk_room_bytes{instance="emptied"}', values: 1600x12 }
+      - { series: 'cairn_log_budget_bytes{instance="emptied"}', values: 512x12 }
+      - { series: 'cairn_disk_free_bytes{instance="filled"}', values: 100x12 }
+      - { series: 'cairn_disk_room_bytes{instance="filled"}', values: 1400x12 }
+      - { series: 'cairn_log_budget_bytes{instance="filled"}', values: 512x12 }
       - { series: 'cairn_disk_free_bytes{instance="unknown"}', values: 0x12 }
       - { series: 'cairn_log_budget_bytes{instance="unknown"}', values: 512x12 }
     promql_expr_test:
@@ -372,6 +378,34 @@ tests:
         eval_time: 11m
         exp_samples:
           - { labels: '{alertname="CairnDiskAlmostFull", instance="bad"}', value: 1 }
+          - { labels: '{alertname="CairnDiskAlmostFull", instance="filled"}', value: 1 }
+
+  - name: CairnNoRoomForReplicas
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_replicas_without_room{instance="bad"}', values: 3x4 0 3x7 }
+      - { series: 'cairn_replicas_without_room{instance="good"}', values: 3x2 0x10 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 9m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 11m
+        exp_samples:
+          - { labels: '{alertname="CairnNoRoomForReplicas", instance="bad"}', value: 1 }
+
+  - name: CairnReplicasBehind
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_replicas_behind{instance="first"}', values: 1x7 0x14 }
+      - { series: 'cairn_replicas_behind{instance="next"}', values: 0x8 1x7 0x5 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 14m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 16m
+        exp_samples:
+          - { labels: '{alertname="CairnReplicasBehind"}', value: 1 }
+      - { expr: *firing, eval_time: 21m, exp_samples: [] }
 
   - name: CairnRepairTakesLong
     interval: 1m

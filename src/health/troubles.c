@@ -554,6 +554,9 @@ static void add_flags(json_t *troubles, const char *name, const json_t *counters
           "permissions of the files in store/chunks" },
         { "disk_full", "disk full", "free space on its disk, or delete keys" },
         { "store_full", "store full", store_advice },
+        { "replicas_without_room", "no room for new replicas",
+          "give it more disk space or a larger --map-bytes, or delete keys; the moves then "
+          "continue" },
         { "history_trimmed_early", "trimmed history for space",
           "give it more space, or lower the rules' limits; `cairn history list` shows what is "
           "left" },
@@ -586,7 +589,10 @@ static void add_behind(json_t *troubles, const json_t *cluster, const char *name
     if (behind > 0) {
         char text[TROUBLES_TEXT_BYTES];
         snprintf(text, sizeof text, "behind in %zu partitions", behind);
-        troubles_add(troubles, name, text, "wait until it has caught up; stop no other node");
+        troubles_add(troubles, name, text,
+                     greatest_counter(cluster, "disk_full") > 0
+                         ? "free space on the full nodes, so that it can catch up; stop no node"
+                         : "wait until it has caught up; stop no other node");
     }
 }
 
@@ -611,14 +617,19 @@ static void add_unused_space(json_t *troubles, const char *name, const json_t *c
     long long unused = file - cluster_number(counters, "store_used_bytes");
     long long replaced = cluster_number(counters, "store_replaced_bytes");
     bool is_fragmented = cluster_number(counters, "store_fragmented") > 0;
+    bool can_compact = !cluster_number(counters, "store_compaction_lacks_room");
     if (is_fragmented) {
         snprintf(text, sizeof text, "store fragmented: large values cannot use %s of its %s file",
                  units_format_bytes(unused > 0 ? (uint64_t)unused : 0, size),
                  units_format_bytes((uint64_t)file, file_size));
-        troubles_add(troubles, name, text,
-                     "run `cairn compact`, or let the file grow (a larger --map-bytes, free disk "
-                     "space); small writes still work");
-    } else if (is_short && unused >= UNUSED_BYTES_MIN && unused >= file / 100 * UNUSED_PERCENT) {
+        troubles_add(
+            troubles, name, text,
+            can_compact
+                ? "run `cairn compact`, or let the file grow (a larger --map-bytes, free disk "
+                  "space); small writes still work"
+                : "free space on its disk, or delete more keys; small writes still work");
+    } else if (is_short && can_compact && unused >= UNUSED_BYTES_MIN &&
+               unused >= file / 100 * UNUSED_PERCENT) {
         snprintf(text, sizeof text, "%s of the store's %s file is unused",
                  units_format_bytes((uint64_t)unused, size),
                  units_format_bytes((uint64_t)file, file_size));
@@ -644,7 +655,7 @@ static void add_resources(json_t *troubles, const char *name, const json_t *coun
         add_fill(troubles, name, "store", cluster_store_used(counters),
                  cluster_number(counters, "store_size_bytes"), store_advice);
     }
-    long long free_bytes = cluster_number(counters, "disk_free_bytes"); /* 0: unknown */
+    long long free_bytes = cluster_disk_room(counters);
     if (free_bytes > 0 && free_bytes < DISK_FREE_BYTES_MIN &&
         !cluster_number(counters, "disk_full")) {
         snprintf(text, sizeof text, "disk: %s left",
@@ -733,7 +744,8 @@ json_t *troubles_advice(const json_t *cluster, int64_t now_s)
                          "still standalone: after losing its data, it would serve an empty cluster",
                          "replace `standalone` by `join` in its configuration, and restart it");
         }
-        if (cluster_number(counters, "store_compaction_advised")) {
+        if (cluster_number(counters, "store_compaction_advised") &&
+            !cluster_number(counters, "store_compaction_lacks_room")) {
             snprintf(text, sizeof text, "%s of the store's %s file is free",
                      units_format_bytes((uint64_t)unused, size),
                      units_format_bytes((uint64_t)file, file_size));

@@ -72,12 +72,15 @@ static void on_compacted(void *ctx, const struct err *err)
     }
 }
 
+/* The log needs room beside the copy. If the disk is short of that room, only compaction can help. */
+static uint64_t choose_spare_bytes(const struct node *node)
+{
+    return disk_reserve_is_tight(node->reserve) ? 0 : SPARE_SEGMENTS * node_log_segment_bytes(node);
+}
+
 static void start(struct node *node)
 {
-    /* The log needs room beside the copy. If the disk is short of it already, only compaction
-     * can help. */
-    uint64_t spare_bytes =
-        disk_reserve_is_tight(node->reserve) ? 0 : SPARE_SEGMENTS * node_log_segment_bytes(node);
+    uint64_t spare_bytes = choose_spare_bytes(node);
     node->compaction.bytes_before = store_file_bytes(node->store);
     LOG_INFO(node->logger,
              "event=compaction_started reason=%s file_bytes=%" PRIu64 " used_bytes=%" PRIu64,
@@ -254,5 +257,11 @@ void compaction_count(struct node *node, struct counters *out)
 {
     out->store_compaction_advised = is_advised(node);
     out->store_compacting = node->compaction.state == COMPACTION_RUNNING;
+    /* The log may take a segment before the operator acts. */
+    uint64_t needed =
+        store_compaction_room(store_used_bytes(node->store) + store_unflushed_bytes(node->store),
+                              choose_spare_bytes(node) + node_log_segment_bytes(node));
+    out->store_compaction_lacks_room =
+        !out->store_compacting && disk_reserve_room(node->reserve) < needed;
     out->store_compactions = store_counters(node->store)->compactions;
 }

@@ -35,6 +35,27 @@ void node_count_refusals(struct node *node, struct counters *out)
                             !disk_reserve_refuses(node->reserve, CHUNK_BYTES);
 }
 
+/* A node that has lately refused a larger write is full too, although small ones may still fit. */
+static void count_room(struct node *node, struct counters *out)
+{
+    uint64_t refused_bytes = slow_disk_room_wanted(&node->disks, env_now_us(node->env));
+    node_count_refusals(node, out);
+    out->disk_full |= disk_reserve_has_refused(node->reserve);
+    out->store_full |= store_admit(node->store, refused_bytes) == ERR_STORE_FULL;
+    out->disk_room_bytes = disk_reserve_usable(node->reserve);
+    out->replica_room_bytes = replica_host_room(&node->host);
+}
+
+static size_t count_behind(const struct replica *replica)
+{
+    const struct topology_partition *members = replica_topology(replica);
+    size_t count = 0;
+    for (int i = 0; replica_is_primary(replica) && i < members->replica_count; i++) {
+        count += replica_is_far_ahead_of(replica, members->replicas[i].id);
+    }
+    return count;
+}
+
 /* The topology names the planned replicas. One that is still being filled is not a member of its
  * group yet, which only the nodes with a replica of that group know. */
 static size_t count_copies(const struct node *node, const struct topology_partition *partition)
@@ -192,9 +213,11 @@ void node_count(void *ctx, struct counters *out)
             out->replicas_suspect += replica_raft(node->groups.replicas[i])->is_suspect;
             count_history(replica_store(node->groups.replicas[i]), out);
             out->replicas_in_repair += replica_is_damaged(node->groups.replicas[i]);
+            out->replicas_behind += count_behind(node->groups.replicas[i]);
+            out->replicas_without_room += images_await_room(node->images, node->groups.replicas[i]);
         }
     }
-    node_count_refusals(node, out);
+    count_room(node, out);
     node_count_standby(node, out);
     count_indexes(node->store, out);
     compaction_count(node, out);

@@ -144,16 +144,19 @@ static int check_room(struct compaction *compaction, uint64_t needed)
     return status;
 }
 
+uint64_t store_compaction_room(uint64_t used_bytes, uint64_t spare_bytes)
+{
+    return used_bytes + used_bytes / 8 + spare_bytes + ROOM_BYTES_MIN;
+}
+
 static int open_target(struct compaction *compaction)
 {
     const struct store_config *config = &compaction->config;
-    uint64_t bytes = compaction->source_bytes;
+    uint64_t needed = store_compaction_room(compaction->source_bytes, compaction->spare_bytes);
     MDB_envinfo info;
     mdb_env_info(compaction->copy.source.env, &info);
     int status = remove_copy(config->env, compaction->directory, &compaction->err);
-    status = status == 0 ? check_room(compaction,
-                                      bytes + bytes / 8 + compaction->spare_bytes + ROOM_BYTES_MIN)
-                         : status;
+    status = status == 0 ? check_room(compaction, needed) : status;
     return status == 0 ? store_open_lmdb(config, compaction->path, MDB_NOSUBDIR, info.me_mapsize,
                                          &compaction->copy.target, &compaction->err)
                        : status;

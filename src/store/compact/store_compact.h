@@ -35,5 +35,7 @@ void store_compaction_cancel(struct store *store, int code, const char *text);
 enum store_compaction_phase store_compaction_phase(const struct store *store);
 /* How many of the store's used bytes it has copied. */
 uint64_t store_compaction_bytes(const struct store *store);
+/* The free disk space that store_compact needs for a store with so many bytes in use. */
+uint64_t store_compaction_room(uint64_t used_bytes, uint64_t spare_bytes);
 
 #endif

@@ -1,0 +1,16 @@
+#!/usr/bin/perl
+# Shows that moves stop no writes on small disks, that redundancy returns if the data fits, and that
+# the advice of `cairn health` works. world/world_room.c has the rules.
+#
+# Tier: gate
+use strict;
+use warnings;
+use Test::More;
+use Cairn::Sim qw(sim_passes);
+
+my $out = sim_passes('sim', 'seeds run without a violation', qw(--bias room --first 1 --seeds 20));
+my %count = reverse(($out =~ /^room checked: (.*)/m)[0] =~ /(\d+) ([a-z ]+)/g);
+cmp_ok($count{$_}, '>=', 1, "checked $count{$_} times: $_") for 'short', 'once full', 'busy', 'disks enlarged';
+sim_passes('sim', 'also with cold reads', qw(--bias room --cold --first 1 --seeds 7));
+
+done_testing;
