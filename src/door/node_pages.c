@@ -262,10 +262,13 @@ static void metrics_run(struct exchange *exchange)
     write_head(out, "ready", "gauge",
                "1 if the node is in its cluster and all its partitions have primaries, else 0");
     buf_printf(out, "cairn_ready %d\n", node_trouble(door, true) == NULL);
+    /* Until the node has reported with an open store, a gauge of 0 has not been measured. */
+    bool is_starting = facts->counters.store_size_bytes == 0;
     for (size_t i = 0; i < sizeof metrics / sizeof metrics[0]; i++) {
         uint64_t value;
         memcpy(&value, (const char *)&facts->counters + metrics[i].offset, sizeof value);
-        if (value != COUNTER_UNKNOWN) {
+        bool is_unmeasured = is_starting && metrics[i].kind == KIND_GAUGE && value == 0;
+        if (value != COUNTER_UNKNOWN && !is_unmeasured) {
             write_metric(out, &metrics[i], value);
         }
     }
