@@ -87,7 +87,7 @@ const struct ctl_option ctl_globals[] = {
       "encoding of the input, such as windows-1252 (default: UTF-8); a byte order mark "           \
       "overrides it" }
 #define FORCE                                                                                      \
-    { "force", 0, NULL, "proceed even if partitions lose replicas or their majority" }
+    { "force", 0, NULL, "proceed even without enough replicas, room or a majority" }
 #define WAIT                                                                                       \
     { "wait", 0, NULL, "wait until all moves have finished" }
 #define NO_WAIT                                                                                    \

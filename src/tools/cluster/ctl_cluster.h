@@ -27,5 +27,9 @@ extern const char cluster_paused_text[];
  * than `except`. *printed holds the previous text, so that the same text is not printed twice in a
  * row. The caller releases it. */
 void cluster_report_blockers(const json_t *status, const char *except, struct buf *printed);
+/* Returns 0 if each node has room for its new replicas in the plan, which is JSON. Otherwise prints
+ * an error and returns an exit code. If the plan drains a node, `drained` names it; a node that does
+ * not answer is then no obstacle, and may itself always be drained. */
+int cluster_check_room(struct ctl *ctl, const char *plan_text, const char *drained);
 
 #endif

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/bytes.h"
+#include "base/mem.h"
 
 #include "tools/cli/ctl.h"
 #include "tools/cluster/ctl_cluster.h"
@@ -90,7 +91,8 @@ void cluster_report_blockers(const json_t *status, const char *except, struct bu
         }
         const json_t *counters = json_object_get(cluster_node(status, name), "counters");
         if (strcmp(name, except) != 0 &&
-            (cluster_number(counters, "disk_full") || cluster_number(counters, "store_full"))) {
+            (cluster_number(counters, "disk_full") || cluster_number(counters, "store_full") ||
+             cluster_number(counters, "replicas_without_room"))) {
             buf_printf(&text,
                        "the moves may be waiting for %s, which is full: see `cairn health`\n",
                        name);
@@ -215,12 +217,33 @@ static unsigned forced(const struct ctl *ctl)
     return ctl_flag(ctl, "force") ? CAIRN_CHANGE_FORCED : 0;
 }
 
+/* Returns 0 unless the other nodes lack room for this node's replicas, or the cluster is down. If
+ * the plan is refused, so is the request itself, which reports why. */
+static int check_drain(struct ctl *ctl, const char *name)
+{
+    char *weight = mem_printf("%s=0", name), *plan = NULL;
+    bool ignored = false;
+    int exit_code = 0;
+    int status =
+        send_request(ctl, weight, CAIRN_TOPOLOGY_PLAN | CAIRN_CHANGE_JSON, &plan, &ignored);
+    if (status == 0) {
+        exit_code = cluster_check_room(ctl, plan, name);
+    } else if (may_try_again(status, CAIRN_TOPOLOGY_PLAN)) {
+        exit_code = outage_fail(ctl, status);
+    }
+    mem_free(weight);
+    free(plan);
+    return exit_code;
+}
+
 /* Sends an admin request about a node. Unless `done` is NULL, waits for the moves and then prints
  * the node's name followed by `done`. */
 static int change_node(struct ctl *ctl, const char *name, unsigned what, const char *done)
 {
     char *text = NULL;
-    int exit_code = ctl_change_cluster(ctl, name, what, &text);
+    bool is_unforced_drain = what == CAIRN_NODE_DRAIN || what == CAIRN_NODE_REMOVE;
+    int exit_code = is_unforced_drain ? check_drain(ctl, name) : 0;
+    exit_code = exit_code ? exit_code : ctl_change_cluster(ctl, name, what, &text);
     if (exit_code) {
         return exit_code;
     }

@@ -1,9 +1,8 @@
 /* `cairn topology replicas`: raises the number of replicas, and waits until they exist.
  *
- * The primary of the control group checks the request (node/membership/admin.c), but it does not
- * know how much space the other nodes have. So the command first asks for the plan, and compares
- * that with the nodes' status. The cluster creates the replicas by itself, so interrupting the
- * command does not stop it. */
+ * The primary of the control group checks the request (node/membership/admin.c), and ctl_room.c
+ * checks the room. The cluster creates the replicas by itself, so interrupting the command does not
+ * stop it. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -15,67 +14,13 @@
 
 enum { POLL_US = 500 * 1000 };
 
-/* Returns how many more bytes the node can store, or -1 if it has not reported that. */
-static long long find_room(const json_t *status, const char *name)
-{
-    const json_t *counters = json_object_get(cluster_node(status, name), "counters");
-    long long limit = cluster_number(counters, "store_size_bytes");
-    long long disk = cluster_number(counters, "disk_free_bytes");
-    long long room = limit - cluster_store_used(counters);
-    if (limit == 0) {
-        return -1;
-    }
-    if (room < 0 || cluster_number(counters, "disk_full") ||
-        cluster_number(counters, "store_full")) {
-        return 0;
-    }
-    return disk > 0 && disk < room ? disk : room;
-}
-
-/* Checks one element of the plan's "nodes". Returns an exit code. */
-static int check_node(const json_t *status, const json_t *planned)
-{
-    const char *name = cluster_text(planned, "name");
-    long long more = cluster_number(planned, "bytes_then") - cluster_number(planned, "bytes");
-    long long room = find_room(status, name);
-    char sizes[2][UNITS_TEXT_BYTES];
-    if (cluster_number(planned, "partitions_then") <= cluster_number(planned, "partitions")) {
-        return 0;
-    }
-    if (room < 0) {
-        return ctl_fail(CAIRN_FAILED,
-                        "cannot check the free space of %s, which does not answer: try again when "
-                        "it does (--force overrides this check)",
-                        name);
-    }
-    if (more < room) {
-        return 0;
-    }
-    return ctl_fail(CAIRN_FAILED,
-                    "%s would get %s more, but has room for %s. Give it more disk space or a "
-                    "larger --map-bytes, or add a node (--force overrides this check)",
-                    name, units_format_bytes((uint64_t)(more > 0 ? more : 0), sizes[0]),
-                    units_format_bytes((uint64_t)room, sizes[1]));
-}
-
 /* Returns 0 if every node has room for its new replicas, and otherwise an exit code. */
 static int check_room(struct ctl *ctl)
 {
     char *text = NULL;
-    json_t *status = NULL;
     int exit_code =
         ctl_change_cluster(ctl, ctl->argv[0], CAIRN_REPLICAS_PLAN | CAIRN_CHANGE_JSON, &text);
-    exit_code = exit_code ? exit_code : cluster_load(ctl, &status);
-    json_t *plan = exit_code == 0 && text ? json_loads(text, 0, NULL) : NULL;
-    const json_t *nodes = json_object_get(plan, "nodes");
-    if (exit_code == 0 && !nodes) {
-        exit_code = ctl_fail(CAIRN_FAILED, "cannot parse the cluster's plan; nothing was changed");
-    }
-    for (size_t i = 0; exit_code == 0 && i < json_array_size(nodes); i++) {
-        exit_code = check_node(status, json_array_get(nodes, i));
-    }
-    json_decref(plan);
-    json_decref(status);
+    exit_code = exit_code ? exit_code : cluster_check_room(ctl, text, NULL);
     free(text);
     return exit_code;
 }
