@@ -37,8 +37,8 @@ enum {
     STEP_US = 1000,
     LOOK_US = 3 * SECOND_US,
     REST_US = 7 * SECOND_US,
-    PATIENCE_US = 15 * SECOND_US, /* until the operator has a larger disk */
-    REDUNDANT_MAX_US = 120 * SECOND_US,
+    PATIENCE_US = 90 * SECOND_US, /* until the operator has a larger disk; logs grow meanwhile */
+    REDUNDANT_MAX_US = 180 * SECOND_US,
     PENDING = 1,
 };
 
