@@ -5,10 +5,12 @@
  *       [--like SEED] [--twice] [--trouble SECONDS] [--least SECONDS] [--damage] [--break-sync] [--expect-violation]
  *       [--partitions 1|2|4|8] [--cold]
  *   sim --calendar DAYS [--seed N] [--seeds N] …
+ *   sim --dates [--cold] [--seed N] [--seeds N] …
  *   sim --self-test[=PART]
  *
  * --calendar: each run is so many days of snapshot schedules (scenarios/calendar.c).
  * --skip RULE,…: leaves these rules unchecked (mount/README.md; here `clocks` and `advice`).
+ * --dates: each run reads by date, after clocks were wrong (scenarios/dates.c).
  * --cold: all runs have cold reads (world/world_cold.c).
  * --like: all runs get the nodes, settings, workloads and kinds of faults of that seed.
  * --partitions: all runs have so few, except with the biases `health` and `replicas`.
@@ -36,6 +38,7 @@
 #include "base/mem.h"
 #include "sim/report.h"
 #include "sim/scenarios/calendar.h"
+#include "sim/scenarios/dates.h"
 #include "sim/world/world.h"
 
 enum { RUN_SECONDS_MAX = 600, KEEP_BYTES = 1 << 28, HEAP_BYTES = 1 << 27, JOBS_MAX = 64 };
@@ -47,7 +50,7 @@ struct arguments {
     uint64_t twice_every; /* the n-th seed is run twice and its trace hashes compared; 0: none */
     uint32_t calendar_days; /* 0: ordinary runs */
     const char *part;       /* of the self-test; NULL: all */
-    bool has_seed, expects_violation;
+    bool has_seed, checks_dates, expects_violation;
 };
 
 /* A run in a process of its own; pid 0: free. */
@@ -96,6 +99,10 @@ static const char *replay_flags(const struct arguments *arguments, char *out, si
     const struct world_options *world = &arguments->world;
     if (arguments->calendar_days) {
         snprintf(out, size, " SIM_FLAGS='--calendar %u'", arguments->calendar_days);
+        return out;
+    }
+    if (arguments->checks_dates) {
+        snprintf(out, size, " SIM_FLAGS='--dates%s'", world->cold ? " --cold" : "");
         return out;
     }
     char trouble[40] = "";
@@ -148,6 +155,8 @@ static void run_here(const struct arguments *arguments, uint64_t seed, struct wo
     setrlimit(RLIMIT_CPU, &(struct rlimit){ seconds, seconds });
     if (arguments->calendar_days) {
         calendar_run(&options, arguments->calendar_days, report);
+    } else if (arguments->checks_dates) {
+        dates_run(&options, report);
     } else {
         world_run(&options, report);
     }
@@ -346,6 +355,7 @@ static int usage(void)
         "           [--like SEED] [--twice] [--trouble SECONDS] [--least SECONDS] [--damage]\n"
         "           [--break-sync] [--expect-violation] [--skip RULE,...] [--partitions 1|2|4|8]\n"
         "       sim --calendar DAYS [--seed N] [--seeds N]\n"
+        "       sim --dates [--cold] [--seed N] [--seeds N]\n"
         "       sim --self-test[=PART]\n"
         "biases:");
     for (enum world_bias bias = 0; bias < BIAS_COUNT; bias++) {
@@ -389,6 +399,7 @@ static int parse(int argc, char **argv, struct arguments *arguments)
                                              { "like", required_argument, NULL, 'k' },
                                              { "partitions", required_argument, NULL, 'a' },
                                              { "calendar", required_argument, NULL, 'y' },
+                                             { "dates", no_argument, NULL, 'D' },
                                              { "jobs", required_argument, NULL, 'j' },
                                              { "trace", no_argument, NULL, 'v' },
                                              { "twice", no_argument, NULL, 'w' },
@@ -449,6 +460,9 @@ static int parse(int argc, char **argv, struct arguments *arguments)
             break;
         case 'y':
             arguments->calendar_days = (uint32_t)number;
+            break;
+        case 'D':
+            arguments->checks_dates = true;
             break;
         case 'v':
             arguments->world.trace = true;
@@ -534,7 +548,7 @@ int main(int argc, char **argv)
     struct report *report = &fleet->report;
     fleet->arguments = &arguments;
     report_begin(report);
-    report->is_scripted = arguments.calendar_days > 0;
+    report->is_scripted = arguments.calendar_days > 0 || arguments.checks_dates;
     printf(arguments.has_seed ? "seed %lu\n" : "first seed %lu\n", arguments.first);
     run_fleet(fleet);
     if (arguments.expects_violation && report->violations > 0) {

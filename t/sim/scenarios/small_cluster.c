@@ -34,6 +34,9 @@ static void make_node(struct small_cluster *cluster, uint32_t number)
         env_sim_new(&cluster->schedule, &cluster->network, node->disk, number, node->host, 7);
     node->env->env.gates = &node->gates;
     node->env->is_real_too = true;
+    if (cluster->cold_seed != 0) {
+        env_sim_make_cold(node->env, 4, random_stream(cluster->cold_seed, number));
+    }
     node->logger = (struct logger){ .level = LOGGER_ERROR, .write = quiet };
 }
 

@@ -18,6 +18,7 @@ struct small_cluster {
     uint32_t node_count; /* may be set before small_cluster_begin; 0: SMALL_CLUSTER_NODES */
     uint32_t partitions; /* likewise; 0: 16 */
     uint32_t replicas;   /* likewise; 0: 3 */
+    uint64_t cold_seed;  /* likewise; 0: no cold reads */
     uint32_t level_max;  /* for the nodes that start next; 0: none */
     struct test_node {
         char name[16], host[32], address[48], *data;
