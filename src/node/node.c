@@ -560,6 +560,7 @@ static void tend_history(struct node *node)
     struct history_view view = {
         .earliest_us = date.earliest_us,
         .latest_us = date.latest_us,
+        .is_split = node->clocks.split.is_wrong != (node->clocks.split.since_us != 0),
         .has_witnesses = node->groups.topology->partitions[1].replica_count > 1,
         .is_full = node->has_lacked_room || refusals.store_full || refusals.disk_full ||
                    disk_reserve_refuses(node->reserve, LIMIT_ENTRY_BYTES) ||

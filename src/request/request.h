@@ -247,6 +247,7 @@ struct history_view {
      * earliest_us is 0 if it is unknown. */
     int64_t earliest_us, latest_us;
     bool has_witnesses; /* the bounds rest on other nodes' clocks too */
+    bool is_split;      /* the clocks differ, and no majority of them agrees */
     bool is_full;       /* the disk or the store is full, or nearly so */
     uint64_t flushes;   /* counts the completed flushes */
     uint64_t used_bytes; /* of the store */

@@ -108,7 +108,7 @@ subtest 'the only clock jumps' => sub {
     $cluster->clock_offset(1, 0);
     wait_until('the skew to be seen', sub { fails($cluster, 'get', '--at', $during, 'k') });
     like(fails($cluster, 'get', '--at', $during, 'k'), qr/a wrong clock .* use an earlier date, a named snapshot/,
-        'dates since the jump are refused');
+        'dates from while it was wrong are refused');
     must($cluster, 'history', 'keep', 'future', '--for', '1ms', '--force');
     ok(wait_until('trimming', sub { rule($cluster, 'future')->{bytes} == 0 }), 'a change that is dated tomorrow ages too');
     must($cluster, 'snapshot', 'create', 'skewed');

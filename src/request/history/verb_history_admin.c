@@ -263,7 +263,7 @@ static void push(struct history_admin *admin)
     HistoryCatalog policy = *admin->catalog.message;
     StepRequest message = CAIRN__V1__HISTORY_STEP_REQUEST__INIT;
     message.step = HISTORY_STEP(PUSH);
-    policy.n_tokens = policy.n_schedules = policy.n_backups = 0;
+    policy.n_tokens = policy.n_schedules = policy.n_backups = policy.n_periods = 0;
     admin->pushing = policy.generation;
     struct broadcast_plan plan = { .message = &message,
                                    .catalog = &policy,
@@ -375,7 +375,8 @@ static bool edit(struct history_admin *admin)
     size_t count = 0;
     struct err err;
     bool is_pushed = admin->pushed >= admin->catalog.message->generation;
-    if (!edit_after_recovery(admin) || !history_note_skew(admin) || !edit_pending(admin)) {
+    if (!edit_after_recovery(admin) || !history_note_skew(admin) || !dates_edit(admin) ||
+        !edit_pending(admin)) {
         return false;
     }
     LIST_FOR(link, &admin->changes)
@@ -462,7 +463,7 @@ bool requests_tend_history(struct requests *requests, const struct history_view 
     if (requests->host.groups->topology->feature_level < LEVEL_0_2) {
         return false;
     }
-    history_watch_clock(admin, view->latest_us);
+    history_watch_clock(admin, view);
     admin->trimmer.has_read = false;
     history_trim(admin, view);
     const struct replica *control = groups_find(requests->host.groups, 0);

@@ -73,7 +73,7 @@ void catalog_fini(struct catalog *catalog)
 HistoryCatalog *catalog_copy(const struct catalog *catalog, struct arena *arena)
 {
     HistoryCatalog shallow = *catalog->message;
-    shallow.n_tokens = shallow.n_skews_us = 0;
+    shallow.n_tokens = shallow.n_skews_us = shallow.n_periods = 0;
     size_t size = protobuf_c_message_get_packed_size(&shallow.base);
     uint8_t *packed = arena_try_alloc(arena, size + 1);
     if (!packed) {

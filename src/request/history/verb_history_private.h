@@ -2,6 +2,7 @@
  *
  *   verb_history.c            a client's request: rights, routing, LIST and PURGE
  *   verb_history_resolve.c    turns points into commit times, and watches the clocks for that
+ *   verb_history_dates.c      does so for the dates after a wrong clock
  *   verb_history_catalog.c    the catalog of rules and named snapshots, and its changes
  *   verb_history_admin.c      the coordinator: writes the catalog, pushes it, and creates snapshots
  *   verb_history_schedule.c   takes and thins scheduled snapshots, and removes expired ones
@@ -32,6 +33,7 @@ typedef Cairn__V1__KeyUsage KeyUsage;
 typedef Cairn__V1__NamedSnapshot NamedSnapshot;
 typedef Cairn__V1__SnapshotSchedule SnapshotSchedule;
 typedef Cairn__V1__BackupRecord BackupRecord;
+typedef Cairn__V1__SteadyPeriod SteadyPeriod;
 typedef Cairn__V1__HistoryStepRequest StepRequest;
 typedef Cairn__V1__HistoryStepResponse StepResponse;
 
@@ -169,7 +171,7 @@ int catalog_load(struct catalog *catalog, const struct request_host *host, struc
 void catalog_fini(struct catalog *catalog);
 /* Returns how many named snapshots the cluster can have. */
 size_t catalog_capacity(const struct catalog *catalog);
-/* Returns a copy in the arena without the tokens and the skews, or NULL if out of memory. */
+/* Returns a copy in the arena without tokens, skews and periods, or NULL if out of memory. */
 HistoryCatalog *catalog_copy(const struct catalog *catalog, struct arena *arena);
 /* Returns the command that stores it if the record is unchanged, or NULL if out of memory. */
 struct blob *catalog_make_command(const struct catalog *catalog, const struct request_host *host);
@@ -243,6 +245,12 @@ struct history_clock {
     int64_t before_jump_us; /* the offset before that jump */
 };
 
+struct history_dates {
+    SteadyPeriod present, previous; /* date_us is 0 if there is none */
+    uint64_t in_step_us; /* the date; 0 if it is disputed, or the log's time is ahead of it */
+    uint64_t term;       /* of the last edit */
+};
+
 struct paused_group {
     uint32_t group;
     uint64_t term;
@@ -309,6 +317,7 @@ struct history_admin {
     struct requests *requests;
     struct catalog catalog;
     struct history_clock clock;
+    struct history_dates dates;
     struct history_pause pause;
     struct history_trimmer trimmer;
     struct history_space space;
@@ -341,6 +350,7 @@ struct history_request {
     struct replica_read read;
     uint64_t unrouted_us; /* since when no coordinator is known; 0: one is */
     struct broadcast broadcast;
+    uint64_t date_us;       /* when a RESOLVE began, from which an age counts */
     uint32_t missing;       /* a group that has kept it waiting; 0: none */
     HistoryCatalog *listed; /* what is being measured */
     struct pager pager;     /* finds the largest keys of those rules */
@@ -367,11 +377,25 @@ bool history_may_see(const struct history_request *history, struct span prefix);
 
 /* Answers a RESOLVE, at once or later. The catalog is loaded and current. */
 void history_resolve(struct history_request *history);
-void history_watch_clock(struct history_admin *admin, int64_t latest_us);
+void history_watch_clock(struct history_admin *admin, const struct history_view *view);
 /* Records in the catalog when the log's time runs ahead. Returns false if out of memory. */
 bool history_note_skew(struct history_admin *admin);
 /* The date by this node's corrected clock. */
 uint64_t history_date_us(const struct request_host *host);
+
+/* --- verb_history_dates.c */
+
+/* Call it at each tick, with the date 0 while the clocks disagree. */
+void dates_watch(struct history_dates *dates, uint64_t date_us, uint64_t log_us);
+/* Brings the catalog's periods up to date. Returns false if out of memory. */
+bool dates_edit(struct history_admin *admin);
+/* With DATES_SEARCH, a broadcast of *out finds the commit time of the date. */
+enum dates_verdict { DATES_REFUSE, DATES_WAIT, DATES_SEARCH };
+enum dates_verdict dates_plan(const struct history_admin *admin, uint64_t date_us,
+                              StepRequest *out);
+/* Performs that step in one partition, and raises out->time. It returns like history_survey. */
+bool dates_search(struct request *request, const StepRequest *asked, struct replica *replica,
+                  StepResponse *out);
 
 /* --- verb_history_admin.c */
 

@@ -3,8 +3,8 @@
  * A date is a commit time only while the log's time follows the clocks. After a clock has jumped
  * forward, the log's time stays ahead until the date has caught up with it (base/hlc.h). The writes
  * of such a period have later times than their dates, so a read at one of these dates would miss
- * them. Every node watches for this *skew*, the coordinator records the periods in the catalog, and
- * dates within them are refused.
+ * them. Every node watches for this *skew*, and the coordinator records it in the catalog. Dates
+ * within a skew are searched in the journals (verb_history_dates.c), or else refused.
  *
  * A skew lasts for up to eight times the length of the jump.
  *
@@ -18,6 +18,7 @@
 #include <stdio.h>
 
 #include "base/date.h"
+#include "base/level.h"
 #include "base/point.h"
 #include "request/history/verb_history_private.h"
 
@@ -52,8 +53,20 @@ static uint64_t skew_us(const struct history_admin *admin)
     return admin->clock.latest_us != 0 && log_us > date_us ? log_us - date_us : 0;
 }
 
-void history_watch_clock(struct history_admin *admin, int64_t latest_us)
+/* Beside a clock that is behind, the log's time would lose a second in eight between two entries,
+ * and a read at a date would include later writes. */
+static void keep_up(const struct request_host *host, int64_t earliest_us)
 {
+    uint64_t now_us = env_now_us(host->env), date_us = now_us + (uint64_t)earliest_us;
+    if (earliest_us != 0 && date_us > history_date_us(host) + SKEW_US) {
+        hlc_hear(host->hlc, hlc_from_us(date_us), now_us);
+    }
+}
+
+void history_watch_clock(struct history_admin *admin, const struct history_view *view)
+{
+    int64_t latest_us = view->latest_us;
+    bool is_agreed = !view->is_split && latest_us - view->earliest_us < SKEW_US;
     struct history_clock *clock = &admin->clock;
     uint64_t now_us = env_now_us(admin->requests->host.env);
     if (clock->latest_us == 0) {
@@ -67,9 +80,12 @@ void history_watch_clock(struct history_admin *admin, int64_t latest_us)
         clock->jumped_us = 0;
     }
     clock->latest_us = latest_us;
-    if (skew_us(admin) < HLC_DATED_US) {
+    keep_up(&admin->requests->host, view->earliest_us);
+    if (is_agreed && skew_us(admin) < HLC_DATED_US) {
         clock->in_step_us = now_us;
     }
+    dates_watch(&admin->dates, is_agreed ? latest_date_us(admin, now_us) : 0,
+                hlc_to_us(request_time(&admin->requests->host)));
 }
 
 bool history_note_skew(struct history_admin *admin)
@@ -95,18 +111,16 @@ bool history_note_skew(struct history_admin *admin)
                             end_us + SKEW_SPARE_US);
 }
 
-/* Returns whether the date lies in a period of skew, and if so sets *from_us to its beginning. */
-static bool find_skew(const struct history_admin *admin, uint64_t date_us, uint64_t *from_us)
+static bool is_in_skew(const struct history_admin *admin, uint64_t date_us)
 {
     const Cairn__V1__HistoryCatalog *all = admin->catalog.message;
     for (size_t i = 0; i + 1 < all->n_skews_us; i += 2) {
-        *from_us = all->skews_us[i];
-        if (date_us >= *from_us && date_us < all->skews_us[i + 1]) {
+        if (date_us >= all->skews_us[i] && date_us < all->skews_us[i + 1]) {
             return true;
         }
     }
-    *from_us = latest_date_us(admin, admin->clock.in_step_us); /* one that is not recorded yet */
-    return skew_us(admin) >= SKEW_US && date_us >= *from_us;
+    /* One that is not recorded yet. */
+    return skew_us(admin) >= SKEW_US && date_us >= latest_date_us(admin, admin->clock.in_step_us);
 }
 
 /* --- Points */
@@ -167,19 +181,48 @@ static void fail_future(struct request *request)
     request_fail(request, err.code, err.text);
 }
 
+static void fail_skewed(struct request *request)
+{
+    request_fail(request, ERR_NO_HISTORY,
+                 "a wrong clock has left the commit time of that date unknown; use an earlier "
+                 "date, a named snapshot, or a transaction id from `cairn log`");
+}
+
+static void date_searched(struct broadcast *broadcast)
+{
+    struct history_request *history = container_of(broadcast, struct history_request, broadcast);
+    history->missing = broadcast->missing;
+    if (broadcast->time == UINT64_MAX) {
+        fail_skewed(history->request);
+    } else if (broadcast->is_complete) {
+        answer_time(history->request, broadcast->time);
+    } else {
+        request_park(history->request);
+    }
+}
+
+static void search_date(struct request *request, uint64_t date_us)
+{
+    StepRequest message = CAIRN__V1__HISTORY_STEP_REQUEST__INIT;
+    struct broadcast_plan plan = { .message = &message, .timeout_us = BROADCAST_US };
+    enum dates_verdict verdict = dates_plan(history_of(request), date_us, &message);
+    if (verdict == DATES_REFUSE || request->host->groups->topology->feature_level < LEVEL_0_5) {
+        fail_skewed(request);
+    } else if (verdict == DATES_WAIT) {
+        request_park(request);
+    } else {
+        request->history->broadcast.done = date_searched;
+        broadcast_begin(&request->history->broadcast, request_owner(request), &plan);
+    }
+}
+
 static void resolve_date(struct request *request, uint64_t date_us)
 {
-    uint64_t now_us = history_date_us(request->host), from_us;
-    char from[DATE_TEXT_BYTES];
-    struct err err;
+    uint64_t now_us = history_date_us(request->host);
     if (date_us > now_us + FUTURE_US) {
         fail_future(request);
-    } else if (find_skew(history_of(request), date_us, &from_us)) {
-        err_set(&err, ERR_NO_HISTORY,
-                "a wrong clock put commit times ahead of the date at %s; use an earlier date, a "
-                "named snapshot, or a transaction id from `cairn log`",
-                date_format(from_us, from));
-        request_fail(request, err.code, err.text);
+    } else if (is_in_skew(history_of(request), date_us)) {
+        search_date(request, date_us);
     } else if (date_us >= now_us) {
         request_park(request);
     } else {
@@ -190,7 +233,8 @@ static void resolve_date(struct request *request, uint64_t date_us)
 void history_resolve(struct history_request *history)
 {
     struct request *request = history->request;
-    uint64_t now_us = history_date_us(request->host);
+    history->date_us = history->date_us ? history->date_us : history_date_us(request->host);
+    uint64_t now_us = history->date_us;
     struct point point = { POINT_NOW, 0 };
     point_parse(history->asked->name, &point); /* verb_history.c has checked it */
     if (point.kind == POINT_NOW || (point.kind == POINT_AGO && point.value == 0)) {

@@ -39,6 +39,7 @@ struct step_work {
     struct sorted_snapshot *snapshots;
     struct step_part *parts; /* by group */
     size_t part_count, open_count;
+    uint32_t searched; /* DATE: the last group that is done */
     StepResponse response;
 };
 
@@ -684,6 +685,21 @@ static void advance_primaries(struct step_work *work)
     }
 }
 
+/* It reads only final states, so the primaries need no confirmation. */
+static void search_primaries(struct step_work *work)
+{
+    for (; work->searched + 1 < work->part_count; work->searched++) {
+        struct replica *replica = find_primary(work->request->host, work->searched + 1);
+        if (replica && replica_is_readable(replica) &&
+            dates_search(work->request, work->asked, replica, &work->response)) {
+            cover(work, replica_group(replica));
+        } else if (store_is_awaited(&work->request->fetching)) {
+            work->open_count++; /* until survey_again */
+            return;
+        }
+    }
+}
+
 static void perform(struct step_work *work, struct span payload)
 {
     struct history_admin *admin = history_of(work->request);
@@ -709,6 +725,9 @@ static void perform(struct step_work *work, struct span payload)
     case HISTORY_STEP(PURGE):
     case HISTORY_STEP(TRIM):
         visit_primaries(work);
+        break;
+    case HISTORY_STEP(DATE):
+        search_primaries(work);
         break;
     case HISTORY_STEP(PAUSE):
         begin_pause(work);
@@ -769,7 +788,7 @@ static void step_start(struct request *request, const struct frame *frame)
 
 static void survey_again(struct request *request)
 {
-    visit_primaries(request->history_step);
+    perform(request->history_step, span_of(NULL, 0));
     close_part(request->history_step);
 }
 
