@@ -1,6 +1,6 @@
 /* When the node flushes, and what bounds its log: looked at by every tick.
  *
- * Flushing: the overlay is frozen when it is large, when the log is long, or when nothing was
+ * Flushing: the overlay is frozen when it is large, when the log is long, or when little was
  * written for a while; the flush begins when the log is durable to where the frozen generation
  * reaches; when it is done, every group tells its peers, and the log is cut below what all hold.
  * How much the log may hold meanwhile, log_budget.h says; how far it is cut without the peers, cut_level_of. */
@@ -21,6 +21,9 @@ enum {
     CHUNKS_REFUSE_PART = 8,
     CHUNKS_PATIENCE_US = 2 * 1000 * 1000,
     CHUNKS_KEPT_BUDGETS = 4,
+    /* See trickle_wants_flush. */
+    TRICKLE_OPERATIONS = 1000,
+    TRICKLE_MS = 10 * 1000,
     /* See mark_wants_flush. */
     MARK_FLUSHES = 16,
     /* What a load has left behind, in the log's memory, in requests kept for reuse and in the allocator,
@@ -128,6 +131,18 @@ static bool is_log_cramped(const struct node *node, unsigned segment_percent)
            node_log_bytes(node) > node_log_segment_bytes(node) / 100 * segment_percent;
 }
 
+/* A node that restarts without a majority can serve only what it has flushed, and a trickle of
+ * writes never lets it be idle. A busy overlay is not flushed by age, because that would write each
+ * page many times. A longer --flush-idle-ms applies here too. */
+static bool trickle_wants_flush(struct node *node)
+{
+    uint64_t now_us = env_now_us(node->env);
+    node->dirty_us = node->dirty_us ? node->dirty_us : now_us;
+    uint64_t age_ms = (now_us - node->dirty_us) / 1000;
+    return age_ms >= TRICKLE_MS && age_ms >= node->config.flush_idle_ms &&
+           store_active_operations(node->store) <= TRICKLE_OPERATIONS;
+}
+
 /* A log may stay long after a flush: it is kept for replicas that lag, or are being filled. Another flush at once would free next to nothing, and
  * write a page for each key. So some part of the log must be new, unless writers feel its length. */
 static bool log_wants_flush(const struct node *node)
@@ -156,7 +171,7 @@ static bool is_flush_due(struct node *node)
     return store_active_operations(node->store) > 0 &&
            (store_active_bytes(node->store) >= node->config.flush_bytes || is_idle ||
             node->flush_is_wanted || mark_wants_flush(node) || log_wants_flush(node) ||
-            store_indexes_want_flush(node->store) ||
+            store_indexes_want_flush(node->store) || trickle_wants_flush(node) ||
             has_chunks_for(node, CHUNKS_FLUSH_PART) || disk_reserve_wants_flush(node->reserve));
 }
 
@@ -193,6 +208,7 @@ static void begin_flush(struct node *node)
     node->frozen_log_bytes = log_stats(node->log)->bytes;
     node->flush_is_waiting = true;
     node->flush_is_wanted = false;
+    node->dirty_us = 0;
     node->marked_us = 0;
     requests_advance_watchers(&node->requests);
     node_flush_continue(node);

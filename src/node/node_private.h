@@ -125,6 +125,7 @@ struct node {
     uint64_t last_write_us;        /* for the idle flush */
     bool flush_is_waiting;         /* frozen, waits for the log */
     bool flush_is_wanted;          /* by an image that must be newer */
+    uint64_t dirty_us;             /* since when the active generation has operations, or 0 */
     uint64_t marked_us;            /* since when the active generation holds a mark, 0: it holds none */
     uint64_t flush_began_us;       /* when the flush under way did; 0: none is */
     uint64_t flush_pauses_us;      /* store_flush_paused_us at that time */
