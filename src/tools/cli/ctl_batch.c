@@ -103,6 +103,7 @@ int batch_send(struct ctl *ctl, struct batch *batch, uint64_t *done)
     }
     for (size_t i = 0; i < batch->count; i++) {
         const struct cairn_result *result = &batch->results[i];
+        warnings_check_staleness(result->staleness_ms);
         bool is_absent = batch->requests[i].verb == CAIRN_GET && result->status == CAIRN_NOT_FOUND;
         if (result->status == 0) {
             *done += batch->requests[i].verb != CAIRN_DELETE || result->existed;

@@ -175,3 +175,14 @@ void warnings_check_empty_scan(struct ctl *ctl, const struct cairn_scan_options 
     client_query_visit_members(where, check_member, paths);
     json_decref(paths);
 }
+
+void warnings_check_staleness(uint64_t staleness_ms)
+{
+    static bool has_warned;
+    if (staleness_ms == CAIRN_STALENESS_UNKNOWN && !has_warned) {
+        has_warned = true;
+        ctl_warn("the age of this data is unknown, and any number of writes may be missing: a "
+                 "replica has not caught up with a primary since its node started. If the majority "
+                 "is lost for good, `cairnd recover` also finds the writes in the node's log");
+    }
+}

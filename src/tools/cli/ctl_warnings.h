@@ -18,5 +18,7 @@ void warnings_check_key(struct ctl *ctl, const char *key, const char *prefix_usa
 /* Checks the range and the filter of a scan that has found nothing. `where` may be NULL. */
 void warnings_check_empty_scan(struct ctl *ctl, const struct cairn_scan_options *options,
                                const char *where);
+/* Warns, once, if the age of a stale read is unknown. */
+void warnings_check_staleness(uint64_t staleness_ms);
 
 #endif

@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "tools/cli/ctl.h"
+#include "tools/cli/ctl_warnings.h"
 
 enum { PIECE_BYTES = 256 << 10, APPEND_TRIES = 1000 };
 
@@ -270,6 +271,7 @@ int ctl_write_content(struct ctl *ctl, struct cairn_request *request, char *last
     struct cairn_result result;
     request->attributes.form = CAIRN_LARGE;
     int status = cairn_call(ctl_open(ctl), request, &result);
+    warnings_check_staleness(result.staleness_ms);
     status = status ? status : cairn_content_open(ctl_open(ctl), NULL, 0, &result, &content);
     if (status) {
         return ctl_fail_key(ctl, status, request->key, request->key_size);

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "tools/cli/ctl.h"
+#include "tools/cli/ctl_warnings.h"
 #include "tools/history/ctl_past.h"
 
 /* --- put */
@@ -172,6 +173,7 @@ int ctl_get(struct ctl *ctl)
     uint64_t names = 0;
     int status = wants_meta ? ctl_link_get_meta(ctl, &request, &result, &names)
                             : cairn_call(ctl_open(ctl), &request, &result);
+    warnings_check_staleness(result.staleness_ms);
     if (status) {
         return ctl_fail_key(ctl, status, request.key, request.key_size);
     }
@@ -237,6 +239,7 @@ int ctl_ttl(struct ctl *ctl)
     ctl_apply_consistency(ctl, &request);
     struct cairn_result result;
     int status = cairn_call(ctl_open(ctl), &request, &result);
+    warnings_check_staleness(result.staleness_ms);
     if (status) {
         exit_code = ctl_fail_key(ctl, status, request.key, request.key_size);
     } else if (!is_write) {

@@ -109,6 +109,7 @@ static int finish(struct listing *listing, int status)
     if (listing->list) {
         ctl_print_json(listing->list, true);
     }
+    warnings_check_staleness(listing->scan ? cairn_scan_staleness_ms(listing->scan) : 0);
     struct ctl *ctl = listing->ctl;
     return status < 0 ? ctl_fail_scan(ctl, status, ctl->argc ? ctl->argv[0] : "") : 0;
 }
@@ -156,8 +157,9 @@ static int list_directory(struct listing *listing, const struct cairn_scan_optio
         print_line(listing, &entry,
                    entry.key_size > options->prefix_size && key[entry.key_size - 1] == '/');
     }
+    int exit_code = finish(listing, status);
     cairn_scan_close(scan);
-    return finish(listing, status);
+    return exit_code;
 }
 
 int ctl_ls(struct ctl *ctl)
