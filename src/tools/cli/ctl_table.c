@@ -533,6 +533,9 @@ const struct ctl_command ctl_commands[] = {
             { "ttl", 0, "DURATION",
               "how long the lock outlives a holder that has crashed or is cut off; at least 1s "
               "(default: 10s)" },
+            { "fence-mounts", 0, NULL,
+              "start the command only if the cluster is mounted, and all its mounts will refuse "
+              "the command's writes once the lock is lost" },
         },
         .details =
             "Exits with the command's status, or with 125 if the lock cannot be acquired or is "

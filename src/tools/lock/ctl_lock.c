@@ -23,12 +23,12 @@
 enum { OWN_FAILURE = 125, STEP_US = 100 * 1000 };
 
 /* How long to wait for a mount that does not answer. */
-enum { MOUNT_STEP_US = 1000, MOUNT_START_MS = 1000, MOUNT_END_MS = 5000 };
+enum { MOUNT_STEP_US = 1000, MOUNT_START_MS = 1000, MOUNT_STRICT_MS = 5000, MOUNT_END_MS = 5000 };
 
 struct locking {
     struct ctl *ctl;
     struct cairn_lock *lock;
-    struct lock_mounts *mounts; /* NULL: there are none, or the lock is shared */
+    struct lock_mounts *mounts; /* NULL: the lock is shared */
     bool is_held, is_over;
     bool has_met_stores; /* after the command, a mount was still storing its files */
     bool must_expire;    /* a mount may store the command's writes until the lock's deadline */
@@ -118,13 +118,15 @@ static int run_command(struct locking *locking, uint32_t ttl_ms)
     /* The library reports the lock as lost this long before another client can acquire it. */
     uint32_t reserve_ms = ttl_ms / 10;
     char fence[24];
-    bool is_ended = false;
+    bool is_ended = false, is_strict = ctl_flag(ctl, "fence-mounts");
     snprintf(fence, sizeof fence, "%llu", (unsigned long long)cairn_lock_fence(locking->lock));
     setenv("CAIRN_LOCK", ctl->argv[0], 1);
     setenv("CAIRN_FENCE", fence, 1);
     ctl_export_credentials(ctl);
-    await_mounts(locking, LOCK_IOCTL_HELD, MOUNT_START_MS);
-    lock_mounts_warn(locking->mounts);
+    await_mounts(locking, LOCK_IOCTL_HELD, is_strict ? MOUNT_STRICT_MS : MOUNT_START_MS);
+    if (!lock_mounts_check(locking->mounts, is_strict)) {
+        return OWN_FAILURE;
+    }
     if (is_lock_lost(locking)) {
         fprintf(stderr, "cairn: lost the lock %s before the command started\n", ctl->argv[0]);
         return OWN_FAILURE;
@@ -185,6 +187,9 @@ static int take_options(struct ctl *ctl, struct cairn_lock_options *options)
     }
     if (ttl_ms < 1000 || ttl_ms > UINT32_MAX || wait_ms > UINT32_MAX) {
         return ctl_usage("lock: --ttl must be at least 1s, and --ttl and --wait at most 49 days");
+    }
+    if (ctl_flag(ctl, "shared") && ctl_flag(ctl, "fence-mounts")) {
+        return ctl_usage("lock: --fence-mounts needs an exclusive lock; leave out --shared");
     }
     options->key = ctl->argv[0];
     options->key_size = strlen(ctl->argv[0]);

@@ -2,6 +2,9 @@
  * neither the others nor the lock's renewal. The thread opens the mount for each report: a
  * descriptor that stayed open would keep it from being unmounted.
  *
+ * Each report goes to the mounts of that moment, so a new mount is fenced from the next renewal on.
+ * A thread serves a device number, which the kernel gives to another mount after an unmount.
+ *
  * A report that arrives late is harmless. It has absolute times, and the mount holds the command's
  * changes back until it has a limit that lies in the future. */
 #include "tools/lock/lock_mounts.h"
@@ -31,10 +34,11 @@ enum { RETRY_MS = 50 };
 struct courier {
     struct courier *next;
     struct lock_mounts *all;
-    const struct mount_path_entry *mount;
+    dev_t device;
+    const struct mount_path_entry *mount; /* NULL if it was made after the start */
     uint64_t delivered; /* the number of the last report that the mount has taken */
     int error;          /* of the last attempt; ETIMEDOUT before the first has ended */
-    bool is_given_up;   /* by lock_mounts_warn */
+    bool is_given_up;   /* by lock_mounts_check, or because it was made later */
 };
 
 struct lock_mounts {
@@ -43,8 +47,9 @@ struct lock_mounts {
     struct lock_report report;
     uint64_t number;
     struct courier *couriers;
-    struct mount_path_table table;
+    struct mount_path_table table; /* at the start */
     const char *endpoints;
+    bool is_checked;        /* by lock_mounts_check */
     atomic_bool is_closing; /* the inherited files */
 };
 
@@ -63,9 +68,15 @@ static bool start_thread(void *(*run)(void *), void *arg)
     return is_started;
 }
 
-/* Returns 0 or an errno. The ioctl comes first, because mounts of 0.4.0 know only that. */
+/* Returns 0 or an errno. A mount names its cluster even while it waits for it, which an open may
+ * not. The ioctl comes before the report's attribute, because mounts of 0.4.0 know only that. */
 static int deliver_at(const char *path, const struct lock_report *report)
 {
+    char cluster[sizeof report->cluster] = "";
+    if (getxattr(path, MOUNT_CLUSTER_XATTR, cluster, sizeof cluster - 1) > 0 &&
+        strcmp(cluster, report->cluster) != 0) {
+        return EXDEV;
+    }
     int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0 && (errno == EACCES || errno == ENOTDIR)) {
         char name[LOCK_XATTR_BYTES];
@@ -83,15 +94,17 @@ static int deliver_at(const char *path, const struct lock_report *report)
  * directory. Returns EACCES if none of them is open to this user. */
 static int deliver(const struct courier *self, const struct lock_report *report)
 {
-    const struct mount_path_table *table = &self->all->table;
-    dev_t device = self->mount->device;
+    struct mount_path_table table;
+    dev_t device = self->device;
     struct stat here;
     int error = EACCES;
-    for (size_t i = 0; i < table->count && error == EACCES; i++) {
-        if (table->entries[i].is_cairn && table->entries[i].device == device) {
-            error = deliver_at(table->entries[i].mountpoint, report);
+    mount_path_table_init(&table);
+    for (size_t i = 0; i < table.count && error == EACCES; i++) {
+        if (table.entries[i].is_cairn && table.entries[i].device == device) {
+            error = deliver_at(table.entries[i].mountpoint, report);
         }
     }
+    mount_path_table_fini(&table);
     if (error == EACCES && stat(".", &here) == 0 && here.st_dev == device) {
         error = deliver_at(".", report);
     }
@@ -108,9 +121,10 @@ static void *run_courier(void *arg)
 {
     struct courier *self = arg;
     struct lock_mounts *all = self->all;
-    for (int error = 0; !is_final(error);) {
+    uint64_t settled = 0; /* the last report that needs no further attempt */
+    for (int error = 0; error != ESTALE;) {
         pthread_mutex_lock(&all->mutex);
-        while (self->delivered == all->number) {
+        while (settled == all->number) {
             pthread_cond_wait(&all->changed, &all->mutex);
         }
         struct lock_report report = all->report;
@@ -121,7 +135,9 @@ static void *run_courier(void *arg)
         self->error = error;
         self->delivered = error == 0 ? number : self->delivered;
         pthread_mutex_unlock(&all->mutex);
-        if (error != 0) {
+        if (error == 0 || is_final(error)) {
+            settled = number;
+        } else {
             poll(NULL, 0, RETRY_MS);
         }
     }
@@ -131,15 +147,27 @@ static void *run_courier(void *arg)
 static void add_courier(struct lock_mounts *all, const struct mount_path_entry *mount)
 {
     for (const struct courier *other = all->couriers; other != NULL; other = other->next) {
-        if (other->mount->device == mount->device) {
+        if (other->device == mount->device) {
             return; /* a bind mount */
         }
     }
     struct courier *courier = mem_alloc(sizeof *courier);
-    *courier = (struct courier){ all->couriers, all, mount, .error = ETIMEDOUT };
+    *courier = (struct courier){ all->couriers, all, mount->device, .error = ETIMEDOUT };
+    courier->is_given_up = all->is_checked;
+    courier->mount = all->is_checked ? NULL : mount;
     all->couriers = courier;
     if (!start_thread(run_courier, courier)) {
         courier->error = ENOMEM;
+    }
+}
+
+static void add_couriers(struct lock_mounts *all, struct mount_path_table *table)
+{
+    mount_path_table_init(table);
+    for (size_t i = 0; i < table->count; i++) {
+        if (table->entries[i].is_cairn) {
+            add_courier(all, &table->entries[i]);
+        }
     }
 }
 
@@ -150,13 +178,8 @@ struct lock_mounts *lock_mounts_start(struct ctl *ctl)
     all.endpoints = ctl->endpoints;
     all.report.pid = getpid();
     file_access_cluster(ctl_open(ctl), all.report.cluster);
-    mount_path_table_init(&all.table);
-    for (size_t i = 0; i < all.table.count; i++) {
-        if (all.table.entries[i].is_cairn) {
-            add_courier(&all, &all.table.entries[i]);
-        }
-    }
-    return all.couriers != NULL ? &all : NULL;
+    add_couriers(&all, &all.table);
+    return &all;
 }
 
 /* Whether the descriptor is a file on a mount that has taken a report. */
@@ -169,7 +192,7 @@ static bool is_on_mount(struct lock_mounts *all, int fd)
     }
     pthread_mutex_lock(&all->mutex);
     for (const struct courier *at = all->couriers; at != NULL; at = at->next) {
-        is_found |= at->mount->device == file.st_dev && at->delivered != 0;
+        is_found |= at->device == file.st_dev && at->delivered != 0;
     }
     pthread_mutex_unlock(&all->mutex);
     return is_found && S_ISREG(file.st_mode);
@@ -206,7 +229,7 @@ static void *close_output(void *arg)
 
 void lock_mounts_close_output(struct lock_mounts *mounts)
 {
-    if (mounts == NULL) {
+    if (mounts == NULL || mounts->couriers == NULL) {
         return;
     }
     atomic_store(&mounts->is_closing, true);
@@ -234,6 +257,11 @@ void lock_mounts_report(struct lock_mounts *mounts, const struct cairn_lock *loc
         report->until_nodes_us = lock_nodes_until_us(lock);
         report->state = state;
         mounts->number++;
+        if (mounts->is_checked && state != LOCK_IOCTL_ENDS) {
+            struct mount_path_table table;
+            add_couriers(mounts, &table);
+            mount_path_table_fini(&table);
+        }
         pthread_cond_broadcast(&mounts->changed);
     }
     pthread_mutex_unlock(&mounts->mutex);
@@ -301,23 +329,38 @@ static const char *explain(const struct courier *courier)
     }
 }
 
-void lock_mounts_warn(struct lock_mounts *mounts)
+static bool may_share_cluster(const struct lock_mounts *all, const struct mount_path_entry *mount)
 {
+    char endpoints[MOUNT_SOURCE_BYTES_MAX];
+    snprintf(endpoints, sizeof endpoints, "%.*s", (int)strcspn(mount->source, "/"), mount->source);
+    return mount_path_hides_endpoints(mount) || path_share_endpoint(endpoints, all->endpoints);
+}
+
+bool lock_mounts_check(struct lock_mounts *mounts, bool is_strict)
+{
+    bool has_fence = false, has_gap = false;
     if (mounts == NULL) {
-        return;
+        return !is_strict;
     }
     pthread_mutex_lock(&mounts->mutex);
+    mounts->is_checked = true;
     for (struct courier *at = mounts->couriers; at != NULL; at = at->next) {
-        char endpoints[MOUNT_SOURCE_BYTES_MAX];
-        const char *source = at->mount->source;
-        snprintf(endpoints, sizeof endpoints, "%.*s", (int)strcspn(source, "/"), source);
         at->is_given_up = at->delivered == 0;
-        if (at->is_given_up && explain(at) != NULL &&
-            (mount_path_hides_endpoints(at->mount) ||
-             path_share_endpoint(endpoints, mounts->endpoints))) {
+        has_fence |= !at->is_given_up;
+        const char *reason = at->is_given_up ? explain(at) : NULL;
+        if (reason != NULL && is_strict) { /* other endpoints may still be of this cluster */
+            has_gap = true;
+            ctl_fail(CAIRN_FAILED, "the command was not started, because %s cannot fence it: %s",
+                     at->mount->mountpoint, reason);
+        } else if (reason != NULL && may_share_cluster(mounts, at->mount)) {
             ctl_warn("if the lock is lost, %s may still store the command's writes: %s",
-                     at->mount->mountpoint, explain(at));
+                     at->mount->mountpoint, reason);
         }
     }
     pthread_mutex_unlock(&mounts->mutex);
+    if (is_strict && !has_fence && !has_gap) {
+        ctl_fail(CAIRN_FAILED, "the command was not started, because this user can reach no mount "
+                               "of the lock's cluster; mount it first");
+    }
+    return !is_strict || (has_fence && !has_gap);
 }

@@ -8,8 +8,8 @@
 
 struct lock_mounts;
 
-/* Returns NULL if the host has no Cairn mount. The others accept that. The result lives until the
- * process exits, because a thread may wait for a mount for ever. */
+/* The result lives until the process exits, because a thread may wait for a mount for ever. The
+ * other functions also accept NULL. */
 struct lock_mounts *lock_mounts_start(struct ctl *ctl);
 
 /* Sends the state and the lock's present limit to all mounts, unless they have both already. */
@@ -32,7 +32,8 @@ enum lock_mounts_status lock_mounts_status(struct lock_mounts *mounts);
 bool lock_mounts_have_refused(struct lock_mounts *mounts);
 
 /* Warns of the mounts of this cluster that have taken no report. They no longer count for
- * lock_mounts_status, unless they take one later. */
-void lock_mounts_warn(struct lock_mounts *mounts);
+ * lock_mounts_status, unless they take one later. Call it once; it returns whether the command may
+ * start. With `is_strict`, such a mount is an error, and so is having no mount of the cluster. */
+bool lock_mounts_check(struct lock_mounts *mounts, bool is_strict);
 
 #endif

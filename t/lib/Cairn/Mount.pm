@@ -41,6 +41,17 @@ sub remove_rescued {
 # Whether this user may mount. Without udev, as in many containers, only root may open the device.
 sub can_mount { return -r '/dev/fuse' && -w _ }
 
+# Runs the test again in a private mount namespace without the mounts of other tests, which may be
+# paused. Call it first. It needs root.
+sub hide_others {
+    if (($ENV{CAIRN_OWN_MOUNTS} // 0) != $$) {
+        $ENV{CAIRN_OWN_MOUNTS} = $$;
+        exec qw(unshare --mount --propagation private), $^X, (map {"-I$_"} @INC), $0, @ARGV or die "unshare: $!";
+    }
+    my @points = read_bytes('/proc/self/mounts') =~ /^\S+ (\S+) fuse\.cairn /mg;
+    run_command([ qw(umount --lazy --no-canonicalize --internal-only --no-mtab), s/\\(\d{3})/chr oct $1/ger ]) for reverse @points;
+}
+
 sub new {
     my ($class, %options) = @_;
     my $self = bless { folder => tempdir('cairn-mount-XXXXXX', DIR => '/tmp'), %options }, $class;
