@@ -38,7 +38,8 @@ for group; do
     check) more="libcmocka-dev attr procps git openssl python3-grpcio python3-protobuf" ;;
     tests) more="python3-yaml python3-jsonschema nodejs valgrind iproute2 python3-django python3-sqlalchemy
         python3-psycopg2 inotify-tools python3-watchdog dnsmasq-base bind9-dnsutils rsync rclone gdb
-        nghttp2-client sqlite3 zsh fish libjson-xs-perl python3-pip python3-setuptools python3-wheel" ;;
+        nghttp2-client sqlite3 zsh fish libjson-xs-perl python3-pip python3-setuptools python3-wheel
+        mariadb-server-core mariadb-client-core" ;;
     lint) more="clang-tidy shellcheck flake8 mypy eslint node-typescript systemd" ;;
     coverage) more=gcovr ;;
     fuzz) more="clang libclang-rt-dev" ;;

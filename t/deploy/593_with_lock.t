@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# Shows that the script with-lock of docs/guides/volumes.md keeps its lock while the command shuts
+# Shows that the script with-lock of docs/reference/mount.md keeps its lock while the command shuts
 # down, even if the command has closed its descriptors and the signal goes to the whole group, as
 # systemd's does. The script works the same on any file system, so this needs no mount.
 #
@@ -14,7 +14,7 @@ use Cairn::Cluster qw(wait_until);
 use Cairn::Mount qw(read_bytes write_bytes);
 
 my $run = tempdir(CLEANUP => 1);
-my ($script) = read_bytes('docs/guides/volumes.md') =~ /^(# usage: with-lock .*?)^END$/ms
+my ($script) = read_bytes('docs/reference/mount.md') =~ /^(# usage: with-lock .*?)^END$/ms
     or die 'the page has no script';
 write_bytes("$run/with-lock", $script);
 

@@ -242,7 +242,6 @@ $backup->follow('Stop backing up', 'disable' => prints('pgrep -cu cairn-backup |
 
 # --- Volumes
 
-my $locks = 'cairn locks volumes/ticker/lock';
 $volumes->follow('Mount on every machine',
     'user add' => prints('sudo env CAIRN_CLIENT_FILE=/etc/cairn/volumes/client.env cairn user show', qr/\Avolumes$/m, @NAMES),
     'fstab'    => prints('findmnt -no FSTYPE /mnt/volumes', qr/cairn/));
@@ -250,10 +249,9 @@ my $has_new_volume_key = changes('cksum /etc/cairn/volumes/client.key', @NAMES);
 $access->follow('Certificates of volumes', 'invite' => all_of(sub { $has_new_volume_key->($_[0], @NAMES) },
     prints('sudo env CAIRN_CLIENT_FILE=/etc/cairn/volumes/client.env cairn user show', qr/\Avolumes$/m, @NAMES)));
 $volumes->follow('A service that fails over',
-    'usage: with-lock' => prints('with-lock own.lock flock -n -E 9 own.lock true || echo "exit $?"', qr/^exit 9$/),
     'ticker.service'   => prints('test -x /usr/local/bin/ticker; cat /etc/systemd/system/ticker.service', qr/^ExecStart/m),
-    'install -d'       => prints($locks, qr/^held .* db3$/m, 'db1'),
-    'enable'           => prints($locks, qr/^waiting .* db2$/m, 'db1'));
+    'install -d'       => prints('cairn get volumes/ticker.lock', qr/db3 pid/, 'db1'),
+    'enable'           => prints('pgrep -cf "^cairn lock"; pgrep -cx ticker || true', qr/\A1\n0$/, 'db2'));
 $volumes->follow('Lose the machine', 'poweroff' => $is_stopped);
 $volumes->follow('The order at boot',
     'docker' => prints('cat /etc/systemd/system/docker.service.d/*.conf', qr{\A\[Unit\]\nRequiresMountsFor=/mnt/volumes$}));

@@ -34,7 +34,7 @@ use Cairn::Short qw(pick);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
-my $PAGE          = 'docs/guides/volumes.md';
+my $PAGE          = 'docs/reference/mount.md';
 my $LAYER_SECONDS = 5;
 
 my @hosts  = qw(a b c);

@@ -37,7 +37,7 @@ sub new {
 # Two mounts of 0.3.0 must not have the database open at once.
 sub add_sqlite {
     my ($self) = @_;
-    my ($script) = read_bytes('docs/guides/volumes.md') =~ /^(# usage: with-lock .*?)^END$/ms or die;
+    my ($script) = read_bytes('docs/reference/mount.md') =~ /^(# usage: with-lock .*?)^END$/ms or die;
     write_bytes("$self->{run}/sqlite/with-lock", $script);
     write_bytes("$self->{run}/sqlite/events", '');
     for my $host (@Soak::Site::HOSTS) {
