@@ -28,7 +28,7 @@ enum { MOUNT_STEP_US = 1000, MOUNT_START_MS = 1000, MOUNT_STRICT_MS = 5000, MOUN
 struct locking {
     struct ctl *ctl;
     struct cairn_lock *lock;
-    struct lock_mounts *mounts; /* NULL: the lock is shared */
+    struct lock_mounts *mounts;
     bool is_held, is_over;
     bool has_met_stores; /* after the command, a mount was still storing its files */
     bool must_expire;    /* a mount may store the command's writes until the lock's deadline */
@@ -223,7 +223,7 @@ int ctl_lock(struct ctl *ctl)
     }
     int exit_code = OWN_FAILURE;
     if (locking.is_held) {
-        locking.mounts = options.is_shared ? NULL : lock_mounts_start(ctl);
+        locking.mounts = lock_mounts_start(ctl, options.is_shared);
         exit_code = run_command(&locking, options.ttl_ms);
     } else if (locking.is_over) {
         refuse(&locking);

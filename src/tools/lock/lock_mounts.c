@@ -49,6 +49,7 @@ struct lock_mounts {
     struct courier *couriers;
     struct mount_path_table table; /* at the start */
     const char *endpoints;
+    bool is_shared;
     bool is_checked;        /* by lock_mounts_check */
     atomic_bool is_closing; /* the inherited files */
 };
@@ -165,16 +166,17 @@ static void add_couriers(struct lock_mounts *all, struct mount_path_table *table
 {
     mount_path_table_init(table);
     for (size_t i = 0; i < table->count; i++) {
-        if (table->entries[i].is_cairn) {
+        if (table->entries[i].is_cairn && !all->is_shared) {
             add_courier(all, &table->entries[i]);
         }
     }
 }
 
-struct lock_mounts *lock_mounts_start(struct ctl *ctl)
+struct lock_mounts *lock_mounts_start(struct ctl *ctl, bool is_shared)
 {
     static struct lock_mounts all = { .mutex = PTHREAD_MUTEX_INITIALIZER,
                                       .changed = PTHREAD_COND_INITIALIZER };
+    all.is_shared = is_shared;
     all.endpoints = ctl->endpoints;
     all.report.pid = getpid();
     file_access_cluster(ctl_open(ctl), all.report.cluster);
@@ -229,7 +231,7 @@ static void *close_output(void *arg)
 
 void lock_mounts_close_output(struct lock_mounts *mounts)
 {
-    if (mounts == NULL || mounts->couriers == NULL) {
+    if (mounts->couriers == NULL) {
         return;
     }
     atomic_store(&mounts->is_closing, true);
@@ -240,15 +242,12 @@ void lock_mounts_close_output(struct lock_mounts *mounts)
 
 bool lock_mounts_is_closing(struct lock_mounts *mounts)
 {
-    return mounts != NULL && atomic_load(&mounts->is_closing);
+    return atomic_load(&mounts->is_closing);
 }
 
 void lock_mounts_report(struct lock_mounts *mounts, const struct cairn_lock *lock,
                         enum lock_ioctl_state state)
 {
-    if (mounts == NULL) {
-        return;
-    }
     struct lock_report *report = &mounts->report;
     pthread_mutex_lock(&mounts->mutex);
     if (report->state != state || report->until_nodes_us != lock_nodes_until_us(lock)) {
@@ -270,9 +269,6 @@ void lock_mounts_report(struct lock_mounts *mounts, const struct cairn_lock *loc
 enum lock_mounts_status lock_mounts_status(struct lock_mounts *mounts)
 {
     enum lock_mounts_status status = LOCK_MOUNTS_DONE;
-    if (mounts == NULL) {
-        return status;
-    }
     pthread_mutex_lock(&mounts->mutex);
     for (const struct courier *at = mounts->couriers; at != NULL; at = at->next) {
         bool is_done = at->delivered == mounts->number || is_final(at->error) ||
@@ -290,9 +286,6 @@ enum lock_mounts_status lock_mounts_status(struct lock_mounts *mounts)
 bool lock_mounts_have_refused(struct lock_mounts *mounts)
 {
     bool has_refused = false;
-    if (mounts == NULL) {
-        return false;
-    }
     pthread_mutex_lock(&mounts->mutex);
     for (const struct courier *at = mounts->couriers; at != NULL; at = at->next) {
         has_refused |= at->error == ESTALE;
@@ -339,9 +332,6 @@ static bool may_share_cluster(const struct lock_mounts *all, const struct mount_
 bool lock_mounts_check(struct lock_mounts *mounts, bool is_strict)
 {
     bool has_fence = false, has_gap = false;
-    if (mounts == NULL) {
-        return !is_strict;
-    }
     pthread_mutex_lock(&mounts->mutex);
     mounts->is_checked = true;
     for (struct courier *at = mounts->couriers; at != NULL; at = at->next) {

@@ -8,9 +8,9 @@
 
 struct lock_mounts;
 
-/* The result lives until the process exits, because a thread may wait for a mount for ever. The
- * other functions also accept NULL. */
-struct lock_mounts *lock_mounts_start(struct ctl *ctl);
+/* The result lives until the process exits, because a thread may wait for a mount for ever. A
+ * shared lock is reported to no mount. */
+struct lock_mounts *lock_mounts_start(struct ctl *ctl, bool is_shared);
 
 /* Sends the state and the lock's present limit to all mounts, unless they have both already. */
 void lock_mounts_report(struct lock_mounts *mounts, const struct cairn_lock *lock,
