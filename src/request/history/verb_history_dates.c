@@ -165,8 +165,11 @@ enum dates_verdict dates_plan(const struct history_admin *admin, uint64_t date_u
     for (size_t i = 0; (period = period_at(admin, i)); i++) {
         uint64_t log_us = log_us_at(period, date_us);
         bool is_growing = period == &admin->dates.present;
+        if (!period_at(admin, i + 1) && is_overtaken(&admin->dates, period)) {
+            return DATES_REFUSE; /* until dates_edit has applied S2 */
+        }
         if (log_us < period->from_us || (log_us > period->until_us && !is_growing) ||
-            is_overtaken(&admin->dates, period) || is_detour(admin, i)) {
+            is_detour(admin, i)) {
             continue;
         }
         if (found && !share_line(found, period)) {

@@ -11,8 +11,9 @@
  *       behind, and cannot know the date.
  * D2 A date is not refused, unless it lies
  *    a. within a fault, at most 4 s before it, or at most 10 s after it;
- *    b. in the 75 s before several nodes, or the only one, crashed at once; or
- *    c. before all clocks went wrong together, unless that was the first fault and set them ahead. */
+ *    b. in the 75 s before several nodes, or the only one, crashed at once;
+ *    c. before all clocks went wrong together, unless that was the first fault and set them ahead; or
+ *    d. before an outage of all nodes in which the date caught up with the log's time. */
 #include "sim/scenarios/dates.h"
 
 #include <stdio.h>
@@ -275,8 +276,15 @@ static void set_one_clock(struct dates *self)
     }
 }
 
+static bool is_log_ahead(const struct dates *self)
+{
+    uint64_t time = node_time(server_node(self->cluster.nodes[0].server));
+    return hlc_to_us(time) > today_us(self) + SECOND;
+}
+
 static void restart_all(struct dates *self)
 {
+    bool was_ahead = is_log_ahead(self);
     allow_refusals(self, today_us(self) - 75 * SECOND); /* D2b */
     for (uint32_t i = 0; i < self->cluster.node_count; i++) {
         crash_node(self, i);
@@ -284,6 +292,10 @@ static void restart_all(struct dates *self)
     small_cluster_run(&self->cluster, random_below(&self->random, 20 * SECOND));
     for (uint32_t i = 0; i < self->cluster.node_count; i++) {
         small_cluster_boot(&self->cluster, i);
+    }
+    small_cluster_run(&self->cluster, 3 * SECOND);
+    if (was_ahead && !is_log_ahead(self)) {
+        allow_refusals(self, 0); /* D2d */
     }
 }
 
