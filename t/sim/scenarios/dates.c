@@ -205,7 +205,7 @@ static void check_mark(struct dates *self, const struct mark *mark)
         return;
     }
     struct cairn_snapshot at = { .id = self->found, .is_past = true };
-    for (uint8_t key = 0; key < KEYS; key++) {
+    for (uint8_t key = 0; key < (uint8_t)KEYS; key++) {
         struct cairn_request get = { .verb = CAIRN_GET,
                                      .key = &key,
                                      .key_size = 1,
