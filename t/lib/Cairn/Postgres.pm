@@ -9,6 +9,7 @@ package Cairn::Postgres;
 #   $postgres->bench("UPDATE kv SET value = 'x' WHERE key = 'a';", '-c', 4, '-t', 10);
 #
 # Tables: kv (key text, value text, version), kvb (key bytea, value bytea), both over all keys.
+# Servers share one system identifier, unless they have the option own_identifier, which costs a second.
 use strict;
 use warnings;
 use Carp;
@@ -28,6 +29,7 @@ sub new {
     my $self = bless { folder => tempdir('cpgXXXXXX', DIR => Cairn::Cluster::data_root()) }, $class;
     chmod 0755, $self->{folder};
     push @started, $self;
+    local $ENV{OWN_IDENTIFIER} = $options{own_identifier} // '';
     my ($exit, $out, $err) = run_command(['t/lib/private-pg', $self->{folder}, 'start', "$build/pgext"], timeout => 120);
     croak "private-pg: $out$err" if $exit ne '0';
     $self->{environment} = { $out =~ /(PG\w+)=(\S+)/g };

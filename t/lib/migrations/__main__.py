@@ -26,6 +26,9 @@ type, and any other refusal is a difference. So is an internal error, a crash, a
 accepted step that leaves the table unreadable. The run ends with a count of the refusals by cause.
 About one migration in seven meets one. Most refused steps are those of an outdated server.
 
+With --events, the servers are also dumped, copied, upgraded and replaced (events.py, rounds.py).
+With --owned, the tables are owned ones (owned.py). 697_owned_migrations.t uses both.
+
 For a difference, the checker prints the seed, and a shortened script (shrink.py, script.py).
 
 It does not cover tables without `keep_fields`, changes of options, node failures, or statements
@@ -37,16 +40,20 @@ import subprocess
 import sys
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
 import changes
 import definition
 import script
+from events import EventJudge
 from generator import FEATURES, Generator
 from judge import Difference, Judge, NoReference
+from owned import OWNED_FEATURES, OwnedGenerator, OwnedJudge
 from pairs import Pairs
+from rounds import TABLES_PER_ROUND, Round
 from script import Step
+from servers import EVENTS, Servers
 from session import Session
 from shrink import Outcome, Shrinker
 from tally import Tally
@@ -64,10 +71,26 @@ class Checker:
         native = self.sessions["A"][1]
         native.must(definition.FUNCTION + "; CREATE SCHEMA IF NOT EXISTS old")
         self.version: int = native.connection.info.server_version // 10000
+        self.without = set(options.without.replace(",", " ").split())
+        self.servers = Servers(self.sessions, options.owned) if options.events else None
+
+    def new_judge(self, tally: Tally) -> Judge:
+        if not self.servers:
+            return Judge(self.sessions, tally)
+        return (OwnedJudge if self.options.owned else EventJudge)(self.servers, tally)
+
+    def new_generator(self, seed: int, judge: Judge) -> Generator:
+        kind = OwnedGenerator if self.options.owned else Generator
+        return kind(seed, judge, self.version, self.without)
+
+    def remove_indexes(self, judge: Judge) -> None:
+        for prefix, name in judge.remove_indexes():
+            subprocess.run([self.options.cairn, "index", "remove", prefix, name],
+                           capture_output=True, check=False)
 
     def run(self, make_steps: Callable[[Judge], Iterable[Step]], tally: Tally) -> Outcome:
         """Runs the steps on a new table, up to the first difference."""
-        judge, done = Judge(self.sessions, tally), []
+        judge, done = self.new_judge(tally), []
         try:
             for step in make_steps(judge):
                 done.append(step)
@@ -79,29 +102,44 @@ class Checker:
         except Difference as difference:
             return done, difference
         finally:
-            for prefix, name in judge.remove_indexes():
-                subprocess.run([self.options.cairn, "index", "remove", prefix, name],
-                               capture_output=True, check=False)
+            self.remove_indexes(judge)
         return done, None
 
     def run_script(self, steps: list[Step]) -> Outcome:
         return self.run(lambda _: steps, Tally())
 
+    def single_seeds(self, tally: Tally) -> Iterator[tuple[int, Outcome]]:
+        pairs = Pairs(self.options.seed) if self.options.pairs else None
+        for seed in itertools.count(self.options.seed):
+            if not pairs.left if pairs else tally.migrations >= self.options.migrations:
+                return
+            yield seed, self.run(pairs.steps if pairs else lambda judge: self.new_generator(
+                seed, judge).steps(MIGRATIONS_PER_SEED), tally)
+
+    def rounds(self, servers: Servers, tally: Tally) -> Iterator[tuple[int, Outcome]]:
+        seeds = itertools.count(self.options.seed)
+        while (left := self.options.migrations - tally.migrations) > 0:
+            current = Round(servers, self.without, self.options.trace)
+            # A seed can end early. The spare table usually saves another round.
+            for seed in itertools.islice(seeds, min(TABLES_PER_ROUND,
+                                                    left // MIGRATIONS_PER_SEED + 1)):
+                current.add(seed, self.new_generator(seed, self.new_judge(tally)))
+            current.run(MIGRATIONS_PER_SEED)
+            for table in current.tables:
+                self.remove_indexes(table.judge)
+            servers.clear()
+            for table in current.tables:
+                yield table.seed, (table.done, table.difference)
+
     def run_seeds(self) -> int:
         options, tally = self.options, Tally()
-        without = set(options.without.replace(",", " ").split())
-        if unknown := without - {*changes.KINDS, *FEATURES}:
-            sys.exit(f"cannot leave out {unknown}; choose from {[*changes.KINDS, *FEATURES]}")
+        known = [*changes.KINDS, *FEATURES, *EVENTS, *OWNED_FEATURES]
+        if unknown := self.without - {*known}:
+            sys.exit(f"cannot leave out {unknown}; choose from {known}")
         differences: Counter[tuple[str, str]] = Counter()
         started = reported = time.monotonic()
-        pairs = Pairs(options.seed) if options.pairs else None
-        total = len(pairs.left) if pairs else options.migrations
-        for seed in itertools.count(options.seed):
-            is_done = not pairs.left if pairs else tally.migrations >= total
-            if is_done or differences.total() >= options.failures:
-                break
-            steps, difference = self.run(pairs.steps if pairs else lambda judge: Generator(
-                seed, judge, self.version, without).steps(MIGRATIONS_PER_SEED), tally)
+        outcomes = self.rounds(self.servers, tally) if self.servers else self.single_seeds(tally)
+        for seed, (steps, difference) in outcomes:
             if difference:
                 signature = (difference.symptom, steps[-1].kind)
                 differences[signature] += 1
@@ -110,9 +148,11 @@ class Checker:
                     shrinker = Shrinker(steps, difference, self.run_script)
                     shrinker.shrink()
                     report(shrinker.steps, shrinker.difference)
+                if differences.total() >= options.failures:
+                    break
             if time.monotonic() > reported + PROGRESS_SECONDS:
                 reported = time.monotonic()
-                print(f"seed {seed}: {tally.migrations} of {total} migrations")
+                print(f"seed {seed}: {tally.migrations} migrations so far")
         print(tally.report())
         print(f"{tally.migrations} migrations on PostgreSQL {self.version} in "
               f"{time.monotonic() - started:.0f} s: {tally.refused_migrations} met a refusal, "
@@ -141,6 +181,8 @@ def main() -> bool:
     parser.add_argument("--failures", type=int, default=1, help="stop after so many differences")
     parser.add_argument("--without", default="", help="kinds of step to leave out")
     parser.add_argument("--pairs", type=int, default=0, help="1 tries all pairs of types instead")
+    parser.add_argument("--events", type=int, default=0, help="1 adds dumps, upgrades and so on")
+    parser.add_argument("--owned", type=int, default=0, help="1 uses owned tables, with --events")
     parser.add_argument("--replay", help="run this script instead")
     parser.add_argument("--trace", type=int, default=0, help="1 prints every step")
     checker = Checker(parser.parse_args())

@@ -42,22 +42,26 @@ class Generator:
     def steps(self, migrations: int) -> Steps:
         yield from self.create()
         for _ in range(migrations):
-            if not self.judge.definition.keys:
-                return
-            follower = self.judge.servers[self.follower]
-            if not follower.missed and follower.may_publish and self.chance(0.3):
-                self.leader, self.follower = self.follower, self.leader
-            if self.chance(0.25, "settings"):
-                yield Step(self.rng.choice("AB"), self.rng.choice(SETTINGS), "settings")
-            if self.chance(0.05, "dump_settings"):
-                yield Step(self.leader, DUMP_SETTINGS, "dump_settings")
-            old = self.judge.definition
-            refusals = self.judge.tally.refused.total()
-            yield from self.overlapped(self.migration())
-            self.judge.tally.migrations += 1
-            self.judge.tally.refused_migrations += self.judge.tally.refused.total() > refusals
-            if self.judge.definition.keys:
-                yield from self.traffic(old)
+            yield from self.turn()
+
+    def turn(self) -> Steps:
+        """One migration, and the reads and writes after it."""
+        if not self.judge.definition.keys:
+            return
+        follower = self.judge.servers[self.follower]
+        if not follower.missed and follower.may_publish and self.chance(0.3):
+            self.leader, self.follower = self.follower, self.leader
+        if self.chance(0.25, "settings"):
+            yield Step(self.rng.choice("AB"), self.rng.choice(SETTINGS), "settings")
+        if self.chance(0.05, "dump_settings"):
+            yield Step(self.leader, DUMP_SETTINGS, "dump_settings")
+        old = self.judge.definition
+        refusals = self.judge.tally.refused.total()
+        yield from self.overlapped(self.migration())
+        self.judge.tally.migrations += 1
+        self.judge.tally.refused_migrations += self.judge.tally.refused.total() > refusals
+        if self.judge.definition.keys:
+            yield from self.traffic(old)
 
     def create(self) -> Steps:
         self.changes.table = self.judge.definition
@@ -65,9 +69,7 @@ class Generator:
                 for n in range(1, self.rng.choice([2, 2, 2, 3]))]
         types = [values.pick_type(self.rng) for _ in range(self.rng.randint(2, 4))]
         members = [self.changes.column(*pair) for pair in zip(changes.NAMES, types)]
-        yield Step("A", f"CREATE FOREIGN TABLE t ({', '.join(keys + members)}) {OPTIONS}", "create")
-        yield Step("A", PUBLISH, "publish")
-        yield Step("B", self.rng.choice([r"\import", r"\repeat publish"]), "create")
+        yield from self.define(", ".join(keys + members))
         for _ in range(4):
             yield Step("A", self.statements("A").insert(), "write")
         if self.chance(0.5) and "unique" in self.kinds:
@@ -79,6 +81,11 @@ class Generator:
             yield Step("A", f"CREATE FOREIGN TABLE neighbor ({', '.join(keys)}, a {types[0]}) "
                        + OPTIONS, "neighbor")
             self.neighbor = self.judge.definition
+
+    def define(self, columns: str) -> Steps:
+        yield Step("A", f"CREATE FOREIGN TABLE t ({columns}) {OPTIONS}", "create")
+        yield Step("A", PUBLISH, "publish")
+        yield Step("B", self.rng.choice([r"\import", r"\repeat publish"]), "create")
 
     def statements(self, name: str) -> Statements:
         server, present = self.judge.servers[name], self.judge.definition
@@ -215,10 +222,13 @@ class Generator:
             for _ in range(2):
                 yield from self.access(self.follower)
         if follower.missed and self.chance(0.6):
-            ways = ["repeat", "repeat", "refresh", "refresh", "import"]
-            way = self.rng.choice([way for way in ways if way not in self.without])
-            publishes = way == "repeat" and self.chance(0.6)
-            yield Step(self.follower, "\\" + way + " publish" * publishes, way, way == "repeat")
+            yield from self.catch_up()
         if not follower.missed:
             yield from self.probes(self.follower, old)
             yield from self.access(self.follower)
+
+    def catch_up(self) -> Steps:
+        ways = ["repeat", "repeat", "refresh", "refresh", "import"]
+        way = self.rng.choice([way for way in ways if way not in self.without])
+        publishes = way == "repeat" and self.chance(0.6)
+        yield Step(self.follower, "\\" + way + " publish" * publishes, way, way == "repeat")

@@ -121,9 +121,12 @@ class Judge:
         elif self.is_usable(server) and step.sql.startswith("SELECT") and step.sql != PUBLISH:
             self.run_outdated_read(server, step)
 
+    def expand(self, sql: str) -> str:
+        return sql.replace("@/", self.directory + "/")
+
     def send(self, server: Server, step: Step) -> Result:
         """Runs a statement on Cairn. An error must be a clear one."""
-        sql = step.sql.replace("@/", self.directory + "/")
+        sql = self.expand(step.sql)
         cairn = server.cairn
         got = cairn.run_and_cancel(sql, step.cancel_us) if step.cancel_us else cairn.run(sql)
         if got.code.startswith(("XX", "57P", CONNECTION_LOST)):

@@ -15,6 +15,8 @@ run's directory in the cluster. Besides SQL, a step can be one of these:
     \import    drops the table, and imports its published definition
     \hold SQL  runs an INSERT in a transaction that stays open until \release commits it
 
+The heads of events.py and owned.py list further steps.
+
 On an outdated server, `BEGIN; SQL` is a write in a transaction block, which commits at once.
 """
 from dataclasses import dataclass
