@@ -91,6 +91,8 @@ $page->run('inotifywait', check => sub {
 $page->run('cairn umount', check => sub { is_deeply([ mounts() ], [], 'nothing is mounted') });
 
 # --- A migration, while a client on each server pays 2 in each transaction
+# The page leaves out the notices of ALTER TABLE and cairn_join.
+sh('export PGOPTIONS="-c client_min_messages=error"');
 $page->run('cairn sql setup', check => sub {
     is($postgres->value('SELECT sum(balance) FROM account'), -5, 'server B sees the rows');
 });
@@ -117,14 +119,12 @@ sub keeps_paying {
 
 keeps_paying('A', 'B');
 
-# The page leaves out the notices of ALTER TABLE.
-sh('export PGOPTIONS="-c client_min_messages=error"');
 $page->run('cat >migrate.sql', exit => 3, check => sub { keeps_paying('A', 'B') });
 $page->run('balance < 0', check => sub { keeps_paying('A') });
 sh('unset PGOPTIONS');
 like($postgres->value('UPDATE account SET balance = 7 WHERE id = 2'),
     qr/ERROR: .*the definition of foreign table "account" is outdated/, 'server B cannot write the old column');
-$page->run('cairn_refresh', check => sub { keeps_paying('B') });
+$page->run('cairn_join', check => sub { keeps_paying('B') });
 sh('touch stop; wait');
 is($postgres->value('SELECT sum(balance) FROM account'), 2 * payments('[AB]') . '.00', 'no acknowledged write is lost');
 

@@ -47,28 +47,24 @@ $ENV{PGDATABASE} = 'shop';
 subtest 'tables' => sub {
     my $guide = guide('docs/guides/sql-tables.md');
     cairn(qw(put inventory/products/1), '{"price": 5}');
+    $guide->run('--owns', gives("SELECT srvname, to_regclass('kv') FROM pg_foreign_server", 'app|'));
+    $guide->run('TABLE orders', check => sub {
+        is(stored('shop/orders/17')->{status}, 'open', 'the row is a key');
+        is(sql('SET ROLE clerk; BEGIN; INSERT INTO orders DEFAULT VALUES RETURNING id; ROLLBACK'), 18,
+            'the grant is enough to insert, and the sequence has advanced');
+        cairn(qw(put shop/orders/1), '{"total": 1,}');
+        like(sql('TABLE orders'), qr/ERROR:  22/, 'a broken row is an error');
+    });
+    $guide->run('cairn_drop', gives("SELECT to_regclass('orders') IS NULL", 't'));
     $guide->run('sql setup', gives('SELECT key FROM kv', 'inventory/products/1'));
-    $guide->run('TABLE customers', check => sub {
-        my $insert = "SET ROLE app; INSERT INTO customers (email) VALUES ('bo')";
-        is(sql($insert), '', 'the grant is enough to insert');
-        like(sql($insert), qr/23505/, 'a duplicate is refused');
-        like(sql('SET ROLE app; TABLE kv'), qr/42501/, 'the role cannot read other keys');
-        is(stored('shop/.sql-tables/customers')->{options}{keep_fields}, 'true', 'it is published');
-        cairn('put', 'shop/customers/00000000-0000-0000-0000-000000000000', '{"email": "x",}');
-        like(sql('TABLE customers'), qr/ERROR:  22/, 'a broken row is an error');
-    });
-    $guide->run('TABLE orders', gives('TABLE orders', '17|open|9.50'));
-    $guide->run('cairn_setval', check => sub {
-        is(cairn(qw(get shop/.sequences/orders)) + 0, 17, 'the sequence has advanced');
-    });
-    $guide->run('TRUNCATE', gives(<<'SQL', '0|0|'));
-SELECT count(*), (SELECT count(*) FROM cairn_indexes), to_regclass('customers') FROM kv WHERE key ~ 'customers'
-SQL
     $guide->run('TABLE parcels');
     $guide->run('TABLE config', gives('SELECT key, value FROM kv WHERE expires_at > now()', 'config/color|blue'));
     $guide->run('IMPORT', gives('SELECT price FROM products', 5));
     $guide->done;
 };
+
+# The other guides use the table that the first has dropped.
+sql(join '', read_page('docs/guides/sql-tables.md') =~ /^(?:CREATE FOREIGN TABLE|INSERT INTO) orders .*/mg);
 
 subtest 'queries' => sub {
     my $guide = guide('docs/guides/sql-queries.md');
@@ -103,42 +99,27 @@ subtest 'writing' => sub {
 
 subtest 'migrations' => sub {
     my $guide = guide('docs/guides/sql-migrations.md');
-    my $on_second = sub { local $ENV{PGDATABASE} = 'second'; $guide->run(@_) };
     my @has_currency = gives('SELECT DISTINCT currency FROM orders', 'EUR');
     my $total = 'SELECT total FROM orders WHERE id = 17';
+    my $joined_total = "SELECT cairn_join('app'); $total";
     $guide->run('ADD currency', @has_currency);
-    cairn(qw(sql setup dbname=second));
-    $on_second->('IMPORT', @has_currency);
-
-    sql("ALTER TABLE orders ADD token uuid DEFAULT gen_random_uuid(); SELECT cairn_publish('orders')");
-    cairn(qw(put shop/orders/3 {}));
-    like(sql('SELECT token FROM orders'), qr/55000/, 'a row is unfilled');
-    $guide->run('cairn_fill', gives('SELECT count(DISTINCT token) FROM orders', 3));
+    cairn(qw(sql setup --owns shop/ dbname=second));
+    {
+        local $ENV{PGDATABASE} = 'second';
+        $guide->run('cairn_join', @has_currency);
+    }
 
     sql("SELECT cairn_snapshot_create('euros', 'shop/')");
     $guide->run('ADD cents', gives('SELECT cents FROM orders WHERE id = 17', 1050));
     like(sql($total), qr/42703/, 'an old query fails');
-    sql("BEGIN; ALTER TABLE orders RENAME cents TO total; SELECT cairn_publish('orders'); COMMIT");
+    sql('ALTER TABLE orders RENAME cents TO total');
     is(sql($total), 1050, 'the column can take the old name');
     like(sql_in(second => $total), qr/55000/, 'the other copy is outdated');
-    $on_second->('cairn_refresh', gives($total, 1050));
+    is(sql_in(second => $joined_total), "1\n1050", 'until it joins again');
     $guide->done;
 
     cairn(qw(undo --to euros shop/));
-    is(sql_in($_ => "SELECT cairn_refresh('orders'); $total"), "t\n10.50", "an undo takes $_ back") for qw(shop second);
-
-    for my $step ('RENAME total TO old_total', 'ADD total int') {
-        sql("BEGIN; ALTER TABLE orders $step; SELECT cairn_publish('orders'); COMMIT");
-        sql_in(second => "SELECT cairn_refresh('orders')");
-    }
-    sql_in(second => 'UPDATE orders SET total = 7');
-    is(sql($total), 7, "a column's name can be reused in two steps");
-
-    sql("ALTER TABLE orders RENAME TO bills; SELECT cairn_publish('bills')");
-    sql("DELETE FROM kv WHERE key = 'shop/.sql-tables/orders'");
-    sql_in(second => 'DROP FOREIGN TABLE orders; IMPORT FOREIGN SCHEMA shop FROM SERVER cairn INTO public');
-    sql("ALTER TABLE bills DROP total; SELECT cairn_publish('bills')");
-    like(sql_in(second => 'UPDATE bills SET total = 8'), qr/55000/, 'a new import follows a renamed table');
+    is(sql_in($_ => $joined_total), "1\n10.50", "an undo takes $_ back") for qw(shop second);
 };
 
 subtest 'files' => sub {

@@ -1,0 +1,88 @@
+#!/usr/bin/perl
+# Runs the guide's Django application through its tests, a deployment on two servers, a migration and
+# a staging copy. Neither the tests nor the copy may change a live key, even if they are pointed at
+# the live cluster.
+#
+# Tier: gate
+use strict;
+use warnings;
+use Test::More;
+use Cairn::Cluster qw(run_command bin);
+use Cairn::Examples;
+use Cairn::Postgres;
+use Cairn::Shell;
+
+my $live = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 4)]);
+my ($server_a, $server_b, $local) = map { Cairn::Postgres->new(endpoints => $live->endpoints) } 1 .. 3;
+# The servers share a system identifier, so B's database needs another OID than A's.
+$server_b->select->value('CREATE TABLE takes_an_oid ()');
+$local->select;
+my $shell = Cairn::Shell->new(CAIRN_ENDPOINTS => $live->endpoints, HOST_A => $server_a->{folder},
+    HOST_B => $server_b->{folder});
+my $guide = Cairn::Examples->new('docs/guides/sql-migrations.md', shell => $shell);
+my $owner = $$;
+
+END {
+    if ($shell && $$ == $owner) {
+        local $?;
+        run_command([ bin('cairn'), qw(dev destroy --dir), $_ ]) for glob $shell->directory . '/*-cluster';
+    }
+}
+
+sub sh { return ($shell->run($_[0]))[1] =~ s/\n\z//r }
+
+sub orm {
+    my ($server, $expression) = @_;
+    return sh("PGHOST=\$HOST_$server python3 manage.py shell -v0 -c 'from shop.models import Order; print($expression)'");
+}
+
+sub live_keys { return $local->value('TABLE kv ORDER BY key') }
+sub rows_in   { return sh("psql -XAt $_[0] -c 'TABLE shop_order ORDER BY id'") }
+
+sh('python3() { /usr/bin/python3 "$@"; }');    # which has Debian's Django
+$guide->run('startproject', check => sub { like(sh('python3 manage.py check'), qr/no issues/, 'the project is valid') });
+$guide->run('pg_dump -h $HOST_A --create', check => sub {
+    unlike($_[0], qr/ERROR/, 'the dump is restored');
+    is(orm(A => 'Order.objects.create(total=10).id'), 1, 'A takes an order');
+    is(orm(B => 'Order.objects.create(total=20).id, Order.objects.count()'), '2 2', 'B shares the rows and the ids');
+});
+
+my $rows = "1|10|paid\n2|20|paid\n3|30|open";
+$guide->run('0002_status', check => sub {
+    is(orm(B => 'Order.objects.create(total=30).id'), 3, 'B writes the new column');
+    like(sh('PGHOST=$HOST_B python3 manage.py migrate'), qr/No migrations to apply/, 'and has recorded the migration');
+    is(rows_in('-h $HOST_A shop'), $rows, 'only the old orders are paid');
+});
+
+# From here on, a replay of the second migration would mark the third order as paid.
+my $before = live_keys();
+like($before, qr{^shop/shop_order/3\|.*open.*\|\d+$}m, 'the live keys are read with their versions');
+$guide->run('manage.py test', check => sub {
+    like($_[0], qr/^Ran 1 test.*^OK$/ms, "the application's test passes");
+    is(live_keys(), $before, 'and changes no live key');
+});
+
+my $unjoined = qr/has not joined/;
+for my $template ('', '--template shop') {
+    my ($exit, $output) = $shell->run(<<"END");
+(export PGHOST=\$HOST_A; dropdb --if-exists shop_template; createdb $template shop_template &&
+    cairn sql setup --owns shop/ dbname=shop_template && python3 manage.py test --noinput)
+END
+    is($exit, 1, 'the tests fail on the live cluster, in ' . ($template ? 'a copy of the database' : 'a new database'));
+    like($output, qr/django\.db\.utils\.\w+: .*$unjoined/, 'because it has not joined');
+    is(live_keys(), $before, 'and they change no live key');
+}
+
+my $anonymize = q{-Xc 'UPDATE shop_order SET total = 0'};
+sh(q{psql -h $HOST_A shop -c 'CREATE INDEX by_status ON shop_order (status)'});
+$guide->run('createdb staging', check => sub {
+    is(rows_in('staging'), $rows, 'staging has the rows');
+    is(sh(q{psql -XAt staging -c 'SELECT name FROM cairn_indexes'}), 'by_status', 'and the indexes');
+    is(sh("psql staging $anonymize"), 'UPDATE 3', 'it can change its rows');
+});
+sh('createdb careless && pg_dump -h $HOST_A shop | psql careless');
+like(sh("psql careless $anonymize"), $unjoined, 'a dump that is only restored is refused');
+is(live_keys(), $before, 'neither copy has changed a live key');
+
+$guide->done;
+done_testing;
