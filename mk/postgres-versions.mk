@@ -25,9 +25,12 @@ pgext-newest: $(BUILD)/lib/libcairn.a $(call postgres_config,$(lastword $(POSTGR
 .PHONY: matrix-postgres $(POSTGRES_VERSIONS:%=regress-postgres-%)
 matrix-postgres: $(POSTGRES_VERSIONS:%=regress-postgres-%) ## system: build the extension and run its regression tests on PostgreSQL 15 to 18 (needs micromamba)
 
-$(POSTGRES_VERSIONS:%=regress-postgres-%): regress-postgres-%: $(BINARIES) $(BUILD)/lib/libcairn.a $(call postgres_config,%)
+.PHONY: $(POSTGRES_VERSIONS:%=for-postgres-%)
+$(POSTGRES_VERSIONS:%=for-postgres-%): for-postgres-%: $(BINARIES) $(BUILD)/lib/libcairn.a $(call postgres_config,%)
 	+@$(call postgres_make,$*)
 	@ln -sfn ../bin $(call postgres_build,$*)/bin
 	@ln -sfn ../released $(call postgres_build,$*)/released
 	@$(call postgres_config,$*) --version
+
+$(POSTGRES_VERSIONS:%=regress-postgres-%): regress-postgres-%: for-postgres-%
 	@BUILD=$(call postgres_build,$*) PG_CONFIG=$(call postgres_config,$*) prove t/sql/basics/610_regress.t t/upgrade/913_released_regress.t t/sql/transactions/630_isolation.t

@@ -52,7 +52,7 @@ class EventJudge(Judge):
             self.site.cause(event, step.server)
         self.expect_unchanged(self.before_event, "an event has changed the cluster")
         if event in ("dump", "template", "test_database"):
-            self.use_copy(server, event)
+            self.use_copy(server, Session(self.site.dsn(step.server, "copy")), event)
         elif event in ("second_server", "upgrade"):
             if event == "second_server":
                 source = self.other(server)
@@ -65,14 +65,13 @@ class EventJudge(Judge):
     def join(self, server: Server, step: Step) -> None:
         self.replace(server, step)
 
-    def use_copy(self, server: Server, event: str) -> None:
-        assert self.site.copy
+    def use_copy(self, server: Server, copy: Session, event: str) -> None:
         statements = self.careless_statements(server) + ["DROP SCHEMA m CASCADE"]
         if event == "test_database":
             statements = self.history + statements
         elif self.site.is_in_round:
-            self.site.copy.must(f"ALTER SCHEMA m_{self.directory} RENAME TO m")
-        self.use_unjoined(self.site.copy, statements)
+            copy.must(f"ALTER SCHEMA m_{self.directory} RENAME TO m")
+        self.use_unjoined(copy, statements)
 
     def careless_statements(self, server: Server) -> list[str]:
         """What somebody does who takes the rows for a copy."""

@@ -71,6 +71,7 @@ class OwnedJudge(EventJudge):
         self.highest_id = 0
 
     def expand(self, sql: str) -> str:
+        sql = re.sub(r"; DROP SEQUENCE \w+", "", sql)  # a serial column has no local one
         return super().expand(sql).replace("@app", f"app_{self.directory}")
 
     def awaits_publication(self, got: Result) -> bool:

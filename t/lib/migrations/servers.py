@@ -51,7 +51,6 @@ class Servers:
         self.programs = run(os.environ.get("PG_CONFIG", "pg_config"), "--bindir").decode().strip()
         self.observer = Session(sessions["A"][1].dsn)  # has the table kv
         self.observer.must(NATIVE_BARRIER)
-        self.copy: Session | None = None
         self.is_in_round = False  # a round causes each event once, for all its tables
         self.clear()
 
@@ -92,7 +91,6 @@ class Servers:
     def dump(self, name: str) -> None:
         self.create_database(name, "copy")
         self.pipe(self.dsn(name), self.dsn(name, "copy"))
-        self.copy = Session(self.dsn(name, "copy"))
 
     def pipe(self, source: str, target: str) -> None:
         run(f"{self.programs}/psql", "-Xq", "-vON_ERROR_STOP=1", target,
@@ -100,12 +98,10 @@ class Servers:
 
     def template(self, name: str) -> None:
         self.create_database(name, "copy", "TEMPLATE app")
-        self.copy = Session(self.dsn(name, "copy"))
 
     def test_database(self, name: str) -> None:
         self.create_database(name, "copy")
-        self.copy = Session(self.dsn(name, "copy"))
-        self.install(self.copy)
+        self.install(Session(self.dsn(name, "copy")))
 
     def second_server(self, name: str) -> None:
         self.create_database(name, "app", "OID 1000000")

@@ -56,7 +56,7 @@ $guide->run('0002_status', check => sub {
 
 # From here on, a replay of the second migration would mark the third order as paid.
 my $before = live_keys();
-like($before, qr{^shop/shop_order/3\|.*open.*\|\d+$}m, 'the live keys are read with their versions');
+like($before, qr{^shop/shop_order/3\|.*open.*\n\|\d+$}m, 'the live keys are read with their versions');
 $guide->run('manage.py test', check => sub {
     like($_[0], qr/^Ran 1 test.*^OK$/ms, "the application's test passes");
     is(live_keys(), $before, 'and changes no live key');
