@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from judge import Difference
 from script import Step
+from servers import EVENTS
 
 SECONDS_MAX = 30
 
@@ -21,6 +22,9 @@ class Shrinker:
         self.deadline = time.monotonic() + SECONDS_MAX
 
     def shrink(self) -> None:
+        # Events go first, because each of them makes every attempt slow.
+        self.attempt([step for step in self.steps[:-1] if step.kind not in EVENTS]
+                     + self.steps[-1:])
         self.attempt([replace(step, server="A") for step in self.steps
                       if not step.sql.startswith("\\")])
         for kind, _ in Counter(step.kind for step in self.steps).most_common():

@@ -26,6 +26,10 @@ sub checker {
     return $output;
 }
 
+# The default run must have every event. A canceled statement is a race, which changes all later steps.
+my $is_default = !grep { defined $ENV{$_} } qw(MIGRATIONS OWNED REPLAY WITHOUT);
+$ENV{WITHOUT} = 'cancel' if $is_default;
+
 my $report = '';
 my $output = checker('--owned', $ENV{OWNED} // 1, '--seed', test_seed, '--migrations', $ENV{MIGRATIONS} // 120,
     map { $ENV{ uc $_ } ? ("--$_", $ENV{ uc $_ }) : () } qw(failures without replay trace));
@@ -35,9 +39,9 @@ while (my $line = <$output>) {
 }
 ok(close($output), 'Cairn gives the native result or an error');
 
-if (!grep { defined $ENV{$_} } qw(MIGRATIONS OWNED REPLAY WITHOUT)) {
+if ($is_default && test_seed() == 1) {
     my @copies = qw(dump template test_database second_server);
-    like($report, qr/^$_ +[1-9]/m, "the run has the event $_") for @copies, qw(restore promote upgrade);
+    like($report, qr/^$_ +[1-9]/m, "the run has the event $_") for @copies, qw(restore promote upgrade split split_crash);
     for my $event (@copies) {
         my $script = File::Temp->new;
         print $script <<"END";
