@@ -221,14 +221,24 @@ static bool is_current(const struct shape *shape)
     return table != NULL && publish_state_of(table) == PUBLISH_CURRENT;
 }
 
+/* Returns true for the statements with which pg_dump completes a type. A dump's settings alone
+ * prove nothing, because they outlast the dump. */
+static bool restores_type(const Node *statement)
+{
+    const Node *added =
+        IsA(statement, AlterDomainStmt) ? ((const AlterDomainStmt *)statement)->def : NULL;
+    bool adds_unvalidated =
+        added != NULL && IsA(added, Constraint) && ((const Constraint *)added)->skip_validation;
+
+    return dump_is_restored() && (IsA(statement, AlterOwnerStmt) || adds_unvalidated);
+}
+
 bool owned_ddl_begin_alter(const struct shape *old, struct shape *new, Node *statement,
                            bool differs)
 {
     CommandTag tag = CreateCommandTag(statement);
-    /* A dump's settings alone prove nothing, because they outlast the dump. */
-    bool is_of_dump =
-        dump_is_restored() && (IsA(statement, AlterOwnerStmt) || IsA(statement, AlterDomainStmt));
-    bool alters_type = (tag == CMDTAG_ALTER_TYPE || tag == CMDTAG_ALTER_DOMAIN) && !is_of_dump;
+    bool alters_type =
+        (tag == CMDTAG_ALTER_TYPE || tag == CMDTAG_ALTER_DOMAIN) && !restores_type(statement);
 
     if (!owned_prepare_is_migration(statement, new->foreign.relid) &&
         !((differs || alters_type) && is_current(old))) {
