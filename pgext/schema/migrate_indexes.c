@@ -3,7 +3,7 @@
  * A writer whose table lacks the column, such as a raw table, knows only the index's definition. If
  * the column has got more digits, or a value for absent members, that writer could store a row which
  * the table shows as a duplicate. So the statement drops the index and creates it again, as ALTER
- * TYPE does on a local table. A server that repeats the migration finds nothing to replace. */
+ * TYPE does on a local table. */
 #include "pgext/schema/migration.h"
 #include "pgext/index/index_cache.h"
 #include "pgext/index_ddl/index_create.h"
@@ -31,8 +31,17 @@ static bool is_reinterpreted(const struct migration *migration, const struct tab
             unique_absent_json(table, column) != NULL);
 }
 
-static bool is_outdated(const struct table *table, const struct table_index *index,
-                        const Bitmapset *changed)
+/* The index has a copy of the option `missing`, which a cast can round. */
+static bool has_other_missing(const struct migration *migration, AttrNumber attnum)
+{
+    const char *was = shape_option(migration->old, attnum, "missing");
+    const char *is = shape_option(migration->new, attnum, "missing");
+
+    return was != NULL && is != NULL && strcmp(was, is) != 0;
+}
+
+static bool is_outdated(const struct migration *migration, const struct table *table,
+                        const struct table_index *index, const Bitmapset *changed)
 {
     bool differs = false;
 
@@ -48,6 +57,7 @@ static bool is_outdated(const struct table *table, const struct table_index *ind
         column = table_column(table, index->attnums[i]);
         if (bms_is_member(index->attnums[i], changed) && translate_column(table, column, &own)) {
             differs |= (rounding >= 0 && rounding != translate_field_rounding(&own)) ||
+                       has_other_missing(migration, index->attnums[i]) ||
                        (!indexed->required && unique_absent_json(table, column) != NULL);
         }
     }
@@ -94,7 +104,7 @@ void migrate_indexes(const struct migration *migration)
 
         if (index->definition.is_unique && index->definition.is_valid && index->is_own &&
             strlen(index->definition.shape) == (size_t)table->key_count &&
-            is_outdated(table, index, changed)) {
+            is_outdated(migration, table, index, changed)) {
             replace(table, index);
         }
     }

@@ -219,6 +219,12 @@ subtest 'a column whose drop was not recorded' => sub {
         '1|1|', 'once it is recorded, the new column is empty');
 };
 
+subtest 'a cast rounds the value of old rows under a unique index' => sub {
+    is(sql(table('rounded', 'rounded', 'n int'), on('rounded'), 'INSERT INTO t VALUES (1)', '@ ADD f numeric DEFAULT 0.25',
+        'CREATE UNIQUE INDEX ON t (f)', '@ ALTER f TYPE smallint', 'SELECT f FROM t'), 0, 'the row has the new value');
+    like(messages('INSERT INTO rounded.t VALUES (2, 0, 0)'), qr/23505/, 'and the index knows it');
+};
+
 subtest 'a dump is restored over its rows' => sub {
     is(sql(table('dump', 'dump', 'email text, n int'), on('dump'), "INSERT INTO t VALUES (1, 'a')", 'CREATE UNIQUE INDEX ON t (email)',
         '@ RENAME email TO old', "@ ADD email text DEFAULT 'x'", '@ DROP n', '@ ADD u uuid DEFAULT gen_random_uuid()',
