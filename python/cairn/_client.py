@@ -12,7 +12,7 @@ from ._files import Writer
 from ._handles import Cluster, Pool
 from ._reads import Reads, Snapshot
 from ._values import (
-    FOREVER_MS, Duration, Key, Value, encode, milliseconds, version_of, write_request,
+    FOREVER_MS, Duration, Key, Value, encode, milliseconds, value_of, version_of, write_request,
 )
 
 T = TypeVar("T")
@@ -56,6 +56,23 @@ class Client(Reads):
         super().__init__(Pool(cluster, timeout_ms))
         self._lock_pool = Pool(cluster, min(timeout_ms, _LOCK_REQUEST_MS))
         self._pool.give(self._pool.take())  # reports unusable settings now
+
+    def get(self, key: Key) -> bytes | None:
+        """Return the key's value, or None if the key does not exist."""
+        # Unlike Pool.call, this needs no new request, and no exception for a missing key.
+        name = encode(key)
+        handle = self._pool.take()
+        try:
+            handle.get_request.key, handle.get_request.key_size = name, len(name)
+            status = c.call(handle.pointer, handle.get_request_ref, handle.result_ref)
+            if status == c.NOT_FOUND:
+                return None
+            if status:
+                handle.check(status, "get", key)
+            return value_of(handle.result)
+        finally:
+            c.result_free(handle.result_ref)
+            self._pool.give(handle)
 
     def put(self, key: Key, value: Value, *, ttl: Duration | None = None, if_absent: bool = False,
             if_version: int | None = None, fence: int | None = None) -> int:

@@ -5,7 +5,8 @@ Invariants:
   H1  A handle has one user. A call borrows it from the pool, and a scan, watch, file, snapshot or
       lock keeps it while open. Unlike a handle for each thread, this is also safe in signal
       handlers and finalizers, and for objects that move between threads.
-  H2  A forked child neither uses nor frees what it has inherited.
+  H2  A forked child neither uses nor frees what it has inherited. A fork from C, as in uWSGI,
+      may skip Python's hooks. libcairn then gives the idle handles new sessions itself.
   H3  An object is freed before its handle, and never during a call on it.
 """
 
@@ -15,7 +16,7 @@ import threading
 import weakref
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from ctypes import c_void_p, create_string_buffer
+from ctypes import byref, c_void_p, create_string_buffer
 from functools import partial
 from typing import Any, TypeVar
 
@@ -79,9 +80,9 @@ class Handle:
     """A `struct cairn`: one session with the cluster."""
 
     def __init__(self, cluster: Cluster, timeout_ms: int) -> None:
-        self.pid = os.getpid()
         self.pointer = c_void_p()
-        self.result = c.Result()
+        self.get_request, self.result = c.Request(c.GET), c.Result()
+        self.get_request_ref, self.result_ref = byref(self.get_request), byref(self.result)
         self.interrupts: list[BaseException] = []
         self._poller = select.poll()
         waits = _waits(self._poller.poll, cluster, self.interrupts)
@@ -120,14 +121,13 @@ class Pool:
         self.timeout_ms = timeout_ms
         self._idle: list[Handle] = []
         _finalizer(self, self._idle.clear)  # a garbage cycle must not close them in the list
+        _pools.add(self)
 
     def take(self) -> Handle:
         if self.cluster.is_closed:
             raise UsageError("the client is closed")
         try:
-            while (handle := self._idle.pop()).pid != os.getpid():
-                pass  # H2
-            return handle
+            return self._idle.pop()
         except IndexError:
             pass
         return Handle(self.cluster, self.timeout_ms)
@@ -147,14 +147,22 @@ class Pool:
     def call(self, action: str, key: Key, request: Any, convert: Callable[[Any], T]) -> T:
         """Perform one request, and return what `convert` copies from its result."""
         handle = self.take()
-        result = handle.result
         try:
-            if status := c.call(handle.pointer, request, result):
+            if status := c.call(handle.pointer, byref(request), handle.result_ref):
                 handle.check(status, action, key)
-            return convert(result)
+            return convert(handle.result)
         finally:
-            c.result_free(result)
+            c.result_free(handle.result_ref)
             self.give(handle)
+
+
+def _forget_idle_handles() -> None:
+    for pool in _pools:
+        pool._idle.clear()
+
+
+_pools: weakref.WeakSet[Pool] = weakref.WeakSet()
+os.register_at_fork(after_in_child=_forget_idle_handles)  # H2
 
 
 def _free(pool: Pool, handle: Handle, pointer: c_void_p, function: Any) -> None:
@@ -171,6 +179,7 @@ class Resource:
     def __init__(self, pool: Pool, free: Any, kind: str, key: Key | None = None) -> None:
         self.handle = pool.take()
         self.pointer = c_void_p()
+        self._pid = os.getpid()
         self._cluster = pool.cluster
         self._kind, self._key = kind, key
         self._is_closed = False
@@ -183,7 +192,7 @@ class Resource:
 
     @property
     def is_inherited(self) -> bool:
-        return self.handle.pid != os.getpid()
+        return self._pid != os.getpid()
 
     def check(self, status: int) -> int:
         return self.handle.check(status, self._kind, self._key)

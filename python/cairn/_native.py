@@ -5,7 +5,7 @@ The names are those of the header. A test compares the constants and structs wit
 
 import os
 from ctypes import (
-    CDLL, CFUNCTYPE, POINTER, Structure, c_bool, c_char, c_char_p, c_int, c_int64, c_size_t,
+    CDLL, CFUNCTYPE, POINTER, PyDLL, Structure, c_bool, c_char, c_char_p, c_int, c_int64, c_size_t,
     c_uint32, c_uint64, c_void_p,
 )
 from typing import Any
@@ -125,8 +125,6 @@ last_error = _function("last_error", c_char_p, c_void_p)
 fd = _function("fd", c_int, c_void_p)
 timeout_ms = _function("timeout_ms", c_int, c_void_p)
 step = _function("step", c_int, c_void_p)
-call = _function("call", c_int, c_void_p, Request, Result)
-result_free = _function("result_free", None, Result)
 snapshot_open = _function("snapshot_open", c_int, c_void_p, c_uint32, _Out)
 snapshot_close = _function("snapshot_close", None, c_void_p)
 transact = _function("transact", c_int, c_void_p, Transaction, Outcome)
@@ -150,3 +148,9 @@ lock = _function("lock", c_int, c_void_p, LockOptions, _Out)
 unlock = _function("unlock", c_int, c_void_p)
 lock_fence = _function("lock_fence", c_uint64, c_void_p)
 lock_left_ms = _function("lock_left_ms", c_uint32, c_void_p)
+
+# Every get needs these two. Converting their arguments would take microseconds, so the caller must
+# pass each struct with byref. PyDLL keeps Python's global lock, which is slow to get back.
+call = _library.cairn_call
+result_free = PyDLL(_library._name).cairn_result_free
+result_free.restype = None

@@ -10,9 +10,7 @@ from . import _native as c
 from ._errors import NotFoundError, UsageError
 from ._files import Reader
 from ._handles import Pool, Resource
-from ._values import (
-    INTERNAL, Entry, Key, decode, encode, entry_of, is_hidden, key_of, positive, value_of,
-)
+from ._values import INTERNAL, Entry, Key, decode, encode, entry_of, is_hidden, key_of, positive
 
 T = TypeVar("T")
 
@@ -20,13 +18,6 @@ T = TypeVar("T")
 class Reads:
     def __init__(self, pool: Pool) -> None:
         self._pool = pool
-
-    def get(self, key: Key) -> bytes | None:
-        """Return the key's value, or None if the key does not exist."""
-        try:
-            return self._pool.call("get", key, self._request(key), value_of)
-        except NotFoundError:
-            return None
 
     def entry(self, key: Key) -> Entry | None:
         """Return the key's value, version and dates, or None if the key does not exist."""
@@ -101,6 +92,11 @@ class Snapshot(Reads):
         resource = Resource(pool, c.snapshot_close, "snapshot")
         resource.open(c.snapshot_open, 0)
         self._resource: Resource | None = resource
+
+    def get(self, key: Key) -> bytes | None:
+        """Return the key's value, or None if the key did not exist."""
+        entry = self.entry(key)
+        return entry.value if entry else None
 
     def close(self) -> None:
         """Release the snapshot as soon as the reads that are under way have ended."""

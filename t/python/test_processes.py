@@ -1,7 +1,9 @@
 """One client among threads, forked children and signal handlers."""
 
+import ctypes
 import gc
 import multiprocessing
+import os
 import random
 import signal
 import subprocess
@@ -54,6 +56,18 @@ class Processes(Case):
                 self.assertEqual(process.exitcode, 0)
             self.assertEqual([int(next(watch).value) for _ in range(34)], list(range(1, 35)))
             self.assertIsNone(view.get(self.key))
+
+    def test_fork_from_c(self):
+        increment(self.db, self.key)
+        child = ctypes.PyDLL(None).fork()
+        try:
+            for _ in range(10):
+                increment(self.db, self.key)
+        finally:
+            if child == 0:
+                os._exit(0)
+        os.waitpid(child, 0)
+        self.assertEqual(self.db.get(self.key), b"21")
 
     def test_no_interrupt_is_lost_at_any_instant(self):
         signal.signal(signal.SIGALRM, signal.default_int_handler)
