@@ -182,8 +182,8 @@ class Resource:
         self._pid = os.getpid()
         self._cluster = pool.cluster
         self._kind, self._key = kind, key
-        self._is_closed = False
-        self._mutex = threading.Lock()
+        self._is_closed = self._is_in_use = False
+        self._mutex = threading.RLock()  # a signal handler must not wait for its own thread
         self._free = _finalizer(self, _free, pool, self.handle, self.pointer, free)
 
     @property
@@ -206,9 +206,16 @@ class Resource:
             raise UsageError(f"the {self._kind} belongs to the parent process; open another")
         try:
             with self._mutex:
-                if self.is_closed or not self._free.alive:
-                    raise UsageError(f"the {self._kind} is closed")
-                return action(self.pointer)
+                if self._is_in_use:
+                    raise UsageError(f"the {self._kind} is in use; a signal handler can only "
+                                     "close it")
+                try:
+                    self._is_in_use = True
+                    if self.is_closed or not self._free.alive:
+                        raise UsageError(f"the {self._kind} is closed")
+                    return action(self.pointer)
+                finally:
+                    self._is_in_use = False
         finally:
             if self._is_closed:
                 self.close()
@@ -230,6 +237,7 @@ class Resource:
         if not self.is_inherited and self._mutex.acquire(blocking):
             try:
                 self._is_closed = True
-                self._free()
+                if not self._is_in_use:
+                    self._free()
             finally:
                 self._mutex.release()

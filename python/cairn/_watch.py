@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from ctypes import c_void_p
 from dataclasses import dataclass
+from functools import partial
 
 from . import _native as c
 from ._errors import TooOldError, UsageError
@@ -28,6 +29,11 @@ class Change:
 _READY = Change(key="", value=None, version=0, expired=False)
 
 
+def _close(last_token: bytearray, watch: c_void_p) -> None:
+    last_token += c.watch_token(watch)
+    c.watch_close(watch)
+
+
 class Watch:
     """An iterator of changes; see Client.watch. It ends when it or its client is closed."""
 
@@ -41,7 +47,8 @@ class Watch:
         else:
             options.prefix, options.prefix_size = prefix, len(prefix)
         self._prefix = prefix
-        self._resource = Resource(pool, c.watch_close, "watch", decode(prefix))
+        self._last_token = bytearray()
+        self._resource = Resource(pool, partial(_close, self._last_token), "watch", decode(prefix))
         self._resource.open(c.watch_open, options)
         if not initial and not since:
             self._until_ready()
@@ -55,7 +62,13 @@ class Watch:
     @property
     def token(self) -> str | None:
         """The position after the last change, for `since`. It is None during the initial keys."""
-        return decode(self._resource.use(c.watch_token)) or None
+        try:
+            return decode(self._resource.use(c.watch_token)) or None
+        except UsageError:
+            if not self._resource.is_closed:
+                raise
+        self._resource.close(blocking=True)
+        return self._last_token.decode() or None
 
     @property
     def lag(self) -> float:

@@ -165,6 +165,16 @@ class Watches(Case):
             wait_until(lambda: watch.poll(0))
         self.assertEqual(next(db.watch(key, initial=True)).value, b"other")
 
+    def test_token_after_close(self):
+        other = cairn.connect(timeout=120)
+        watches = self.db.watch(self.key), other.watch(self.key)
+        for value in "12":
+            self.db.put(self.key, value)
+        for watch, close in zip(watches, (watches[0].close, other.close)):
+            self.assertEqual(next(watch).value, b"1")
+            close()
+            self.assertEqual(self.db.watch(self.key, since=watch.token).poll(60).value, b"2")
+
     def test_asyncio(self):
         async def main():
             with self.db.watch(self.key) as watch:

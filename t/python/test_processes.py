@@ -9,8 +9,10 @@ import signal
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import cairn
+from cairn import _native
 from .common import Case, increment, take_lock
 
 
@@ -91,6 +93,19 @@ class Processes(Case):
         signal.setitimer(signal.ITIMER_REAL, 0.05)
         self.assertEqual(list(watch), [])
         self.assertEqual(self.db.get(self.key), b"v")
+
+    def test_signal_handler_during_a_call_on_the_watch(self):
+        def handler(*_):
+            self.assertRaisesRegex(cairn.UsageError, "signal handler", lambda: watch.token)
+            watch.close()
+
+        def signalled(*arguments, watch_next=_native.watch_next):
+            signal.raise_signal(signal.SIGALRM)
+            return watch_next(*arguments)
+        watch = self.db.watch(self.key)
+        signal.signal(signal.SIGALRM, handler)
+        with mock.patch.object(_native, "watch_next", signalled):
+            self.assertEqual(list(watch), [])
 
     def test_exit_with_open_objects(self):
         program = """if True:
