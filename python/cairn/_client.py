@@ -4,12 +4,12 @@ import io
 import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
-from typing import BinaryIO, TypeAlias, TypeVar
+from typing import BinaryIO, NoReturn, TypeAlias, TypeVar
 
 from . import _lock, _native as c, _transaction, _watch
 from ._errors import UsageError
 from ._files import Writer
-from ._handles import Cluster, Pool
+from ._handles import Cluster, Pool, Resource
 from ._reads import Reads, Snapshot
 from ._values import (
     FOREVER_MS, Duration, Key, Value, encode, milliseconds, value_of, version_of, write_request,
@@ -160,7 +160,13 @@ class Client(Reads):
         thread renews the lock, which expires `ttl` after this process has died or stalled. The
         block is not interrupted then, but Lock.fence and the block's end raise LockLostError.
         """
-        yield from _lock.hold(self._lock_pool, key, ttl, wait, shared, self._pool.timeout_ms)
+        resource = Resource(self._lock_pool, c.unlock, "lock", key)
+        try:
+            lock = _lock.acquire(resource, key, ttl, wait, shared, self._pool.timeout_ms)
+            yield lock
+            lock.check()
+        finally:
+            resource.close(blocking=True)  # if the release fails, the lock expires
 
     def close(self) -> None:
         """Close the connections, end all watches, and stop renewing locks.
@@ -169,6 +175,10 @@ class Client(Reads):
         """
         self._pool.close()
         self._lock_pool.close()
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError("cannot pickle a cairn.Client; keep it in a global variable, or call "
+                        "cairn.connect in each process")
 
     def __enter__(self) -> "Client":
         return self

@@ -3,7 +3,6 @@
 import os
 import threading
 import time
-from collections.abc import Iterator
 from contextlib import suppress
 from ctypes import c_void_p
 
@@ -11,7 +10,7 @@ from . import _native as c
 from ._errors import (
     ConditionError, LockHeldError, LockLostError, UnavailableError, UnknownOutcome, UsageError,
 )
-from ._handles import Pool, Resource
+from ._handles import Resource
 from ._values import Duration, Key, encode, milliseconds, seconds
 
 
@@ -68,29 +67,26 @@ class Lock:
             self._ended.set()
 
 
-def hold(pool: Pool, key: Key, ttl: Duration, wait: Duration | None, shared: bool,
-         timeout_ms: int) -> Iterator[Lock]:
+def acquire(resource: Resource, key: Key, ttl: Duration, wait: Duration | None, shared: bool,
+            timeout_ms: int) -> Lock:
     if seconds(ttl) < 1:
         raise UsageError(f"the ttl of a lock must be at least 1 second, not {ttl}")
     options = c.LockOptions(encode(key), len(encode(key)), shared, ttl_ms=milliseconds("ttl", ttl),
+                            timeout_ms=milliseconds("wait", wait) if wait else 0,
                             owner=encode(f"{os.uname().nodename}:{os.getpid()}"))
-    resource = Resource(pool, c.unlock, "lock", key)
     try:
-        if wait is None:
-            resource.open(c.lock, options)
-        elif seconds(wait) != 0:
-            options.timeout_ms = milliseconds("wait", wait)
+        if wait:
             with suppress(UnavailableError, UnknownOutcome):
                 resource.open(c.lock, options)
-        if not resource.pointer:
+        if wait is not None:
             # Unlike a timeout, a single attempt tells a held lock from an outage.
             options.is_try, options.timeout_ms = True, timeout_ms
-            try:
-                resource.open(c.lock, options)
-            except ConditionError:
-                raise LockHeldError(f"lock {key!r}: another client holds it") from None
-        lock = Lock(resource, key)
-        yield lock
-        lock.check()
-    finally:
-        resource.close(blocking=True)  # if the release fails, the lock expires
+        if not resource.pointer:
+            resource.open(c.lock, options)
+    except ConditionError:
+        raise LockHeldError(f"lock {key!r}: another client holds it") from None
+    except UsageError as error:
+        if error.name != "ERR_USAGE":
+            raise
+        raise UsageError(f"lock {key!r}: the key holds data; give the lock its own key") from None
+    return Lock(resource, key)

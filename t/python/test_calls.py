@@ -2,6 +2,7 @@
 
 import asyncio
 import io
+import pickle
 import random
 import time
 import zipfile
@@ -64,6 +65,7 @@ class Keys(Case):
         self.assertRaisesRegex(ValueError, "empty", self.db.get, "")
         self.assertRaisesRegex(ValueError, "511", self.db.get, "k" * 512)
         self.assertRaises(cairn.UsageError, self.db.watch, since="nonsense")
+        self.assertRaisesRegex(TypeError, "cairn.connect in each", pickle.dumps, self.db)
         self.db.close()
         self.assertRaisesRegex(cairn.UsageError, "closed", self.db.get, "a")
 
@@ -198,6 +200,11 @@ class Locks(Case):
     def test_shared(self):
         with self.db.lock(self.key, shared=True), self.db.lock(self.key, shared=True, wait=0):
             self.assertRaises(cairn.LockHeldError, take_lock, self.db, self.key, wait=0)
+
+    def test_unusable_key(self):
+        self.db.put(self.key, "data")
+        for key, reason in (self.key, "holds data"), ("", "empty"), ("k" * 512, "511"):
+            self.assertRaisesRegex(cairn.UsageError, reason, take_lock, self.db, key)
 
     def test_lost(self):
         db = self.db
