@@ -3,7 +3,7 @@
 import io
 import os
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing, contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager
 from typing import BinaryIO, NoReturn, TypeAlias, TypeVar
 
 from . import _lock, _native as c, _transaction, _watch
@@ -49,7 +49,7 @@ def _strings(*settings: Path | None) -> tuple[bytes | None, ...]:
     return tuple(None if setting is None else os.fsencode(setting) for setting in settings)
 
 
-class Client(Reads):
+class Client(Reads, AbstractContextManager["Client"]):
     """A cluster, as connect returns it. All threads and forked children may share one client."""
 
     def __init__(self, cluster: Cluster, timeout_ms: int) -> None:
@@ -179,9 +179,6 @@ class Client(Reads):
     def __reduce__(self) -> NoReturn:
         raise TypeError("cannot pickle a cairn.Client; keep it in a global variable, or call "
                         "cairn.connect in each process")
-
-    def __enter__(self) -> "Client":
-        return self
 
     def __exit__(self, *exception: object) -> None:
         self.close()

@@ -223,13 +223,12 @@ class Resource:
     def call(self, function: Any, *arguments: object) -> int:
         return self.use(lambda pointer: self.check(function(pointer, *arguments)))
 
-    def wait(self, most_ms: float = WAKE_MS) -> bool:
-        """Return whether the handle has work within that time. Others may use it meanwhile."""
-        if self.use(lambda _: int(c.timeout_ms(self.handle.pointer))) == 0:
-            return True
-        poller = select.poll()
-        poller.register(self.handle.fd, select.POLLIN)
-        return bool(poller.poll(max(0, min(most_ms, WAKE_MS))))
+    def wait(self, most_ms: float = WAKE_MS) -> None:
+        """Wait at most that long for the handle to have work. Others may use it meanwhile."""
+        if self.use(lambda _: int(c.timeout_ms(self.handle.pointer))) != 0:
+            poller = select.poll()
+            poller.register(self.handle.fd, select.POLLIN)
+            poller.poll(max(0, min(most_ms, WAKE_MS)))
 
     def close(self, blocking: bool = False) -> None:
         """Free the object. If it is in use, either block, or leave that to its user (H3)."""

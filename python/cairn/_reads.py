@@ -2,7 +2,7 @@
 
 import io
 from collections.abc import Callable, Iterator
-from contextlib import closing
+from contextlib import AbstractContextManager, closing
 from functools import partial
 from typing import Any, BinaryIO, TypeVar
 
@@ -84,7 +84,7 @@ class Reads:
                     yield convert(key, record)
 
 
-class Snapshot(Reads):
+class Snapshot(Reads, AbstractContextManager["Snapshot"]):
     """All keys at one point in time; see Client.snapshot."""
 
     def __init__(self, pool: Pool) -> None:
@@ -101,9 +101,6 @@ class Snapshot(Reads):
     def close(self) -> None:
         """Release the snapshot as soon as the reads that are under way have ended."""
         self._resource = None
-
-    def __enter__(self) -> "Snapshot":
-        return self
 
     def __exit__(self, *exception: object) -> None:
         self.close()

@@ -66,10 +66,10 @@ def positive(name: str, number: int) -> int:
     return number
 
 
-def write_request(verb: int, key: Key, value: Value = b"", ttl: Duration | None = None,
+def write_request(verb: int, key: Key, value: bytes = b"", ttl: Duration | None = None,
                   if_absent: bool = False, if_version: int | None = None,
                   fence: int | None = None) -> Any:
-    key, value = encode(key), encode(value)
+    key = encode(key)
     request = c.Request(verb, key, len(key), value, len(value))
     if ttl is not None:
         request.attributes.mask = c.ATTR_TTL
@@ -96,8 +96,7 @@ def value_of(record: Any) -> bytes:
 
 
 def version_of(record: Any) -> int:
-    version: int = record.meta.version
-    return version
+    return int(record.meta.version)
 
 
 def entry_of(key: str, record: Any) -> Entry:

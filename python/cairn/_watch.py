@@ -3,7 +3,7 @@
 import math
 import time
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from ctypes import c_void_p
 from dataclasses import dataclass
 from functools import partial
@@ -34,7 +34,7 @@ def _close(last_token: bytearray, watch: c_void_p) -> None:
     c.watch_close(watch)
 
 
-class Watch:
+class Watch(Iterator[Change], AbstractContextManager["Watch"]):
     """An iterator of changes; see Client.watch. It ends when it or its client is closed."""
 
     def __init__(self, pool: Pool, prefix: bytes, exact: bool = False, initial: bool = False,
@@ -79,9 +79,6 @@ class Watch:
         """End the watch. Another thread or a signal handler may call this too."""
         self._resource.close()
 
-    def __iter__(self) -> "Watch":
-        return self
-
     def __next__(self) -> Change:
         try:
             change = self.poll()
@@ -91,9 +88,6 @@ class Watch:
             raise
         assert change is not None
         return change
-
-    def __enter__(self) -> "Watch":
-        return self
 
     def __exit__(self, *exception: object) -> None:
         self.close()
