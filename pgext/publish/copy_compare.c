@@ -238,6 +238,26 @@ static const char *compare_layout(const struct sides *sides)
     return NULL;
 }
 
+/* An owned table has no local columns, and its migrations record the members that they drop. */
+static const char *compare_descent(const struct sides *sides)
+{
+    ListCell *cell;
+
+    if (!sides->new->is_owned || !sides->comparison->is_stamped) {
+        return NULL;
+    }
+    foreach (cell, sides->own->columns) {
+        const struct definition_column *own = lfirst(cell);
+
+        if (own->member != NULL && definition_find_source(sides->new, own->source) == NULL &&
+            !has_dropped(sides->new, own->member)) {
+            return psprintf("The table has been restored or created again without column \"%s\".",
+                            own->name);
+        }
+    }
+    return NULL;
+}
+
 /* A generated column that cannot be published is each server's own affair. */
 static bool is_left_stale(const struct sides *sides, const struct definition_column *own)
 {
@@ -552,7 +572,8 @@ static const char *compare_constraints(const struct sides *sides)
 const char *copy_compare(struct copy_comparison *comparison)
 {
     static const char *(*const rules[])(const struct sides *sides) = {
-        compare_layout, compare_used, compare_computed, compare_indexes, compare_constraints,
+        compare_layout,   compare_descent, compare_used,
+        compare_computed, compare_indexes, compare_constraints,
     };
     struct sides sides = { .comparison = comparison,
                            .own = definition_of(comparison->relation),

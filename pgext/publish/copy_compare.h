@@ -3,6 +3,7 @@
  *
  * A statement fits unless
  *   - the table has been renamed, or the prefix, the format or the key columns differ;
+ *   - the table is owned, and has been restored or created again without a column of the copy;
  *   - the name of a column that it uses now belongs to another column;
  *   - a column that it uses was dropped, or has another member, absent value or type;
  *   - it reads a generated column that the published definition does not compute;
@@ -17,7 +18,7 @@
 struct copy_use {
     Bitmapset *read, *written;
     bool inserts;
-    bool is_scan; /* it only reads, though its statement may write */
+    bool is_scan;         /* it only reads, though its statement may write */
     Bitmapset *defaulted; /* an INSERT omits them, or a statement may set them to DEFAULT */
 };
 
