@@ -9,6 +9,7 @@
 #include "pgext/index/index_cache.h"
 #include "pgext/publish/published.h"
 #include "pgext/row/segment.h"
+#include "pgext/table/owned.h"
 #include "pgext/unique/unique_undo.h"
 
 #include "access/xact.h"
@@ -337,7 +338,8 @@ static void put_items(FunctionCallInfo fcinfo, const struct cairn_undo_options *
 
 /* The definition is outside the table's prefix, so the undo leaves it as it is. A change
  * goes unnoticed if the definition has no history. */
-static void warn_of_migration(struct connection *connection, const struct table *table, uint64 to)
+static void check_migration(struct connection *connection, const struct table *table,
+                            const struct cairn_undo_options *options)
 {
     const char *name = published_name(table), *key = published_key(table->prefix, name);
     struct cairn_request gets[2] = { { .verb = CAIRN_GET, .key = key, .key_size = strlen(key) } };
@@ -349,7 +351,7 @@ static void warn_of_migration(struct connection *connection, const struct table 
     }
     gets[1] = gets[0];
     gets[1].consistency = CAIRN_SNAPSHOT;
-    gets[1].snapshot = as_of_snapshot(connection, to, CurrentMemoryContext);
+    gets[1].snapshot = as_of_snapshot(connection, options->to, CurrentMemoryContext);
     connection_call_many(connection, gets, 2, found, true);
     is_changed = found[0].status == 0 && found[1].status == 0 &&
                  (found[0].value_size != found[1].value_size ||
@@ -357,7 +359,17 @@ static void warn_of_migration(struct connection *connection, const struct table 
     cairn_result_free(&found[0]);
     cairn_result_free(&found[1]);
     connection_rethrow(connection, NULL);
-    if (is_changed) {
+    if (is_changed && table->is_owned) {
+        ereport(options->is_dry_run ? WARNING : ERROR,
+                (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+                 errmsg("the definition of owned table \"%s\" has changed since that time",
+                        table->name),
+                 errdetail("The old rows may lack its columns or break its constraints."),
+                 errhint("To repair some rows, copy their values from cairn_history(). To take the "
+                         "whole table back, run \"cairn undo --to\" for key %s, then %s, and then "
+                         "cairn_undo() for all rows.",
+                         key_quote(key, (int)strlen(key)), owned_join_sql(table->server_id))));
+    } else if (is_changed) {
         ereport(WARNING,
                 (errmsg("the definition of foreign table \"%s\" has changed since that time",
                         table->name),
@@ -390,7 +402,7 @@ static Datum undo(FunctionCallInfo fcinfo, struct connection *connection, const 
         connection_claim(connection);
     }
     if (table != NULL) {
-        warn_of_migration(connection, table, options->to);
+        check_migration(connection, table, options);
     }
     InitMaterializedSRF(fcinfo, 0);
     status = connection_undo(connection, options, &report);
