@@ -95,11 +95,11 @@ static void count_members(void *arg, const struct stored_row *row)
 }
 
 /* Finds out whether any row has the column's new member, and whether any has its old one. */
-static struct census take_census(const struct migration *migration, AttrNumber attnum)
+static struct census take_census(const struct migration *migration, AttrNumber attnum,
+                                 const char *member)
 {
     struct census census = { .table = shape_try_describe(migration->old) };
     struct column *new = palloc0(sizeof *new);
-    const char *member = shape_member(migration->new, attnum);
 
     if (census.table != NULL) {
         new->is_path = strchr(member, '.') != NULL;
@@ -116,17 +116,25 @@ static struct census take_census(const struct migration *migration, AttrNumber a
 /* The catalog keeps no name of a dropped column. So if one was dropped by 0.3.0, or before the table
  * had keep_fields, the stored values of any new member may be that column's. A dump or
  * a definition lacks even the dropped column, so the extension's update also sets an option. */
-static void refuse_unknown_values(const struct migration *migration, AttrNumber attnum)
+static bool has_unknown_values(const struct migration *migration, AttrNumber attnum,
+                               const char *member)
 {
     const struct shape *shape = migration->new;
-    const char *member = shape_member(shape, attnum);
     int unrecorded = -list_length(option_dropped_fields(shape->foreign.options));
 
     for (AttrNumber other = 1; other < attnum; other++) {
         unrecorded += shape_column(shape, other) == NULL;
     }
-    if ((unrecorded > 0 || shape_flag(shape, 0, "unrecorded_drops")) &&
-        take_census(migration, attnum).has_new) {
+    return (unrecorded > 0 || shape_flag(shape, 0, "unrecorded_drops")) &&
+           take_census(migration, attnum, member).has_new;
+}
+
+static void refuse_unknown_values(const struct migration *migration, AttrNumber attnum)
+{
+    const struct shape *shape = migration->new;
+    const char *member = shape_member(shape, attnum);
+
+    if (has_unknown_values(migration, attnum, member)) {
         ereport(ERROR,
                 (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
                  errmsg("%s could show the values of a dropped column",
@@ -172,8 +180,13 @@ static void add_member(const struct migration *migration, AttrNumber attnum)
 {
     struct shape *shape = migration->new;
     const char *name = shape_member(shape, attnum), *member = name;
+    /* Only one database migrates an owned table, so its choice may depend on the rows. They have
+     * unknown values after the undo of an ADD COLUMN. */
+    bool is_owned = shape_flag(shape, 0, "owned");
 
-    for (int suffix = 2; is_taken(shape, attnum, member); suffix++) {
+    for (int suffix = 2; is_taken(shape, attnum, member) ||
+                         (is_owned && has_unknown_values(migration, attnum, member));
+         suffix++) {
         char *other = psprintf("%s_%d", name, suffix);
 
         for (char *dot = other; (dot = strchr(dot, '.')) != NULL;) {
@@ -189,13 +202,15 @@ static void add_member(const struct migration *migration, AttrNumber attnum)
     }
     if (shape_flag(shape, 0, "keep_fields")) {
         refuse_overlap(shape, attnum);
-        refuse_unknown_values(migration, attnum);
+        if (!is_owned) {
+            refuse_unknown_values(migration, attnum);
+        }
     }
 }
 
 static bool rows_need_old_member(const struct migration *migration, AttrNumber attnum)
 {
-    struct census census = take_census(migration, attnum);
+    struct census census = take_census(migration, attnum, shape_member(migration->new, attnum));
 
     return census.has_old && !census.has_new;
 }
