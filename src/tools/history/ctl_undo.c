@@ -4,6 +4,7 @@
 
 #include "base/internal_key.h"
 #include "base/mem.h"
+#include "query/generation_list.h"
 #include "tools/history/ctl_filter.h"
 #include "tools/history/ctl_past.h"
 #include "tools/cli/ctl_progress.h"
@@ -29,6 +30,7 @@ struct job {
     struct way_back way_back; /* of --to */
     bool has_undone;          /* some undo has succeeded */
     bool may_have_changed;    /* a transaction has committed, or its outcome is unknown */
+    bool has_definition;      /* it has written the definition of an SQL table */
 };
 
 /* Says which time a WHEN or --last stands for. Standard error stays empty for cron jobs. */
@@ -463,7 +465,9 @@ static int undo_target(struct ctl *ctl, struct job *job, size_t index)
         for (size_t i = 0; i < report->item_count; i++) {
             const struct cairn_undo_item *item = &report->items[i];
             if (item->action != CAIRN_LOG_DELETE) {
-                index_check_note_key(&job->indexes, span_of(item->key, item->key_size));
+                struct span key = span_of(item->key, item->key_size);
+                index_check_note_key(&job->indexes, key);
+                job->has_definition |= generation_key_is_possible(key);
             }
         }
     }
@@ -509,6 +513,12 @@ int ctl_undo(struct ctl *ctl)
         /* The journal does not record how many keys a transaction wrote elsewhere. */
         fputs("cairn: if the transaction also wrote keys that have no history or that you may not "
               "read, those are not undone\n",
+              stderr);
+    }
+    if (job.has_definition) {
+        fputs("cairn: warning: the undo includes an SQL table's definition, but restores no "
+              "dropped index, not even a unique one; call cairn_join() or cairn_refresh() in each "
+              "database, and check cairn_indexes\n",
               stderr);
     }
     way_back_end(&job.way_back, job.may_have_changed);
