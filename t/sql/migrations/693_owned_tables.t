@@ -249,4 +249,26 @@ subtest 'cairn_drop' => sub {
     $_->close for $writer, $reader;
 };
 
+subtest 'going back' => sub {
+    my $undo = sub { join '', ($cluster->cairn(qw(undo --to before), @_))[ 0, 2 ] };
+    must('a', create('g'), 'INSERT INTO g (n) VALUES (1)', "SELECT cairn_snapshot_create('before', 'shop/', 'app')");
+    must('a', 'ALTER TABLE g ADD cents int DEFAULT 0', 'UPDATE g SET cents = n * 100', 'ALTER TABLE g DROP n');
+    refused('a', "SELECT cairn_$_", '55000: .*has changed since') for "undo('g', 'before')", "undo_row('g', 'before', 1)";
+    is(ask('a', "SELECT key FROM cairn_undo('g', 'before', dry_run => true)", 'TABLE g'),
+        "shop/g/1\n1|100", 'a dry run works, and the row is unchanged');
+
+    like($undo->('shop/.sql-tables/g'), qr/^0.*restores no dropped index/s, 'the undo of a definition warns');
+    like(ask('a', $_), $OUTDATED, "before joining: $_") for 'TABLE g', 'UPDATE g SET cents = 5', 'INSERT INTO g VALUES (2)';
+    is(ask('a', $JOIN, "SELECT key FROM cairn_undo('g', 'before')", 'TABLE g'), "1\nshop/g/1\n1|1", 'the hint works');
+    must('b', $JOIN, 'DELETE FROM g');
+    unlike($undo->('shop/'), qr/index|^[^0]/, 'an undo of rows does not warn');
+
+    must('a', 'ALTER TABLE g ADD again int', 'UPDATE g SET again = 5');
+    $undo->('shop/.sql-tables/g');
+    is(ask('a', $JOIN, 'ALTER TABLE g ADD again int', 'TABLE g'), "1\n1|1|", 'an undone migration can be repeated');
+
+    must('a', "SELECT cairn_drop('g')", create('g', 'other int'));
+    like(ask('b', 'INSERT INTO g VALUES (1, 1)'), $OUTDATED, 'a copy of an earlier table with that name');
+};
+
 done_testing;
