@@ -289,11 +289,12 @@ void disk_reserve_note_refusal(struct disk_reserve *reserve)
     reserve->refused_usable = usable_room(reserve, 0);
 }
 
+/* A disk with room to spare is not full: a burst has outrun a flush, or the store is fragmented. */
 bool disk_reserve_has_refused(const struct disk_reserve *reserve)
 {
     uint64_t room = usable_room(reserve, 0), freed = room - min_u64(room, reserve->refused_usable);
     return env_now_us(reserve->config.env) < reserve->refused_until_us &&
-           freed < reserve->config.segment_bytes / NOTABLE_PART;
+           freed < reserve->config.segment_bytes / NOTABLE_PART && disk_reserve_spare(reserve) == 0;
 }
 
 uint64_t disk_reserve_usable(const struct disk_reserve *reserve)

@@ -298,6 +298,29 @@ static void closing_leaves_a_job_alone(void **state)
     disk.job->done(disk.job);
 }
 
+static void a_refusal_counts_only_while_room_is_short(void **state)
+{
+    struct disk disk = { .now_us = 1, .room = 600 * MB };
+    struct disk_reserve *reserve = open_on(&disk);
+    tick(&disk, reserve, 280 * MB, 0, false); /* a burst has outrun the flush */
+    assert_int_equal(disk_reserve_admit(reserve, MB), ERR_DISK_FULL);
+    disk_reserve_note_refusal(reserve);
+    assert_true(disk_reserve_has_refused(reserve));
+
+    disk.room -= 280 * MB;
+    disk.store = 280 * MB;
+    tick(&disk, reserve, 0, disk.store, false);
+    assert_false(disk_reserve_has_refused(reserve));
+
+    disk.room = 40 * MB;
+    tick(&disk, reserve, 0, disk.store, false);
+    assert_int_equal(disk_reserve_admit(reserve, 4 * MB), ERR_DISK_FULL);
+    disk_reserve_note_refusal(reserve);
+    assert_int_equal(disk_reserve_admit(reserve, 1000), 0);
+    assert_true(disk_reserve_has_refused(reserve));
+    disk_reserve_close(reserve);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -309,6 +332,7 @@ int main(void)
         cmocka_unit_test(a_full_disk_at_start),
         cmocka_unit_test(a_disk_that_tells_nothing_has_room),
         cmocka_unit_test(closing_leaves_a_job_alone),
+        cmocka_unit_test(a_refusal_counts_only_while_room_is_short),
     };
     return cmocka_run_group_tests_name("reserve", tests, NULL, NULL);
 }
