@@ -555,8 +555,8 @@ static void add_flags(json_t *troubles, const char *name, const json_t *counters
         { "disk_full", "disk full", "free space on its disk, or delete keys" },
         { "store_full", "store full", store_advice },
         { "replicas_without_room", "no room for new replicas",
-          "give it more disk space or a larger --map-bytes, or delete keys; the moves then "
-          "continue" },
+          "give it more disk space or a larger --map-bytes, or delete keys; if other nodes can "
+          "take its share, lower its weight (`cairn topology apply`)" },
         { "history_trimmed_early", "trimmed history for space",
           "give it more space, or lower the rules' limits; `cairn history list` shows what is "
           "left" },

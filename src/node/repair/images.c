@@ -877,7 +877,8 @@ static void learners_give_way(struct images *images, uint64_t now_us)
 
 bool images_await_room(const struct images *images, const struct replica *replica)
 {
-    bool is_resting = env_now_us(images->node->env) < images->learners_from_us;
+    uint64_t now_us = env_now_us(images->node->env);
+    bool is_resting = now_us < images->learners_from_us || is_crowded(images, now_us);
     return replica_lacks_room(replica) || (is_resting && replica_is_learner(replica));
 }
 
