@@ -108,6 +108,15 @@ $https{n1} = "$host{n1}:$other_port";
 like(sh("$join --set http=$https{n1}"), qr/\A0 .*n1 has joined/s, "init's advice brings the node back");
 ok(wait_until('the key', sub { curl('n1', "v1/kv/app/n1 $password") eq '0 hello 200' }), 'with HTTPS, on a port of its choice');
 
+# --- A node that is too small for a replica
+
+must('printf "big/%d\t%060000d\n" {1..400} | cairn --timeout 60s mput');
+must("cairn invite n4 --address 127.0.73.5:$port >n4.token");
+my $joiner = must('touch n4.out; cairn join --dir n4 --set map-bytes=4MiB <n4.token >n4.out 2>&1 & echo $!');
+my $has_warned = eval { wait_until('a warning', sub { read_page("$dir/n4.out") =~ /n4 has no room/ }, 90) };
+kill 'KILL', 0 + $joiner if $has_warned;
+ok($has_warned, 'join says why it waits') or diag read_page("$dir/n4.out");
+
 stop(keys %host);
 like(sh('cairn --timeout 1s invite n2'), qr/\A[1-9] .*cairn cert node .*--renew/s, 'without the cluster, invite names the other way');
 

@@ -413,12 +413,24 @@ static bool has_control_replica(const json_t *cluster, const char *name)
     return !cluster_is_wanted_on(control, name) || cluster_names(control, "members", name);
 }
 
+/* Returns whether it has warned. */
+static bool warn_if_without_room(const json_t *cluster, const char *name)
+{
+    const json_t *counters = json_object_get(cluster_node(cluster, name), "counters");
+    if (cluster_number(counters, "replicas_without_room") == 0) {
+        return false;
+    }
+    ctl_warn("%s has no room for more replicas at present; `cairn health` says what to do", name);
+    return true;
+}
+
 /* Waits until the node has its replicas, for as long as they keep coming. */
 static int await_replicas(struct join *join, struct setup *setup, struct cairn *cairn,
                           bool *is_filled)
 {
     long long progress_ms = process_now_ms();
     long long printed_ms = progress_ms;
+    bool has_warned = false;
     for (size_t most = 0;;) {
         size_t wanted;
         size_t count = count_replicas(join->cluster, setup->name, &wanted);
@@ -431,6 +443,7 @@ static int await_replicas(struct join *join, struct setup *setup, struct cairn *
             json_is_true(json_object_get(join->cluster, "moves_paused"))) {
             return 0;
         }
+        has_warned = has_warned || warn_if_without_room(join->cluster, setup->name);
         if (progress_ms >= printed_ms + PROGRESS_MS) {
             fprintf(stderr, "%s has %zu of its %zu replicas\n", setup->name, count, wanted);
             printed_ms = now_ms;
