@@ -49,6 +49,8 @@ sub moving { return ($_[0]->cairn('status'))[1] =~ /^(\d+) partitions still have
     $cluster->stop(1);
     $cluster->start(1);
     ok(eval { wait_until('n1', sub { ($cluster->cairn('health'))[0] eq '0' }) }, 'the first node starts again with --standalone') or diag $cluster->log_text(1);
+    my $behind = sub { grep { $_->{counters}{replicas_behind} } $cluster->statuses };
+    ok(wait_until('all replicas to keep up', sub { !$behind->() }), 'no replica counts as behind');
     $cluster->kill9(3);
     wait_until('the log to be cut', sub {
         $cluster->cairn(qw(bench --keys 64 --value-size 500000 --clients 4 --duration 1s));
@@ -59,6 +61,7 @@ sub moving { return ($_[0]->cairn('status'))[1] =~ /^(\d+) partitions still have
     ok(eval { wait_until('n3 to be behind', sub { ($exit, $out) = $cluster->cairn('health'); $out =~ /^n3: behind in \d+ partitions; .*stop no other node/m }) },
         'a node that needs images is named') or diag $out;
     is($exit, 1, 'which is not well');
+    ok(wait_until('replicas_behind', $behind), 'and its primaries count it');
     $cluster->store_hangs(3, 1);
     $cluster->kill9(2);
     ok(eval { wait_until('writes to stop', sub { ($exit, $out) = $cluster->cairn('health'); $out =~ /wait for a replica that is behind: no writes/ }) },
