@@ -556,7 +556,7 @@ static void add_flags(json_t *troubles, const char *name, const json_t *counters
         { "store_full", "store full", store_advice },
         { "replicas_without_room", "no room for new replicas",
           "give it more disk space or a larger --map-bytes, or delete keys; if other nodes can "
-          "take its share, lower its weight (`cairn topology apply`)" },
+          "take its share, raise their weights (`cairn topology apply`)" },
         { "history_trimmed_early", "trimmed history for space",
           "give it more space, or lower the rules' limits; `cairn history list` shows what is "
           "left" },

@@ -38,8 +38,8 @@ my $line;
 wait_until('health to name n4', sub { ($line) = health() =~ /^(n4: no room for new replicas.*)/m }, 90);
 wait_until('n4 to discard the copies that do not fit', sub { !counter(4, 'store_full') }, 90);
 is(($cluster->cairn('mput', { input => join '', map {"small/$_\tx\n"} 1 .. 100 }))[0], 0, 'writes go on');
-like($line, qr/lower its weight \(`cairn topology apply`\)\z/, 'health names a remedy that needs no new disk');
-must(qw(topology apply --wait n4=0), { timeout => 180 });
+like($line, qr/raise their weights \(`cairn topology apply`\)\z/, 'health names a remedy that needs no new disk');
+must(qw(topology apply --wait n1=5 n2=5 n3=5), { timeout => 180 });
 ok(wait_until('the wait to end', sub { !counter(4, 'replicas_without_room') }, 90), 'which ends the wait');
 ok(must(qw(scan data/)) eq $data, 'the data is intact');
 

@@ -47,8 +47,8 @@ static int check_node(const json_t *status, const json_t *planned)
     }
     return ctl_fail(CAIRN_FAILED,
                     "%s would get %s more, but has room for %s. Give it more disk space or a "
-                    "larger --map-bytes. Or lower its weight with `cairn topology apply`, for "
-                    "which you may have to add a node (--force overrides this check)",
+                    "larger --map-bytes. Or add a node if needed, and raise the other nodes' "
+                    "weights with `cairn topology apply` (--force overrides this check)",
                     name, units_format_bytes((uint64_t)(more > 0 ? more : 0), sizes[0]),
                     units_format_bytes((uint64_t)room, sizes[1]));
 }
