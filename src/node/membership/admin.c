@@ -183,7 +183,7 @@ static int take_weight(struct admin *admin, char *item)
     uint64_t weight;
     if (!equals || !units_parse_number(equals + 1, &weight) || weight > 100) {
         return err_set(admin->err, ERR_USAGE,
-                       "'%.80s' is not NODE=WEIGHT with a weight from 0 to 100", item);
+                       "'%.80s' is not NODE=WEIGHT with an integer from 0 to 100", item);
     }
     *equals = '\0';
     struct topology_node *of = find_named(admin, item);

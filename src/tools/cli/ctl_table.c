@@ -1526,7 +1526,7 @@ const struct ctl_command ctl_commands[] = {
             WAIT,
         },
         .details =
-            "A weight is a number from 0 to 100; a node's default weight is 1.\n\n"
+            "A weight is an integer from 0 to 100; a node's default weight is 1.\n\n"
             "Starts the moves that `cairn topology plan` shows for the same arguments, even after "
             "`cairn topology pause`.",
         .examples = { "cairn topology apply --wait n4=2" },
