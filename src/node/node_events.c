@@ -130,11 +130,18 @@ static void on_no_room(void *ctx, size_t bytes)
     }
 }
 
+/* A primary asks before it assigns commit times. If its clock may be behind, they follow the later
+ * date too, because history can detect only commit times that are too late. Followers must not do
+ * this: the only clock that they hear may be the wrong one. */
 static uint64_t on_latest_date_asked(void *ctx)
 {
     struct node *node = ctx;
     int64_t latest_us = node_date(node).latest_us;
-    return env_now_us(node->env) + (uint64_t)latest_us;
+    uint64_t now_us = env_now_us(node->env);
+    if (node->clocks.reached_us != 0) {
+        node_hear_time(node, hlc_from_us(now_us + (uint64_t)node->clocks.reached_us));
+    }
+    return now_us + (uint64_t)latest_us;
 }
 
 static void on_partition_wake(void *ctx, struct replica *replica)

@@ -357,6 +357,9 @@ static struct clock_date date_by_vote(struct clock_health *clocks, uint64_t now_
     if (votes.count == 1 && needs_witness) { /* after a start, or just after a jump */
         return (struct clock_date){ 0, later(own_us, clocks->last_latest_us) };
     }
+    if (votes.earliest_us[votes.count / 2] > own_us + FAR_US) {
+        clocks->reached_us = votes.earliest_us[votes.count / 2];
+    }
     return (struct clock_date){ votes.earliest_us[(votes.count - 1) / 2],
                                 votes.latest_us[votes.count / 2] };
 }
@@ -368,6 +371,7 @@ struct clock_date clock_health_date(struct clock_health *clocks, uint64_t now_us
     note_leap(clocks, now_us, own_wall_us);
     int64_t own_us = (int64_t)clocks->own_began_us;
     struct clock_date date = clocks->agreed;
+    clocks->reached_us = 0;
     if (clocks->is_confirmed) {
         date.earliest_us = earlier(own_us, date.earliest_us);
         date.latest_us = later(own_us, date.latest_us);

@@ -65,6 +65,9 @@ struct clock_health {
     struct clock_date agreed; /* the range of the last majority that agreed; zeroed: none yet */
     bool is_confirmed;        /* the local clock agreed with a majority and has not jumped since */
     int64_t last_latest_us;   /* the last result of clock_health_date */
+    /* The date that at least half of the votes have provably reached, if the local clock is in
+     * doubt and far behind it. Otherwise 0. Set by clock_health_date. */
+    int64_t reached_us;
 };
 
 /* Records that another node's clock showed wall_us when it sent the frame that arrives now.

@@ -243,6 +243,8 @@ struct history_clock {
     uint64_t in_step_us;    /* monotonic: when the log's time was last seen not to be ahead */
     uint64_t jumped_us;     /* monotonic: when the date last jumped forward; 0: never */
     int64_t before_jump_us; /* the offset before that jump */
+    int64_t earliest_us;    /* offset of the earliest possible date; 0: not known */
+    bool is_disputed;
 };
 
 struct history_dates {

@@ -8,6 +8,11 @@
  *
  * A skew lasts for up to eight times the length of the jump.
  *
+ * In a *dispute*, no majority of the clocks agrees, and the coordinator's own may be wrong. It can
+ * then neither count back from the present nor be sure to see a skew. Until the dispute ends, it
+ * refuses ages, and the dates since the log's time was last in step. The next coordinator must know
+ * that date too, so it is recorded as an empty skew, which is later extended or removed.
+ *
  * Points resolve as follows:
  *
  *   point               commit time
@@ -26,6 +31,7 @@ enum {
     /* A skew begins above this and ends below HLC_DATED_US, so that it does not flap. */
     SKEW_US = 2 * HLC_DATED_US,
     SKEW_SPARE_US = 60 * 1000 * 1000, /* added to its expected end, to update the catalog seldom */
+    SPREAD_US = 250 * 1000,           /* a jump of the log's time reaches every node within this */
     /* A client's clock may be ahead by this much. Its request waits until the date has come. */
     FUTURE_US = 1000 * 1000,
     BROADCAST_US = 2 * 1000 * 1000,
@@ -53,14 +59,11 @@ static uint64_t skew_us(const struct history_admin *admin)
     return admin->clock.latest_us != 0 && log_us > date_us ? log_us - date_us : 0;
 }
 
-/* Beside a clock that is behind, the log's time would lose a second in eight between two entries,
- * and a read at a date would include later writes. */
-static void keep_up(const struct request_host *host, int64_t earliest_us)
+static bool is_disputed(const struct request_host *host, const struct history_view *view)
 {
-    uint64_t now_us = env_now_us(host->env), date_us = now_us + (uint64_t)earliest_us;
-    if (earliest_us != 0 && date_us > history_date_us(host) + SKEW_US) {
-        hlc_hear(host->hlc, hlc_from_us(date_us), now_us);
-    }
+    int64_t own_us = (int64_t)(history_date_us(host) - env_now_us(host->env));
+    return view->is_split && view->earliest_us != 0 &&
+           (own_us > view->earliest_us + SKEW_US || own_us < view->latest_us - SKEW_US);
 }
 
 void history_watch_clock(struct history_admin *admin, const struct history_view *view)
@@ -80,12 +83,21 @@ void history_watch_clock(struct history_admin *admin, const struct history_view 
         clock->jumped_us = 0;
     }
     clock->latest_us = latest_us;
-    keep_up(&admin->requests->host, view->earliest_us);
+    clock->earliest_us = view->earliest_us;
+    clock->is_disputed = is_disputed(&admin->requests->host, view);
     if (is_agreed && skew_us(admin) < HLC_DATED_US) {
-        clock->in_step_us = now_us;
+        clock->in_step_us = now_us - SPREAD_US;
     }
     dates_watch(&admin->dates, is_agreed ? latest_date_us(admin, now_us) : 0,
                 hlc_to_us(request_time(&admin->requests->host)));
+}
+
+/* Returns the date at which the recorded dispute began, or UINT64_MAX if there is none. */
+static uint64_t recorded_dispute_us(const HistoryCatalog *all)
+{
+    size_t count = all->n_skews_us;
+    bool is_empty = count >= 2 && all->skews_us[count - 2] == all->skews_us[count - 1];
+    return is_empty ? all->skews_us[count - 1] : UINT64_MAX;
 }
 
 bool history_note_skew(struct history_admin *admin)
@@ -94,8 +106,22 @@ bool history_note_skew(struct history_admin *admin)
     uint64_t date_us = latest_date_us(admin, env_now_us(admin->requests->host.env));
     uint64_t ahead_us = skew_us(admin), end_us = date_us + ahead_us * HLC_SLOWER;
     uint64_t *until_us = all->n_skews_us > 0 ? &all->skews_us[all->n_skews_us - 1] : NULL;
-    if (admin->clock.latest_us == 0) {
+    const struct history_clock *clock = &admin->clock;
+    uint64_t doubt_us = (uint64_t)(clock->latest_us - clock->earliest_us);
+    bool has_dispute = until_us && recorded_dispute_us(all) != UINT64_MAX;
+    if (clock->latest_us == 0 || (has_dispute && doubt_us >= SKEW_US)) {
         return true;
+    }
+    if (has_dispute) {
+        *until_us = end_us + SKEW_SPARE_US;
+        all->n_skews_us -= ahead_us < HLC_DATED_US ? 2 : 0; /* the later date was right */
+        admin->catalog.is_edited = true;
+        return true;
+    }
+    if (clock->is_disputed && doubt_us >= SKEW_US && all->n_rules + all->n_snapshots > 0) {
+        uint64_t since_us = clock->in_step_us + (uint64_t)clock->earliest_us;
+        bool is_covered = until_us && *until_us > date_us - doubt_us + SKEW_US;
+        return is_covered || catalog_add_skew(&admin->catalog, since_us, since_us);
     }
     if (until_us && *until_us > date_us + SKEW_US) { /* a recorded period lasts */
         if (ahead_us < HLC_DATED_US || end_us > *until_us) {
@@ -188,6 +214,16 @@ static void fail_skewed(struct request *request)
                  "date, a named snapshot, or a transaction id from `cairn log`");
 }
 
+static bool is_in_dispute(const struct history_admin *admin, struct point point)
+{
+    const struct history_clock *clock = &admin->clock;
+    if (point.kind != POINT_DATE) {
+        return point.kind == POINT_AGO && clock->is_disputed;
+    }
+    return point.value >= recorded_dispute_us(admin->catalog.message) ||
+           (clock->is_disputed && point.value >= clock->in_step_us + (uint64_t)clock->earliest_us);
+}
+
 static void date_searched(struct broadcast *broadcast)
 {
     struct history_request *history = container_of(broadcast, struct history_request, broadcast);
@@ -241,6 +277,10 @@ void history_resolve(struct history_request *history)
         resolve_now(history);
     } else if (point.kind == POINT_NAME) {
         resolve_name(history);
+    } else if (is_in_dispute(history_of(request), point)) {
+        request_fail(request, ERR_NO_HISTORY,
+                     "the nodes' clocks differ, so that date or age is ambiguous; set the clocks, "
+                     "or use a named snapshot or a transaction id from `cairn log`");
     } else if (point.kind == POINT_DATE) {
         resolve_date(request, point.value);
     } else if (point.kind == POINT_AGO) {

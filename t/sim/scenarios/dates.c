@@ -1,19 +1,19 @@
 /* Reads by date, while clocks go wrong by seconds or years and are corrected, and nodes restart.
  *
  * One client writes a few keys. Between two writes it makes a *mark* of the true date and the
- * values. Whenever all clocks are right again, it reads the keys at the dates of marks.
+ * values. Whenever all clocks are right again, it reads the keys at the dates of marks. While one
+ * clock is wrong, it reads them at the newest mark, and resolves an age.
  *
  * D1 A date is refused, or gives exactly the values of its mark. It may give those of
  *    a. up to 8/7 s earlier, if the log's time was at most 1 s ahead, and so served as the date;
  *    b. up to 50 ms later, within a fault or 6 s after it. The nodes' times then run at different
- *       rates between heartbeats, so commit times in different partitions can be out of order;
- *    c. up to 1 s later, an eighth of the longest rest, if a node has started with a clock that is
- *       behind, and cannot know the date.
+ *       rates between heartbeats, so commit times in different partitions can be out of order.
  * D2 A date is not refused, unless it lies
  *    a. within a fault, at most 4 s before it, or at most 10 s after it;
  *    b. in the 75 s before several nodes, or the only one, crashed at once;
  *    c. before all clocks went wrong together, unless that was the first fault and set them ahead; or
- *    d. before an outage of all nodes in which the date caught up with the log's time. */
+ *    d. before an outage of all nodes in which the date caught up with the log's time.
+ * D3 While one clock is wrong, an age is refused, or counts back from the true date. */
 #include "sim/scenarios/dates.h"
 
 #include <stdio.h>
@@ -37,7 +37,7 @@ enum { KEYS = 6, MARKS_MAX = 4096, FAULTS = 4, CHECKS = 60, WRITE_TRIES = 5, WAI
 
 struct mark {
     uint64_t date_us, written_us; /* the last write began at written_us */
-    uint64_t early_us, late_us;   /* D1a to D1c */
+    uint64_t early_us, late_us;   /* D1a and D1b */
     uint64_t values[KEYS];        /* 0: absent */
     bool may_be_refused;
 };
@@ -50,6 +50,7 @@ struct dates {
     struct world_report *report;
     uint64_t epoch_us; /* the true date at the virtual time 0 */
     uint32_t fault_count;
+    bool is_one_clock_wrong;
     int status;     /* of the client's last call */
     uint64_t found; /* its value or commit time */
     struct mark present, marks[MARKS_MAX];
@@ -217,6 +218,22 @@ static void check_mark(struct dates *self, const struct mark *mark)
     }
 }
 
+/* D3. The age reaches back to before the first fault, when commit times were dates. */
+static void check_age(struct dates *self)
+{
+    char age[DATE_TEXT_BYTES];
+    uint64_t seconds = (today_us(self) - self->marks[0].date_us) / SECOND;
+    uint64_t date_us = today_us(self) - seconds * SECOND;
+    snprintf(age, sizeof age, "%lus", seconds);
+    struct history_admin_request resolve = { .base = { .verb = CAIRN_HISTORY_RESOLVE,
+                                                       .name = age } };
+    bool is_resolved = call(self, NULL, &resolve);
+    uint64_t found_us = hlc_to_us(self->found), last_us = today_us(self) - seconds * SECOND;
+    bool is_right = found_us + 50 * MS >= date_us && found_us <= last_us + 50 * MS;
+    expect(self, is_resolved ? is_right : self->status == ERR_NO_HISTORY,
+           "D3: an age gives a wrong time", date_us);
+}
+
 /* --- Faults */
 
 static void crash_node(struct dates *self, uint32_t number)
@@ -266,13 +283,16 @@ static void set_one_clock(struct dates *self)
     uint32_t number = draw_node(self);
     crash_node(self, (number + 1) % self->cluster.node_count);
     set_clock(self, number, draw_offset_us(self));
+    self->is_one_clock_wrong = true;
     if (random_percent(&self->random, 30)) {
         allow_refusals(self, today_us(self) - 75 * SECOND); /* D2b */
-        if (self->cluster.nodes[number].env->wall_offset_us < 0) {
-            self->present.late_us = SECOND; /* D1c */
-        }
         crash_node(self, number);
         small_cluster_boot(&self->cluster, number);
+        if (random_percent(&self->random, 40)) { /* of three nodes, none remembers the date */
+            uint32_t third = (number + 2) % self->cluster.node_count;
+            crash_node(self, third);
+            small_cluster_boot(&self->cluster, third);
+        }
     }
 }
 
@@ -318,6 +338,7 @@ static void strike(struct dates *self)
 static void heal(struct dates *self)
 {
     trace(self, "end of fault", self->fault_count);
+    self->is_one_clock_wrong = false;
     for (uint32_t i = 0; i < self->cluster.node_count; i++) {
         self->cluster.nodes[i].env->wall_offset_us = 0;
         if (self->cluster.nodes[i].env->is_dead) {
@@ -334,6 +355,11 @@ static void live_through_fault(struct dates *self)
     self->present.late_us = 50 * MS; /* D1b */
     strike(self);
     work(self, random_between(&self->random, SECOND, 12 * SECOND));
+    if (self->is_one_clock_wrong) {
+        allow_refusals(self, began_us); /* D2a */
+        check_mark(self, &self->marks[self->mark_count - 1]);
+        check_age(self);
+    }
     heal(self);
     work(self, 6 * SECOND);
     self->present.late_us = 0;
