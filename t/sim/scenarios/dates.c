@@ -11,8 +11,10 @@
  * D2 A date is not refused, unless it lies
  *    a. within a fault, at most 4 s before it, or at most 10 s after it;
  *    b. in the 75 s before several nodes, or the only one, crashed at once;
- *    c. before all clocks went wrong together, unless that was the first fault and set them ahead; or
- *    d. before an outage of all nodes in which the date caught up with the log's time.
+ *    c. before all clocks went wrong together, unless that was the first fault and set them ahead;
+ *    d. before an outage of all nodes in which the date caught up with the log's time; or
+ *    e. before an outage of all nodes, if all clocks were once ahead by as much as outages can
+ *       last. The two can look the same (S1 in verb_history_dates.c).
  * D3 While one clock is wrong, an age is refused, or counts back from the true date. */
 #include "sim/scenarios/dates.h"
 
@@ -51,8 +53,9 @@ struct dates {
     uint64_t epoch_us; /* the true date at the virtual time 0 */
     uint32_t fault_count;
     bool is_one_clock_wrong;
-    int status;     /* of the client's last call */
-    uint64_t found; /* its value or commit time */
+    bool has_short_jump; /* D2e */
+    int status;          /* of the client's last call */
+    uint64_t found;      /* its value or commit time */
     struct mark present, marks[MARKS_MAX];
     size_t mark_count;
 };
@@ -269,6 +272,7 @@ static void set_clock(struct dates *self, uint32_t number, int64_t offset_us)
 static void set_all_clocks(struct dates *self)
 {
     int64_t offset_us = draw_offset_us(self);
+    self->has_short_jump |= offset_us > 0 && offset_us < (int64_t)(60 * SECOND);
     if (offset_us < 0 || self->fault_count > 0) {
         allow_refusals(self, 0); /* D2c */
     }
@@ -314,8 +318,8 @@ static void restart_all(struct dates *self)
         small_cluster_boot(&self->cluster, i);
     }
     small_cluster_run(&self->cluster, 3 * SECOND);
-    if (was_ahead && !is_log_ahead(self)) {
-        allow_refusals(self, 0); /* D2d */
+    if (was_ahead && (!is_log_ahead(self) || self->has_short_jump)) {
+        allow_refusals(self, 0); /* D2d, D2e */
     }
 }
 
