@@ -198,6 +198,8 @@ static bool take_origin(void *ctx, const struct history_change *change)
 
 static int bisect(struct store_replica *store, const StepRequest *asked, uint64_t *time)
 {
+    SteadyPeriod line = { .date_us = asked->date_us,
+                          .from_us = hlc_to_us(asked->time) + WINDOW_US };
     for (uint64_t until = asked->until; *time < until;) {
         uint64_t middle = *time + (until - *time) / 2;
         struct journal_query query = { .since = middle, .until = until, .examine_max = 1 };
@@ -208,7 +210,8 @@ static int bisect(struct store_replica *store, const StepRequest *asked, uint64_
         if (status < 0) {
             return status;
         }
-        if (status == 1 && distance(next.wall_us, asked->date_us) > 3 * (uint64_t)WINDOW_US) {
+        uint64_t stray_us = distance(log_us_at(&line, next.wall_us), hlc_to_us(next.time));
+        if (status == 1 && stray_us > WINDOW_US) {
             *time = UINT64_MAX; /* a wrong clock that the coordinator has not seen */
         } else if (status == 1 && next.wall_us <= asked->date_us) {
             *time = next.time;
