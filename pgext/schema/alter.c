@@ -273,17 +273,28 @@ static void warn_of_sequences(const struct shape *old, const struct shape *new)
 
 /* --- One table */
 
+/* PostgreSQL keeps such a constant's bytes when an attribute gets another type, and can crash. */
+static bool has_user_constant(Node *node, void *arg)
+{
+    return (node != NULL && IsA(node, Const) && exprType(node) >= FirstNormalObjectId &&
+            !type_is_enum(exprType(node))) ||
+           expression_tree_walker(node, has_user_constant, arg);
+}
+
 /* Fills in migration->columns. Returns false if at most options have changed. */
 static bool compare(struct migration *migration, Snapshot before, Snapshot after)
 {
     const struct shape *old = migration->old, *new = migration->new;
     bool differs = shape_has_new_bounds(old, new) || !bms_equal(old->not_null, new->not_null) ||
                    list_length(old->checks) != list_length(new->checks);
+    bool retypes = false, has_constant = false;
 
     CHECK(old->desc->natts <= new->desc->natts); /* a dropped column keeps its number */
-    for (int i = 0; !differs && i < list_length(new->checks); i++) {
-        differs = ((const struct shape_check *)list_nth(old->checks, i))->id !=
-                  ((const struct shape_check *)list_nth(new->checks, i))->id;
+    for (int i = 0; i < list_length(new->checks); i++) {
+        const struct shape_check *check = list_nth(new->checks, i);
+
+        differs = differs || ((struct shape_check *)list_nth(old->checks, i))->id != check->id;
+        has_constant |= has_user_constant(check->condition, NULL);
     }
     migration->columns = palloc0(sizeof *migration->columns * new->desc->natts);
     for (AttrNumber attnum = 1; attnum <= shape_last(new); attnum++) {
@@ -303,10 +314,17 @@ static bool compare(struct migration *migration, Snapshot before, Snapshot after
             migrate_compare_type(is->atttypid, before, after, shape_flag(new, 0, "keep_fields"),
                                  &column->type);
         }
+        retypes |= column->type.retypes_attribute;
+        has_constant |= has_user_constant(new->defaults[attnum - 1], NULL);
         differs |= column->is_retyped || column->type.is_changed ||
                    was->attnotnull != is->attnotnull || was->attidentity != is->attidentity ||
                    strcmp(NameStr(was->attname), NameStr(is->attname)) != 0 ||
                    !equal(old->defaults[attnum - 1], new->defaults[attnum - 1]);
+    }
+    if (retypes && has_constant) {
+        ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+                        errmsg("table \"%s\" has a constant that may contain this type", new->name),
+                        errhint("First drop the default, constraint or generated column.")));
     }
     return differs;
 }
