@@ -125,7 +125,8 @@ static bool has_unknown_values(const struct migration *migration, AttrNumber att
     for (AttrNumber other = 1; other < attnum; other++) {
         unrecorded += shape_column(shape, other) == NULL;
     }
-    return (unrecorded > 0 || shape_flag(shape, 0, "unrecorded_drops")) &&
+    return (unrecorded > 0 || shape_flag(shape, 0, "owned") ||
+            shape_flag(shape, 0, "unrecorded_drops")) &&
            take_census(migration, attnum, member).has_new;
 }
 
