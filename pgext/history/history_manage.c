@@ -336,30 +336,36 @@ static void put_items(FunctionCallInfo fcinfo, const struct cairn_undo_options *
     }
 }
 
-/* The definition is outside the table's prefix, so the undo leaves it as it is. A change
- * goes unnoticed if the definition has no history. */
+/* The definition is outside the table's prefix, so the undo leaves it as it is. If it has no
+ * history, its modification time decides. */
 static void check_migration(struct connection *connection, const struct table *table,
                             const struct cairn_undo_options *options)
 {
-    const char *name = published_name(table), *key = published_key(table->prefix, name);
+    const char *key = published_key(table->prefix, published_name(table));
+    uint64 to = options->commit.time != 0 ? options->commit.time - 1 : options->to;
     struct cairn_request gets[2] = { { .verb = CAIRN_GET, .key = key, .key_size = strlen(key) } };
     struct cairn_result found[2] = { { .status = CAIRN_FAILED }, { .status = CAIRN_FAILED } };
+    const char *modified;
     bool is_changed;
+    int status;
 
-    if (table->published == NULL || !published_is_possible(table, name)) {
-        return;
-    }
     gets[1] = gets[0];
     gets[1].consistency = CAIRN_SNAPSHOT;
-    gets[1].snapshot = as_of_snapshot(connection, options->to, CurrentMemoryContext);
+    gets[1].snapshot = as_of_snapshot(connection, to, CurrentMemoryContext);
     connection_call_many(connection, gets, 2, found, true);
     is_changed = found[0].status == 0 && found[1].status == 0 &&
                  (found[0].value_size != found[1].value_size ||
                   memcmp(found[0].value, found[1].value, found[0].value_size) != 0);
+    status = found[0].status;
+    modified = found[1].status != 0 ? psprintf("@%.6f", (double)found[0].meta.time_us / 1e6) : NULL;
     cairn_result_free(&found[0]);
     cairn_result_free(&found[1]);
     connection_rethrow(connection, NULL);
-    if (is_changed && table->is_owned) {
+    if (table->is_owned && status != 0 && status != CAIRN_NOT_FOUND) {
+        connection_raise(connection, status, NULL);
+    } else if (table->is_owned &&
+               (is_changed || status != 0 ||
+                (modified != NULL && as_of_resolve(connection, modified) > to))) {
         ereport(options->is_dry_run ? WARNING : ERROR,
                 (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
                  errmsg("the definition of owned table \"%s\" has changed since that time",
@@ -378,6 +384,36 @@ static void check_migration(struct connection *connection, const struct table *t
                  errhint("To go back to the old definition too, run \"cairn undo\" for key %s, "
                          "and then cairn_refresh().",
                          key_quote(key, (int)strlen(key)))));
+    }
+}
+
+/* Checks each owned table whose rows or definition a dry run lists. This database may lack it. */
+static void check_transaction(struct connection *connection,
+                              const struct cairn_undo_options *options)
+{
+    const char *directory = published_to_cluster(owned_directory(connection->server_id));
+    struct table table = { .server_id = connection->server_id, .is_owned = true, .name = "" };
+    struct cairn_undo_options preview = { .commit = options->commit,
+                                          .on_conflict = CAIRN_CONFLICT_SKIP,
+                                          .is_dry_run = true };
+    const struct cairn_undo_report *report;
+    int status = connection_undo(connection, &preview, &report);
+
+    connection_rethrow(connection, NULL);
+    if (status != 0 && status != CAIRN_NOT_FOUND) {
+        connection_raise(connection, status, NULL);
+    }
+    table.prefix = psprintf("%s" PUBLISHED_DIRECTORY, directory); /* as good as any table's */
+    for (size_t i = 0; status == 0 && i < report->item_count; i++) {
+        char *key = pnstrdup(report->items[i].key, report->items[i].key_size);
+        const char *parent = strstr(key, table.prefix) == key ? table.prefix : directory;
+        char *name = strstr(key, parent) == key ? key + strlen(parent) : ".";
+
+        name = published_from_cluster(name, strcspn(name, "/"));
+        if (name[0] != '.' && strcmp(name, table.name) != 0) {
+            table.name = name;
+            check_migration(connection, &table, options);
+        }
     }
 }
 
@@ -401,7 +437,10 @@ static Datum undo(FunctionCallInfo fcinfo, struct connection *connection, const 
         }
         connection_claim(connection);
     }
-    if (table != NULL) {
+    if (table == NULL && owned_directory(connection->server_id) != NULL) {
+        check_transaction(connection, options);
+    } else if (table != NULL && table->published != NULL &&
+               published_is_possible(table, published_name(table))) {
         check_migration(connection, table, options);
     }
     InitMaterializedSRF(fcinfo, 0);
