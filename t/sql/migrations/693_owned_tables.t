@@ -271,4 +271,45 @@ subtest 'going back' => sub {
     like(ask('b', 'INSERT INTO g VALUES (1, 1)'), $OUTDATED, 'a copy of an earlier table with that name');
 };
 
+subtest 'an undone ADD COLUMN is repeated in another database' => sub {
+    must('a', create('r'), 'INSERT INTO r (n) VALUES (1)', "SELECT cairn_snapshot_create('narrow', 'shop/', 'app')",
+        'ALTER TABLE r ADD again int', 'UPDATE r SET again = 5');
+    $cluster->cairn(qw(undo --to narrow shop/.sql-tables/r));
+    must('b', $JOIN);
+    is(ask('b', 'ALTER TABLE r ADD again int', 'TABLE r'), '1|1|', 'the column is empty');
+};
+
+for my $case ([ h => 'shop/h/' ], [ whole => 'shop/' ]) {
+    my ($t, $kept) = @$case;
+    subtest "undo with the history of $kept" => sub {
+        my $commit = sub {
+            must('a', 'BEGIN', @_, 'COMMIT');
+            return must('a', "SELECT max(transaction) FROM cairn_log('$t', 'start_$t')");
+        };
+        my $undo = sub { "SELECT key FROM cairn_undo_transaction('$_[0]', 'overwrite', server => 'app')" };
+        must('a', create($t), "INSERT INTO $t (n) VALUES (1), (2)",
+            "SELECT cairn_history_keep('$kept', interval '1 day', server => 'app')",
+            "SELECT cairn_snapshot_create('start_$t', '$kept', 'app')");
+        my $earlier   = $commit->("DELETE FROM $t WHERE id = 1");
+        my $migration = $commit->("ALTER TABLE $t ADD m int", "UPDATE $t SET m = n", "ALTER TABLE $t ALTER m SET NOT NULL");
+        refused('a', $_, '55000: .*has changed since')
+            for $undo->($earlier), "SELECT cairn_undo('$t', 'start_$t')", $undo->($migration);
+        is(ask('a', $undo->($commit->("DELETE FROM $t")), "TABLE $t"), "shop/$t/2\n2|2|2", 'a later change can be undone');
+    };
+}
+
+subtest 'a new type for an attribute of a stored constant' => sub {
+    my $alter = 'ALTER TYPE pair ALTER ATTRIBUTE y TYPE text';
+    my $by_postgres = qr/0A000: cannot alter type "pair" because/;    # some minor releases refuse it first
+    must('a', 'CREATE TYPE pair AS (x int, y int)', create('c', "p pair DEFAULT '(,1)'"));
+    like(ask('a', $alter), qr/0A000: .*has a constant|$by_postgres/, 'in a default');
+    must('a', 'ALTER TABLE c ALTER p DROP DEFAULT');
+    must('postgres', 'CREATE TYPE pair AS (x int, y int)',
+        "CREATE FOREIGN TABLE c (id int $KEY, p pair CHECK (p <> ALL ('{\"(,1)\"}'::pair[])))
+         SERVER cairn OPTIONS (prefix 'c/', format 'json')");
+    like(ask('postgres', $alter), qr/0A000: .*has a constant|$by_postgres/, 'in a constraint');
+    like(ask('a', $alter, "INSERT INTO c VALUES (1, '(1,one)')", 'TABLE c'), qr/^1\|\(1,one\)$|$by_postgres/,
+        'without it');
+};
+
 done_testing;
