@@ -17,19 +17,17 @@
 #include "wire/tls.h"
 #include "wire/tls_env.h"
 
-enum { REFUSED_BYTES = 64 << 10 }; /* see node_count_refusals */
-
 /* Sets the gauges that show whether an ordinary write would be refused now. It tests a write of 64
  * KiB, because a full store may still accept a very small one. */
 void node_count_refusals(struct node *node, struct counters *out)
 {
-    int store = store_admit(node->store, REFUSED_BYTES);
-    int log = log_admit(node->log, REFUSED_BYTES);
+    int store = store_admit(node->store, ORDINARY_WRITE_BYTES);
+    int log = log_admit(node->log, ORDINARY_WRITE_BYTES);
     out->flush_awaited = store == ERR_BUSY || node->is_refusing;
     out->store_full = store == ERR_STORE_FULL;
     out->disk_full = store == ERR_DISK_FULL || log == ERR_DISK_FULL ||
-                     disk_reserve_refuses(node->reserve, REFUSED_BYTES) ||
-                     replica_admit_adjacent(&node->host, REFUSED_BYTES) == ERR_DISK_FULL;
+                     disk_reserve_refuses(node->reserve, ORDINARY_WRITE_BYTES) ||
+                     replica_admit_adjacent(&node->host, ORDINARY_WRITE_BYTES) == ERR_DISK_FULL;
     out->store_fragmented = replica_admit_adjacent(&node->host, CHUNK_BYTES) != 0 &&
                             store_admit(node->store, CHUNK_BYTES) != ERR_STORE_FULL &&
                             !disk_reserve_refuses(node->reserve, CHUNK_BYTES);

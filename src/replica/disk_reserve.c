@@ -309,8 +309,16 @@ static uint64_t margin(const struct disk_reserve *reserve)
 
 uint64_t disk_reserve_spare(const struct disk_reserve *reserve)
 {
-    uint64_t room = reserve->is_spent ? 0 : free_room(reserve, 0);
-    uint64_t due = 2 * (reserve->unflushed + reserve->admitted) + reserve->admitted_looked; /* I2 */
+    return disk_reserve_spare_stranded(reserve, 0);
+}
+
+uint64_t disk_reserve_spare_stranded(const struct disk_reserve *reserve, uint64_t stranded)
+{
+    uint64_t room = reserve->is_spent ? 0 : free_room(reserve, stranded);
+    /* Since the last look, the store's file may have grown by more than was admitted. */
+    uint64_t file = reserve->used + stranded, grown = file - min_u64(file, reserve->store_file);
+    uint64_t unseen = grown > reserve->admitted_looked ? grown : reserve->admitted_looked;
+    uint64_t due = 2 * (reserve->unflushed + reserve->admitted) + unseen; /* I2 */
     return room - min_u64(room, due + margin(reserve));
 }
 

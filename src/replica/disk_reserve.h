@@ -14,6 +14,9 @@
 
 struct disk_reserve;
 
+/* A node counts as full if it would refuse a write of this size. */
+enum { ORDINARY_WRITE_BYTES = 64 << 10 };
+
 struct disk_reserve_config {
     struct env *env;
     struct logger *logger;
@@ -52,6 +55,8 @@ uint64_t disk_reserve_room(const struct disk_reserve *reserve);
 uint64_t disk_reserve_usable(const struct disk_reserve *reserve);
 /* The part of that room which new replicas may take (I4). */
 uint64_t disk_reserve_spare(const struct disk_reserve *reserve);
+/* The same without `stranded` of the free bytes inside the store's file. */
+uint64_t disk_reserve_spare_stranded(const struct disk_reserve *reserve, uint64_t stranded);
 /* Whether ordinary writes would go on if the log took another segment. */
 bool disk_reserve_lets_log_grow(const struct disk_reserve *reserve);
 /* The reserve was given back and is not made again yet. */

@@ -11,6 +11,11 @@ enum { STORE_MARGIN_PART = 32 }; /* this part of the store's limit is left to us
 
 uint64_t replica_host_room(const struct replica_host *host)
 {
+    /* Free pages that neither the new replica nor an ordinary write can use are no margin. */
+    uint64_t stranded = store_stage_stranded_bytes(host->store, ORDINARY_WRITE_BYTES);
+    if (disk_reserve_spare_stranded(host->reserve, stranded) == 0) {
+        return 0;
+    }
     uint64_t quota = store_counters(host->store)->quota_bytes;
     uint64_t taken = store_stored_bytes(host->store) + store_unflushed_bytes(host->store) +
                      quota / STORE_MARGIN_PART;

@@ -177,6 +177,8 @@ int store_admit(const struct store *store, size_t bytes);
 /* The free bytes in the store's file that a value of this size cannot use, because it needs adjacent
  * pages. As of the last flush; 0 while the file has ample room to grow. */
 uint64_t store_stranded_bytes(const struct store *store, size_t bytes);
+/* The part of them that replica snapshots could not use either, when one last grew the file. */
+uint64_t store_stage_stranded_bytes(const struct store *store, size_t bytes);
 /* For a write that store_admit allows: ERR_STORE_FULL if the free space is too fragmented for it, and
  * the file would have to grow beyond map_bytes. */
 int store_admit_adjacent(const struct store *store, size_t bytes);

@@ -306,7 +306,8 @@ struct store {
     bool is_pinned_full; /* the flush waits for room that images or a scrub keep (I9) */
     bool is_staged_full; /* ... that stages keep, or what they left behind (I10) */
     bool wants_larger_map; /* LMDB found the map full (I11) */
-    struct store_gaps *gaps; /* the runs of free pages, as of the last flush; NULL: not measured */
+    struct store_gaps *gaps; /* free runs, as of the last flush or piece; NULL: not measured */
+    uint64_t skipped_bytes;  /* free in the file when a piece last made it grow */
     uint64_t staged_bytes; /* of used_bytes: what stages hold, and generations that are to be removed */
     uint64_t due_bytes;    /* what pieces of images that are being written may take at most */
     /* Reset; renewed by each measurement: a read transaction made anew costs 50 bytes of zeroes for each

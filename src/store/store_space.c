@@ -197,7 +197,7 @@ uint64_t store_stranded_bytes(const struct store *store, size_t bytes)
     length = length < RUN_PAGES_MAX ? length : RUN_PAGES_MAX;
     CHECK(gaps->values[length] * length <= gaps->free_pages);
     uint64_t stranded = (gaps->free_pages - gaps->values[length] * length) * page_bytes;
-    /* A stage may have filled free pages since they were measured. */
+    /* Other jobs may have filled free pages since they were measured. */
     uint64_t free_bytes = less(gaps->file_bytes, store->stats.used_bytes);
     return stranded < free_bytes ? stranded : free_bytes;
 }

@@ -66,6 +66,8 @@ struct store_stage {
     struct store_meta meta; /* of what is there so far */
     struct store_totals totals;
     struct chunk_writer chunks;
+    struct store_limits limits;
+    uint64_t file_bytes; /* of the store, before the piece */
 
     /* What the job gives back. */
     int status;
@@ -73,6 +75,7 @@ struct store_stage {
     bool is_lmdb_damaged;
     uint64_t used_bytes, bytes_after; /* of the store, 0: not measured; of the stage */
     uint64_t replaced_bytes;          /* what the swap's loser takes */
+    struct store_gaps *gaps;          /* owned until write_done */
     struct store_meta meta_after;
     struct session_table *table; /* the swap's */
     struct txn_table *txns;      /* the same */
@@ -112,6 +115,7 @@ static void free_stage(struct store_stage *stage)
     free_txns(stage->txns);
     free_expiries(stage->expiries);
     mem_free(stage->history);
+    mem_free(stage->gaps);
     buf_fini(&stage->position);
     mem_free(stage);
 }
@@ -211,6 +215,12 @@ void store_count_staged(struct store *store)
         store->due_bytes += stage->due_bytes;
         store->staged_bytes += stage->bytes;
     }
+}
+
+uint64_t store_stage_stranded_bytes(const struct store *store, size_t bytes)
+{
+    uint64_t stranded = store_stranded_bytes(store, bytes);
+    return stranded < store->skipped_bytes ? stranded : store->skipped_bytes;
 }
 
 bool store_has_stages(const struct store *store)
@@ -453,6 +463,8 @@ static void write_work(struct store_job *job)
             0) {
             stage->used_bytes = 0; /* the next flush measures again, and says what is wrong */
         }
+        /* While a reader pins the store, each piece leaves a few scattered free pages behind. */
+        stage->gaps = store_measure_gaps(stage->measurer, &stage->limits);
     }
 }
 
@@ -482,6 +494,13 @@ static void write_done(struct store_job *job)
     store->wants_larger_map |= stage->status == ERR_STORE_FULL && !stage->has_no_room; /* I11 */
     chunk_writer_settle(&stage->chunks, store);
     if (stage->status == 0) {
+        uint64_t file_bytes = store_file_bytes(store);
+        if (file_bytes > stage->file_bytes && file_bytes >= store->stats.used_bytes) {
+            store->skipped_bytes = file_bytes - store->stats.used_bytes;
+        }
+        mem_free(store->gaps);
+        store->gaps = stage->gaps;
+        stage->gaps = NULL;
         advance(stage);
     }
     if (stage->is_aborted) {
@@ -514,6 +533,8 @@ void store_stage_write(struct store_stage *stage, struct blob *chunk, store_stag
     stage->due_bytes = stage->has_no_room ? 0 : bytes;
     store_count_staged(store);
     stage->chunk = blob_ref(chunk);
+    stage->limits = store_limits(store);
+    stage->file_bytes = store_file_bytes(store);
     take_level(store, chunk);
     stage->identity = store->identity;
     chunk_writer_init(&stage->chunks, store);

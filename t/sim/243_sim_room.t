@@ -13,5 +13,7 @@ my %count = reverse(($out =~ /^room checked: (.*)/m)[0] =~ /(\d+) ([a-z ]+)/g);
 cmp_ok($count{$_}, '>=', 1, "checked $count{$_} times: $_") for 'short', 'once full', 'busy', 'disks enlarged';
 sim_passes('sim', 'a move that would fill disks', qw(--bias room --first 32 --seeds 1));
 sim_passes('sim', 'also with cold reads', qw(--bias room --cold --first 1 --seeds 7));
+sim_passes('sim', 'a move that fragments the store', qw(--bias room --cold --first 2320000248 --seeds 1));
+sim_passes('sim', 'a move into scattered free pages', qw(--bias room --cold --first 2330000109 --seeds 1));
 
 done_testing;
