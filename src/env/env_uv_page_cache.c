@@ -2,6 +2,7 @@
 #include "env/env_uv_private.h"
 
 #include <fcntl.h>
+#include <sched.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
 #include <unistd.h>
@@ -46,8 +47,11 @@ static void load(struct page_cache *cache, const char *path, const struct extent
 {
     uint64_t ends[WINDOW_PIECES];
     size_t begun = 0, ended = 0;
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
 
+    /* If all cores are busy, requests for cached data run first. SCHED_IDLE would favour them more,
+     * but beside other busy programs it leaves cold reads a tenth of their speed. */
+    sched_yield();
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
         return;
     }
