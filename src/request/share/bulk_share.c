@@ -26,7 +26,7 @@ static bool gives_way(const struct bulk *bulk, const struct request *request, ui
         return false;
     }
     uint64_t other_us = &request->origin->bulk == bulk->last ? bulk->other_us : bulk->last_us;
-    return other_us != 0 && now_us < other_us + BULK_BUSY_US;
+    return other_us > request->origin->bulk.since_us && now_us < other_us + BULK_BUSY_US;
 }
 
 /* B3 */
@@ -122,6 +122,7 @@ void bulk_note_values(const struct request *request, size_t bytes)
     if (request->origin && bytes >= BULK_VALUE_BYTES) {
         struct bulk_origin *own = &request->origin->bulk;
         own->bytes = (request->started_us < own->until_us ? own->bytes : 0) + bytes;
+        own->since_us = own->bytes == bytes ? request->started_us : own->since_us;
         own->until_us = env_now_us(request->host->env) + PAUSE_US;
     }
 }

@@ -2,7 +2,8 @@
  *
  * A connection *streams* once it has received BULK_STREAM_BYTES in large values, or as many full
  * pages of a scan, without a pause. The node is *busy* for a short while after a small request of
- * another connection. Only a stream on a busy node gives way:
+ * another connection. Requests from before the stream do not count, because its own client sends the
+ * first one over another connection. Only a stream on a busy node gives way:
  *
  *   B1  Its pages are small, so that no other request waits long for one.
  *   B2  All streams together get a fixed share of the loop's time. They queue for it in order.
@@ -28,6 +29,7 @@ enum {
 /* The part of a request_origin that belongs to this module. */
 struct bulk_origin {
     uint64_t bytes;    /* received without a pause */
+    uint64_t since_us; /* when that began */
     uint64_t until_us; /* when a pause would end that */
 };
 

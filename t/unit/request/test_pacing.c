@@ -495,6 +495,14 @@ static void a_stream_gives_way_only_to_other_connections(void **state)
     assert_in_range(stream_beside(&fixture->alice, 1), 60, 100);
 }
 
+static void a_stream_ignores_earlier_requests(void **state)
+{
+    send_many(&fixture->bob, VERB_GET, 1);
+    pass_ms(1);
+    stream_beside(&fixture->alice, 1);
+    assert_int_equal(fixture->counters.bulk_waits, 0);
+}
+
 static void a_short_scan_passes_the_streams(void **state)
 {
     stream_beside(&fixture->bob, 4);
@@ -528,6 +536,7 @@ int main(void)
         TEST(unsent_answers_are_bounded_without_users),
         TEST(fetched_values_are_bounded),
         TEST(a_stream_gives_way_only_to_other_connections),
+        TEST(a_stream_ignores_earlier_requests),
         TEST(a_short_scan_passes_the_streams),
         TEST(many_streams_exceed_their_share),
         TEST(the_share_the_total_and_the_reserve),
