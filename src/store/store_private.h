@@ -188,6 +188,7 @@ enum { STORE_INTACT_KEYS = 16 };
 struct store_tree {
     uint64_t view, root;
     unsigned depth;
+    bool has_overflows; /* some values lie outside their leaves */
 };
 
 struct store_replica {

@@ -22,6 +22,7 @@ enum {
     NODE_OVERFLOWS = 1,
     TREE_BYTES = 48,
     TREE_DEPTH_AT = 6,
+    TREE_OVERFLOW_PAGES_AT = 24,
     TREE_ROOT_AT = 40,
     TREE_DEPTH_MAX = 32,
     MAIN_DATABASE = 1,
@@ -42,6 +43,7 @@ static void find_root(MDB_txn *txn, const struct store_name *name, enum store_da
     if (mdb_get(txn, MAIN_DATABASE, &key, &value) == 0 && value.mv_size == TREE_BYTES) {
         tree->root = get_u64((uint8_t *)value.mv_data + TREE_ROOT_AT);
         tree->depth = get_u16((uint8_t *)value.mv_data + TREE_DEPTH_AT);
+        tree->has_overflows = get_u64((uint8_t *)value.mv_data + TREE_OVERFLOW_PAGES_AT) > 0;
     }
 }
 
@@ -199,7 +201,7 @@ static struct descent descend(const struct store_way *way, uint64_t pages, bool 
     struct descent descent = descent_of(way->replica->store);
     descent.way = *way;
     descent.budget = (int64_t)pages;
-    descent.with_values = with_values;
+    descent.with_values = with_values && tree->has_overflows;
     if (pages > 0 && tree->depth > 0 && tree->depth <= TREE_DEPTH_MAX) {
         visit(&descent, tree->root, tree->depth, true);
     }
