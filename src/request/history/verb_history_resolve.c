@@ -86,7 +86,8 @@ void history_watch_clock(struct history_admin *admin, const struct history_view 
     clock->earliest_us = view->earliest_us;
     clock->is_disputed = is_disputed(&admin->requests->host, view);
     if (is_agreed && skew_us(admin) < HLC_DATED_US) {
-        clock->in_step_us = now_us - SPREAD_US;
+        bool is_alone = admin->requests->host.groups->topology->node_count == 1;
+        clock->in_step_us = is_alone ? now_us : now_us - SPREAD_US;
     }
     dates_watch(&admin->dates, is_agreed ? latest_date_us(admin, now_us) : 0,
                 hlc_to_us(request_time(&admin->requests->host)));
