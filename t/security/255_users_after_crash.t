@@ -31,9 +31,9 @@ $cluster->kill9($_) for $cluster->nodes;
 $cluster->start(1);
 
 sub read_as {
-    my (undef, $out, $err) = $cluster->cairn('--token-file', "$folder/$_[0]",
+    my ($exit, $out, $err) = $cluster->cairn('--token-file', "$folder/$_[0]",
         '--timeout', $_[1] // '10s', qw(get --consistency stale secret/plan));
-    return $out . $err;
+    return $exit ? $out . $err : $out;
 }
 wait_until('a stale read', sub { read_as('carol') eq 'yes' }, 60);
 like(read_as('alice'), qr/ERR_DENIED/,          'the revoked grant stays revoked');
