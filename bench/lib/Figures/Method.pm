@@ -215,6 +215,10 @@ etcd's heap alone exceeds the limit, so it gets the same memory on top of its he
 keys, but no large values and no index. Its cold gets go to all members, and all other requests to
 the leader.
 
+Runs this short disagree. A median's ratio can differ by a factor of two, and a p99 by more than ten.
+Beside scans, either Cairn or etcd can have the lower ratio. Cold gets at the disk's limit fill both
+cores, and Cairn's ratio beside them ranges from 2 to 3.5.
+
 == failover
 `t/lib/failover.c` kills a node of either release while it serves writes. It then writes
 about 340 keys, in every partition that the node led, and takes the time until the last write is
