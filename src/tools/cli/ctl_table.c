@@ -1522,7 +1522,7 @@ const struct ctl_command ctl_commands[] = {
         .arguments_max = -1,
         .run = ctl_topology_apply,
         .options = {
-            FORCE,
+            { "force", 0, NULL, "proceed even if partitions lose replicas or their majority" },
             WAIT,
         },
         .details =
