@@ -89,6 +89,7 @@ struct forward {
     struct request *request; /* NULL: nobody waits any more */
     struct list link_in_request;
     uint64_t id;
+    uint64_t node_id; /* to which it was sent */
     uint32_t group;  /* one of those that it is about, */
     uint64_t leader; /* and the node that led it then */
     bool was_silent; /* the node that was asked, already then: there was none better */

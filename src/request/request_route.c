@@ -236,6 +236,7 @@ struct forward *request_forward(struct request *request, struct peer_link *link,
     forward->request = request;
     forward->id = host->links->next_question++;
     forward->group = group;
+    forward->node_id = link->node_id;
     forward->leader = groups_leader(host->groups, group);
     forward->was_silent = is_silent(host, link);
     link->asked_us = link->asked_us >= link->heard_us ? link->asked_us : env_now_us(host->env);

@@ -143,10 +143,18 @@ bool kv_forward_to(struct request *request, struct peer_link *link, size_t first
 
 /* --- Answered */
 
-static void note_hints(struct groups *groups, Cairn__V1__Hint **hints, size_t count)
+/* The node that has served an operation is its primary, unless it names another one. */
+static void note_primaries(const struct forward *forward, const Cairn__V1__MultiResponse *message)
 {
-    for (size_t i = 0; i < count; i++) {
-        groups_note_leader(groups, hints[i]->group, hints[i]->node_id);
+    struct groups *groups = forward->request->host->groups;
+    for (size_t i = 0; i < message->n_results; i++) {
+        int status = message->results[i]->status;
+        if (status == 0 || status == ERR_NOT_FOUND) {
+            groups_note_leader(groups, forward->operations[i]->group, forward->node_id);
+        }
+    }
+    for (size_t i = 0; i < message->n_hints; i++) {
+        groups_note_leader(groups, message->hints[i]->group, message->hints[i]->node_id);
     }
 }
 
@@ -226,7 +234,7 @@ static int take_results(struct forward *forward, const struct frame *frame)
     if (sum != frame->payload.size) {
         return ERR_PROTOCOL;
     }
-    note_hints(request->host->groups, message->hints, message->n_hints);
+    note_primaries(forward, message);
     if (request_is_elsewhere(message->results[0]->status)) {
         request_forward_refused(forward);
     }
