@@ -1317,7 +1317,7 @@ const struct ctl_command ctl_commands[] = {
         .arguments_max = 1,
         .run = ctl_locate,
         .details =
-            "The answer is the client's current view, which may be out of date during a failover.",
+            "The answer may be out of date during a failover, or if you may not read the key.",
         .examples = { "cairn locate config/db" },
     },
     {

@@ -337,6 +337,24 @@ int ctl_topology_show(struct ctl *ctl)
     return 0;
 }
 
+/* A node without a replica of the key only guesses its primary. The response to a read corrects
+ * that, also if the key does not exist. */
+static const char *locate_primary(struct ctl *ctl, const char *key, size_t size)
+{
+    enum { CONFIRM_MS = 1000 };
+    struct cairn *cairn = ctl_open(ctl);
+    struct cairn_request request = {
+        .verb = CAIRN_GET_META, .key = key, .key_size = size, .timeout_ms = CONFIRM_MS
+    };
+    struct cairn_result result = { 0 };
+    if (!cairn_locate(cairn, key, size)[0]) {
+        return "";
+    }
+    cairn_call(cairn, &request, &result);
+    cairn_result_free(&result);
+    return cairn_locate(cairn, key, size);
+}
+
 int ctl_locate(struct ctl *ctl)
 {
     const char *key = ctl->argv[0];
@@ -345,7 +363,7 @@ int ctl_locate(struct ctl *ctl)
         int code = size ? CAIRN_KEY_TOO_LONG : CAIRN_KEY_EMPTY;
         return ctl_fail(code, "%s", cairn_error(code)->text);
     }
-    const char *name = cairn_locate(ctl_open(ctl), key, size);
+    const char *name = locate_primary(ctl, key, size);
     if (!name[0]) {
         return ctl_fail_last(ctl, CAIRN_UNAVAILABLE);
     }

@@ -116,7 +116,8 @@ subtest 'TPC-B while a new node takes partitions' => sub {
 };
 
 subtest 'a failover loses locks, and COMMIT notices' => sub {
-    $one->ask('BEGIN; ' . lock_row(100) . '; UPDATE t SET v = 7 WHERE id = 100');
+    $cluster->wait_settled;    # a primary that moves takes the lock with it
+    is($one->ask('BEGIN; ' . lock_row(100) . '; UPDATE t SET v = 7 WHERE id = 100'), "100\n", 'a transaction holds a lock');
     $cluster->kill9($cluster->primary_of('t/100'));
     is($two->ask(lock_row(100)), "100\n", 'another transaction gets the lock');
     like($one->ask('COMMIT'), qr/40001.*A row lock was lost/s, 'the first one fails');
