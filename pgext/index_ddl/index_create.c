@@ -328,19 +328,41 @@ static const char *choose_name(struct connection *connection, const struct table
     return name;
 }
 
-static void report_existing(struct connection *connection, const struct table *table,
-                            const IndexStmt *statement, const char *name)
+static bool shows_all_fields(const struct table *table, const struct cairn_index *definition)
 {
-    const struct cairn_index *existing;
+    const struct table_index *index = index_cache_map(table, definition);
 
+    for (size_t i = 0; i < definition->field_count; i++) {
+        if (index->attnums[i] == 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void report_existing(struct connection *connection, const struct table *table,
+                            const IndexStmt *statement, const struct cairn_index *wanted)
+{
+    const char *name = statement->idxname;
+    const struct cairn_index *existing =
+        index_tables_find(index_tables_place(table->relid), index_cache_peek(connection), name);
+
+    /* A native index would have gone with its column, so IF NOT EXISTS must not accept it. */
+    if (table->is_owned && existing != NULL && !is_alike(existing, wanted) &&
+        !shows_all_fields(table, existing)) {
+        ereport(ERROR,
+                (errcode(ERRCODE_DUPLICATE_TABLE),
+                 errmsg("index \"%s\" already exists, but does not fit the columns of owned "
+                        "table \"%s\"",
+                        name, table->name),
+                 errhint("If an undo or a restore has left it behind, run DROP INDEX first.")));
+    }
     if (!statement->if_not_exists) {
         ereport(ERROR,
                 (errcode(ERRCODE_DUPLICATE_TABLE), errmsg("relation \"%s\" already exists", name),
                  errhint("Use CREATE INDEX IF NOT EXISTS. All servers share Cairn's indexes, "
                          "which outlast DROP FOREIGN TABLE.")));
     }
-    existing =
-        index_tables_find(index_tables_place(table->relid), index_cache_peek(connection), name);
     if (existing != NULL && !existing->is_valid) {
         ereport(ERROR,
                 (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -381,7 +403,7 @@ bool index_create(const struct table *table, const IndexStmt *statement)
     describe_absent(table, &index, &extra);
     index_lock_acquire(connection, table);
     if (name != NULL && index_create_is_name_taken(connection, table->relid, name)) {
-        report_existing(connection, table, statement, name);
+        report_existing(connection, table, statement, &index);
         return false;
     }
     name = name != NULL ? name : choose_name(connection, table, statement, &index);

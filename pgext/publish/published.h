@@ -23,7 +23,7 @@
 
 #define PUBLISHED_DIRECTORY ".sql-tables/"
 #define PUBLISHED_HINT_IF_ABSENT                                                                   \
-    "If cairn_drop() has removed it in another database, run DROP FOREIGN TABLE here. Otherwise "  \
+    "If cairn_drop(), an undo or a restore has removed it, run DROP FOREIGN TABLE. Otherwise "     \
     "check the server's endpoints, or store this copy's definition with cairn_publish()."
 
 /* It lives as long as the backend. */
@@ -43,7 +43,7 @@ struct published {
     bool is_linked;    /* the key is a hard link, so each statement and commit reads it again */
     bool has_listed;   /* it has tried published_list */
     TimestampTz read_at;
-    uint32 reported_hash; /* for the warning */
+    uint32 reported_hash;                  /* for the warning */
     struct cairn_generation_lookup lookup; /* see published_begin_search */
 };
 

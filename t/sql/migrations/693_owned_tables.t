@@ -271,12 +271,30 @@ subtest 'going back' => sub {
     like(ask('b', 'INSERT INTO g VALUES (1, 1)'), $OUTDATED, 'a copy of an earlier table with that name');
 };
 
+subtest 'a dropped column returns if its member is named' => sub {
+    must('a', create('back'), 'INSERT INTO back (n) VALUES (4)', 'ALTER TABLE back DROP n');
+    is(ask('a', "ALTER TABLE back ADD n int OPTIONS (field 'n')", 'TABLE back'), '1|4', 'with its values');
+    must('a', "SELECT cairn_drop('back')");
+};
+
 subtest 'an undone ADD COLUMN is repeated in another database' => sub {
     must('a', create('r'), 'INSERT INTO r (n) VALUES (1)', "SELECT cairn_snapshot_create('narrow', 'shop/', 'app')",
-        'ALTER TABLE r ADD again int', 'UPDATE r SET again = 5');
+        'ALTER TABLE r ADD again int', 'UPDATE r SET again = 5', 'CREATE UNIQUE INDEX r_again ON r (again)');
     $cluster->cairn(qw(undo --to narrow shop/.sql-tables/r));
     must('b', $JOIN);
     is(ask('b', 'ALTER TABLE r ADD again int', 'TABLE r'), '1|1|', 'the column is empty');
+
+    my $index = 'CREATE UNIQUE INDEX IF NOT EXISTS r_again ON r (again)';
+    refused('b', $_, '42P07: .*does not fit') for $index, $index =~ s/IF NOT EXISTS //r;
+    like(ask('b', 'DROP INDEX r_again', $index, $index, 'INSERT INTO r (again) VALUES (7), (7)'), qr/23505/, 'the hint works');
+
+    must('b', 'UPDATE r SET again = 5');
+    $cluster->cairn(qw(undo --to narrow shop/));
+    must('b', $JOIN, 'ALTER TABLE r ADD again text', 'DROP INDEX r_again', $index);
+    $cluster->cairn(qw(undo --to narrow shop/));
+    must('b', $JOIN, 'ALTER TABLE r ADD again int');
+    refused('b', $index, '42P07: .*does not fit');    # the same member, with another type
+    must('b', 'DROP INDEX r_again');
 };
 
 for my $case ([ h => 'shop/h/' ], [ whole => 'shop/' ]) {
