@@ -177,6 +177,9 @@ int dev_env_write(const struct dev *dev, struct err *err)
         buf_append(&text, "\n", 1);
     }
     dev_tls_fini(&tls);
+    if (!dev->tls) {
+        buf_printf(&text, "unset CAIRN_TLS_CA CAIRN_TLS_CERT CAIRN_TLS_KEY\n");
+    }
     buf_printf(&text, "export CAIRN_URL='http://127.0.0.1:%u'\n", dev->port_base + DEV_HTTP_AFTER);
     buf_printf(&text, "case \":$PATH:\" in *:");
     buf_quote(&text, dev->bin);
