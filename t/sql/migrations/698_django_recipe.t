@@ -9,6 +9,7 @@ use warnings;
 use Test::More;
 use Cairn::Cluster qw(run_command bin);
 use Cairn::Examples;
+use Cairn::Pages qw(read_page);
 use Cairn::Postgres;
 use Cairn::Shell;
 
@@ -48,7 +49,16 @@ $guide->run('pg_dump -h $HOST_A --create', check => sub {
 });
 
 my $rows = "1|10|paid\n2|20|paid\n3|30|open";
+sh(<<'END');
+python3 manage.py startapp rules && echo 'INSTALLED_APPS += ["rules"]' >>website/settings.py
+echo 'from django.db import migrations
+class Migration(migrations.Migration):
+    dependencies = [("shop", "0002_status")]
+    operations = [migrations.RunSQL("CREATE VIEW states AS SELECT status FROM shop_order")]
+' >rules/migrations/0001_view.py
+END
 $guide->run('0002_status', check => sub {
+    is(sh(q{psql -XAt -h $HOST_B shop -c 'TABLE states'}), "paid\npaid", "B has run another app's migration");
     is(orm(B => 'Order.objects.create(total=30).id'), 3, 'B writes the new column');
     like(sh('PGHOST=$HOST_B python3 manage.py migrate'), qr/No migrations to apply/, 'and has recorded the migration');
     is(rows_in('-h $HOST_A shop'), $rows, 'only the old orders are paid');
@@ -57,10 +67,12 @@ $guide->run('0002_status', check => sub {
 # From here on, a replay of the second migration would mark the third order as paid.
 my $before = live_keys();
 like($before, qr{^shop/shop_order/3\|.*open.*\n\|\d+$}m, 'the live keys are read with their versions');
+sh('export CAIRN_TLS_CA=live/ca.crt CAIRN_TLS_CERT=live/me.crt CAIRN_TLS_KEY=live/me.key');    # not for the test cluster
 $guide->run('manage.py test', check => sub {
     like($_[0], qr/^Ran 1 test.*^OK$/ms, "the application's test passes");
     is(live_keys(), $before, 'and changes no live key');
 });
+sh('unset CAIRN_TLS_CA CAIRN_TLS_CERT CAIRN_TLS_KEY');
 
 my $unjoined = qr/has not joined/;
 for my $template ('', '--template shop') {
@@ -80,9 +92,13 @@ $guide->run('createdb staging', check => sub {
     is(sh(q{psql -XAt staging -c 'SELECT name FROM cairn_indexes'}), 'by_status', 'and the indexes');
     is(sh("psql staging $anonymize"), 'UPDATE 3', 'it can change its rows');
 });
+sh('dropdb staging');
+my ($recipe) = read_page('docs/guides/sql-migrations.md') =~ /^(createdb staging.*?)^```/ms;
+like(sh($recipe), qr/ERR_EXISTS/, 'a second restore into that cluster fails');
+is(sh(qq{psql -XAt staging -c "SELECT cairn_join('app')" $anonymize}), "0\nUPDATE 3", 'somebody joins anyway');
 sh('createdb careless && pg_dump -h $HOST_A shop | psql careless');
 like(sh("psql careless $anonymize"), $unjoined, 'a dump that is only restored is refused');
-is(live_keys(), $before, 'neither copy has changed a live key');
+is(live_keys(), $before, 'no copy has changed a live key');
 
 $guide->done;
 done_testing;
