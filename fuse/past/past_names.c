@@ -256,7 +256,7 @@ static bool take_deletion(struct past_loading *self, const struct cairn_log_entr
         series_add(&self->series, entry);
         self->series_author = hash_author(self, entry);
     } else if (series_is_write(entry)) {
-        series_note_write(&self->series, hash_author(self, entry) == self->series_author);
+        series_note_write(&self->series, entry, hash_author(self, entry) == self->series_author);
     }
     return !self->wants_any || self->series.count == 0;
 }

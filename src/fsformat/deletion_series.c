@@ -1,9 +1,10 @@
 /* See deletion_series.h. */
 #include "fsformat/deletion_series.h"
 
+#include "base/file_family.h"
 #include "base/file_id.h"
 
-enum { BUSY_PAUSE_S = 1, PAUSE_S = 60, DIRECTORY_PAUSE_S = 3600 };
+enum { BUSY_PAUSE_S = 1, CLEANUP_S = 15, PAUSE_S = 60, DIRECTORY_PAUSE_S = 3600 };
 
 void series_clear(struct deletion_series *series)
 {
@@ -58,6 +59,14 @@ bool series_ends_at(const struct deletion_series *series, const struct cairn_log
             entry->time_us + pause_s * 1000000 < series->oldest_us);
 }
 
+static bool may_be_cleanup(struct span key)
+{
+    const size_t suffix_size = strlen(".lock");
+    return sqlite_file_of(key) != SQLITE_DATABASE ||
+           (memmem(key.data, key.size, ".git/", strlen(".git/")) &&
+            memcmp(key.data + key.size - suffix_size, ".lock", suffix_size) == 0);
+}
+
 void series_add(struct deletion_series *series, const struct cairn_log_entry *entry)
 {
     struct span key = span_of(entry->key, entry->key_size);
@@ -70,6 +79,13 @@ void series_add(struct deletion_series *series, const struct cairn_log_entry *en
     series->count++;
     series->oldest = entry->commit;
     series->oldest_us = entry->time_us;
+    if (series->count == 1 || !may_be_cleanup(key)) {
+        series->after_cleanup = (struct series_start){ series->count, series->transactions,
+                                                       series->oldest, series->oldest_us, 0 };
+    } else if (sqlite_has_suffix(key, SQLITE_WAL) && entry->old_size > 0) {
+        series->after_cleanup.database_hash =
+            hash_bytes(key.data, key.size - sqlite_suffix_size(key));
+    }
     if (key_is_directory(key) && entry->other_key_size == 0 &&
         key.size <= sizeof series->directory && !has_directory_of(series, key)) {
         memcpy(series->directory, key.data, key.size);
@@ -77,8 +93,26 @@ void series_add(struct deletion_series *series, const struct cairn_log_entry *en
     }
 }
 
-void series_note_write(struct deletion_series *series, bool is_own)
+/* A -wal file has the only copy of some commits, unless the write was its checkpoint. */
+static void drop_cleanup(struct deletion_series *series, const struct cairn_log_entry *write)
 {
+    const struct series_start *start = &series->after_cleanup;
+    if (write->time_us + CLEANUP_S * UINT64_C(1000000) >= series->oldest_us &&
+        (start->database_hash == 0 ||
+         start->database_hash == hash_bytes(write->key, write->key_size))) {
+        series->count = start->count;
+        series->transactions = start->transactions;
+        series->oldest = start->oldest;
+        series->oldest_us = start->oldest_us;
+    }
+}
+
+void series_note_write(struct deletion_series *series, const struct cairn_log_entry *entry,
+                       bool is_own)
+{
+    if (is_own && !series->follows_own_write) {
+        drop_cleanup(series, entry);
+    }
     series->follows_own_write |= series->count > 0 && is_own;
     series->follows_other_write |= series->count > 0 && !is_own;
 }

@@ -8,7 +8,12 @@
  * - a write by its author, because the state before the series must have that write
  * - a write by another author, unless the deletions went on meanwhile
  * - an earlier deletion of one of its keys, which somebody has restored in between
- * - a pause of a minute, or of an hour within a directory that the series has removed */
+ * - a pause of a minute, or of an hour within a directory that the series has removed
+ *
+ * A program's last act is often *cleanup*: it deletes its journal or its lock file right after a
+ * write. A series does not begin with cleanup, because SQLite would roll back its last commit if the
+ * journal returned, and git would stay locked. The log does not name processes, so cleanup is
+ * recognized by the file's name and by that write. */
 #ifndef FSFORMAT_DELETION_SERIES_H
 #define FSFORMAT_DELETION_SERIES_H
 
@@ -21,6 +26,13 @@ struct deletion_series {
     struct hashtab deleted; /* by the hash of a key: the commit time of its deletion */
     struct cairn_commit oldest;
     uint64_t oldest_us;
+    /* The same members without the oldest deletions, as far as those may be cleanup. */
+    struct series_start {
+        uint64_t count, transactions;
+        struct cairn_commit oldest;
+        uint64_t oldest_us;
+        uint64_t database_hash; /* of the key whose nonempty -wal file is among them, or 0 */
+    } after_cleanup;
     bool follows_own_write, follows_other_write; /* such a write precedes `oldest` */
     size_t directory_size;                       /* of the removed directory; 0: there is none */
     uint8_t directory[CAIRN_KEY_BYTES_MAX];
@@ -34,6 +46,7 @@ bool series_ends_at(const struct deletion_series *series, const struct cairn_log
 void series_add(struct deletion_series *series, const struct cairn_log_entry *entry);
 /* Whether an entry that is no deletion changes what a user would want back. */
 bool series_is_write(const struct cairn_log_entry *entry);
-void series_note_write(struct deletion_series *series, bool is_own);
+void series_note_write(struct deletion_series *series, const struct cairn_log_entry *entry,
+                       bool is_own);
 
 #endif

@@ -86,6 +86,31 @@ subtest 'a series of deletions' => sub {
     is($count->('s t'), "9\n", 'it prints the command for the other directories');
 };
 
+subtest 'journals and locks that were deleted before rm -r' => sub {
+    my %recover = (
+        '--last'           => 'cairn undo --last ./db',
+        "the log's advice" => q{eval "$(cairn log ./db | sed -n 's/.*to undo .*: cairn/cairn/p' | head -1)"},
+        '.cairn-history'   => 'cp -a "$(ls -d .cairn-history/db/* | tail -1)" db',
+    );
+    my $rows = 'create table t(a); insert into t values (1); insert into t values (2)';
+    my $count = 'sqlite3 db/a "select count(*) from t"';
+    my @cases = (
+        ['keeps the last commit', "sqlite3 db/a '$rows'", $count, "2\n"],
+        ['puts no old log beside a replaced database',
+            "sqlite3 db/a 'pragma journal_mode=wal; $rows'; cairn snapshot create \$name .; "
+                . "sqlite3 db/a 'delete from t'; cairn undo ./db --to \$name", $count, "2\n"],
+        ['leaves git unlocked', 'git init -q --template= db; git -C db status; git -C db status', 'find db -name "*.lock"', ''],
+    );
+    my $number = 0;
+    for my $way (sort keys %recover) {
+        for my $case (@cases) {
+            my ($title, $work, $check, $expected) = @$case;
+            my $enter = 'name=case' . ++$number . '; mkdir -p proj/$name/db; cd proj/$name';
+            is(sh("$enter; { $work; rm -r db; $recover{$way}; } >/dev/null; $check"), $expected, "$way $title");
+        }
+    }
+};
+
 subtest 'purge' => sub {
     like(sh('cd proj; echo three >f; cairn history purge ./f'), qr{my team/proj/f}, 'takes a file');
     like(sh('cairn history purge ./proj'), qr/is a directory/, 'and no directory');

@@ -24,7 +24,7 @@ void series_take(struct deletion_series *series, const struct cairn_log_entry *e
     if (series_is_deletion(entry)) {
         series_add(series, entry);
     } else if (series_is_write(entry)) {
-        series_note_write(series, true);
+        series_note_write(series, entry, true);
     }
 }
 

@@ -24,6 +24,7 @@ static uint64_t count_series(const struct step *steps, size_t count)
         struct cairn_log_entry entry = { .kind = steps[i].kind,
                                          .key = steps[i].key,
                                          .key_size = strlen(steps[i].key),
+                                         .old_size = 1,
                                          .commit.time = count - i,
                                          .time_us = (100000 - steps[i].age_s) * 1000000 };
         bool is_deletion = entry.kind == CAIRN_LOG_DELETE;
@@ -33,7 +34,7 @@ static uint64_t count_series(const struct step *steps, size_t count)
         if (is_deletion) {
             series_add(&series, &entry);
         } else if (series_is_write(&entry)) {
-            series_note_write(&series, !steps[i].is_by_others);
+            series_note_write(&series, &entry, !steps[i].is_by_others);
         }
     }
     uint64_t found = series.count;
@@ -71,11 +72,35 @@ static void test_writes(void **state)
                   OWN(30, DELETE, "d/c"), OTHER(35, CREATE, "d/c"), OWN(40, DELETE, "d/e"));
 }
 
+static void test_cleanup(void **state)
+{
+    ASSERT_SERIES(2, OWN(0, DELETE, "d/"), OWN(0, DELETE, "d/a"), OWN(900, DELETE, "d/a-journal"),
+                  OWN(900, UPDATE, "d/a"));
+    ASSERT_SERIES(1, OWN(0, DELETE, "a"), OWN(0, DELETE, "a-wal"), OWN(0, DELETE, "a-shm"),
+                  OWN(0, UPDATE, "a"));
+    ASSERT_SERIES(1, OWN(0, DELETE, "a"), OWN(0, DELETE, ".git/index.lock"),
+                  OWN(0, CREATE, ".git/index.lock"));
+}
+
+/* The logs of a program that has crashed must return, in whatever order they were deleted. */
+static void test_no_cleanup(void **state)
+{
+    ASSERT_SERIES(2, OWN(0, DELETE, "a-journal"), OWN(0, DELETE, "a"), OWN(0, UPDATE, "a"));
+    ASSERT_SERIES(2, OWN(0, DELETE, "a"), OWN(0, DELETE, "a-journal"), OWN(30, UPDATE, "a"));
+    ASSERT_SERIES(2, OWN(0, DELETE, "a"), OWN(0, DELETE, "a-wal"), OWN(0, UPDATE, "a-wal"),
+                  OWN(0, UPDATE, "a"));
+    ASSERT_SERIES(1, OWN(0, DELETE, "a-journal"), OWN(0, UPDATE, "a"));
+    ASSERT_SERIES(2, OWN(0, DELETE, "a"), OWN(0, DELETE, "Cargo.lock"),
+                  OWN(0, CREATE, "Cargo.lock"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_pauses),
         cmocka_unit_test(test_writes),
+        cmocka_unit_test(test_cleanup),
+        cmocka_unit_test(test_no_cleanup),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
