@@ -67,6 +67,7 @@ my %commands = (
     'undo'            => sub { ('undo', $top, '--to', $point) },
     'undo of the key' => sub { ('undo', "${top}db", '--to', $point) },
     'undo of the log' => sub { ('undo', "${top}db-wal", '--to', $point) },
+    '--last'          => sub { (qw(undo --last), "${top}db") },
     'merge'           => sub { (qw(restore --merge), "$folder/backup", $top) },
     'merge --key'     => sub { (qw(restore --merge), "$folder/backup", '--key', "${top}db") },
     'merge of the log' => sub { (qw(restore --merge), "$folder/backup", '--key', "${top}db-wal") },
@@ -81,6 +82,7 @@ for my $story (
     [ 'merge of the log', 'crash', 'close close', 'old log would damage' ],
     [ 'undo of the key', 'close', 'close crash', 'together with its -wal' ],
     [ 'undo of the key', 'crash', 'close close', 'together with its -wal' ],
+    [ '--last',          'close', 'close close', 'together with its -wal' ],
     [ 'undo of the log', 'crash', 'close close', 'together with its -wal' ],
     [ 'merge',           'close', 'close crash', 'would apply a newer -wal' ],
     [ 'merge --key',     'crash', 'close close', 'needs its -wal' ],
@@ -110,6 +112,13 @@ add_rows($_) for qw(close crash);
 like(join(' ', attempt('undo', "${top}copy", '--to', $point)), qr/^4 .*its hard links/s, 'nor does an undo');
 cairn($commands{undo}->());
 is(rows(), '10 ok', 'unless it covers all names');
+
+begin_story('close', 'crash');
+$point = last_transaction($top);
+cairn('del', "$top$_") for qw(db db-wal);
+like(join(' ', attempt($commands{'--last'}->())), qr/^4 .*its directory with --to/s, 'a deleted database does not return without its log');
+cairn($commands{undo}->());
+is(rows(), '20 ok', 'and the advice helps');
 
 for my $source (qw(export directory)) {
     begin_story('close', '');

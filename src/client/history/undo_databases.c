@@ -106,12 +106,11 @@ static uint64_t size_of(const struct cairn_result *result)
 }
 
 /* Whether a file that the undo leaves alone does not fit the old state of the others. A log that has
- * gone since one transaction does: that transaction is then the end of a commit or a checkpoint. */
+ * gone since is missing too, because a large commit or checkpoint takes several transactions. */
 static bool is_misfit(const struct undo *undo, enum sqlite_file file)
 {
     const struct cairn_result *now = &undo->scratch.database->states[2 * file], *then = now + 1;
-    if (file == SQLITE_SHM ||
-        (size_of(now) == 0 && (size_of(then) == 0 || undo->options.commit.time != 0))) {
+    if (file == SQLITE_SHM || (size_of(now) == 0 && size_of(then) == 0)) {
         return false;
     }
     return size_of(now) != size_of(then) || undo_mtime_us(&now->meta) != undo_mtime_us(&then->meta);

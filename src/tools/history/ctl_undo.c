@@ -280,7 +280,7 @@ static void print_conflicts(const struct cairn_undo_report *report, char *const 
             puts("  a program has this SQLite database open; stop it first");
         } else if (item->cause == CAIRN_CAUSE_DATABASE_LOG) {
             puts("  an SQLite database must be undone together with its -wal or -journal file, and "
-                 "its hard links");
+                 "its hard links; undo its directory with --to");
         } else if (item->cause == CAIRN_CAUSE_DIRECTORY_MOVED) {
             printf("  its directory was renamed by %s in %s\n",
                    past_author(item->user, item->claim, author), id);
