@@ -227,13 +227,16 @@ size_t holders_find_all(dev_t device, const struct shown_numbers *shown, pid_t *
     return count;
 }
 
+/* No simulated file is a standard stream. */
+enum { FIRST_FD = 3 };
+
 void holders_list(pid_t thread, const struct held_file *file, void (*each)(void *arg, int fd),
                   void *arg)
 {
     const struct vfs_process *process = find_leader(thread);
-    for (int fd = 0; process && fd < VFS_FILES_MAX; fd++) {
-        if (vfs_file_matches(process->files[fd], &file->shown, flags_of(file))) {
-            each(arg, fd);
+    for (int slot = 0; process && slot < VFS_FILES_MAX; slot++) {
+        if (vfs_file_matches(process->files[slot], &file->shown, flags_of(file))) {
+            each(arg, FIRST_FD + slot);
         }
     }
 }
@@ -263,7 +266,7 @@ struct notice {
     uint64_t number;
     char name[8 * VFS_NAME_BYTES]; /* or a path to visit */
     pid_t holder;                  /* not 0: visit its descriptor `fd` */
-    int fd;
+    int slot;
     uint64_t grows_to;
     uint8_t last;
     notifier_done done;
@@ -307,7 +310,7 @@ static void notifier_work(struct fiber *fiber)
         }
         struct notice *notice = container_of(thread->notices.next, struct notice, link);
         if (notice->holder != 0) {
-            vfs_stat_descriptor(&thread->process, notice->holder, notice->fd);
+            vfs_stat_descriptor(&thread->process, notice->holder, notice->slot);
         } else if (thread == &thread->notifier->visits) {
             vfs_stat(&thread->process, notice->name, &(struct stat){ 0 });
         } else if (notice->grows_to > 0) {
@@ -406,7 +409,7 @@ void notifier_visit(struct notifier *notifier, const char *path, notifier_done d
 void notifier_visit_descriptor(struct notifier *notifier, pid_t thread, int fd, notifier_done done,
                                void *arg)
 {
-    struct notice notice = { .holder = thread, .fd = fd, .done = done, .arg = arg };
+    struct notice notice = { .holder = thread, .slot = fd - FIRST_FD, .done = done, .arg = arg };
     thread_give(&notifier->visits, &notice);
 }
 
