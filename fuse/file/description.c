@@ -7,6 +7,7 @@
  *     and discards the changes in the working copy (versions.c). So each later change of the working
  *     copy is made in the drafts too, unless it belongs to another replacement (carry.c). An empty
  *     draft gives way to any other draft or file, and to other hosts' writes since its open.
+ *     Only the two opens of `job >f 2>f` share a draft (ops/open.c).
  * O3  Only its writer finishes a draft: by the last close, by fsync, or by its own unlock or rename.
  *     A draft that only orphans hold has lost its writer, and is finished too (orphans.c).
  * O4  A read-only description reads one version and what is appended to it, until it takes a lock.

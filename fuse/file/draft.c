@@ -7,6 +7,7 @@
 #include "draft.h"
 
 #include <errno.h>
+#include <unistd.h>
 
 #include "base/check.h"
 #include "description.h"
@@ -114,6 +115,30 @@ static bool is_mere_truncation(const struct data *draft)
            draft->changes.attributes.mask == 0 && draft->withheld_mode == 0;
 }
 
+static void note_output(void *is_output, int fd)
+{
+    *(bool *)is_output |= fd == STDOUT_FILENO || fd == STDERR_FILENO;
+}
+
+/* Only the standard streams count, because rewrites by two threads of a server must not mix. */
+struct data *drafts_find_empty_output(const struct inode *inode, pid_t caller)
+{
+    struct data *draft = find_by(inode, caller, is_family);
+    if (draft == NULL || !is_mere_truncation(draft)) {
+        return NULL;
+    }
+    bool is_output = false;
+    LIST_FOR(link, &draft->descriptions)
+    {
+        const struct description *at = DESCRIPTION(link);
+        if (at->holders.opener == caller && at->access == OPEN_WRITE_ONLY && !at->is_append) {
+            struct held_file file = { .device = draft->mount->device, .shown = at->knode->shown };
+            holders_list(caller, &file, note_output, &is_output);
+        }
+    }
+    return is_output ? draft : NULL;
+}
+
 /* In `{ date; sync f; job 2>/dev/stderr; } >f 2>&1`, the job's output goes to the working copy.
  * The job's own truncation came before that output, and must not wipe it afterwards. */
 void drafts_yield_to_write(const struct data *working, pid_t writer)
@@ -126,7 +151,7 @@ void drafts_yield_to_write(const struct data *working, pid_t writer)
     }
 }
 
-/* In `(flock 9; echo data >f) 9>f` and `program >f 2>f`, one draft is a mere truncation that came
+/* In `(flock 9; echo data >f) 9>f` and `{ job 2>f; } >f`, one draft is a mere truncation that came
  * first. It must not wipe the file afterwards. What was carried into it is either in the finished
  * draft too, or older than that one's truncation. */
 bool drafts_end_empty(const struct data *finished)

@@ -44,6 +44,8 @@ void drafts_pass_record(const struct inode *inode, const struct cairn_meta *from
                         const struct cairn_meta *to);
 /* Forgets an empty replacement. It begins again if its writer writes after all. */
 void draft_drop(struct data *data);
+/* The empty draft that this thread has opened as its standard output or error, or NULL. */
+struct data *drafts_find_empty_output(const struct inode *inode, pid_t caller);
 /* This thread's write is not carried into the drafts. Drops the empty ones that the thread sees. */
 void drafts_yield_to_write(const struct data *working, pid_t writer);
 /* Drops the file's other open drafts that are empty. Returns whether it has any other open draft. */

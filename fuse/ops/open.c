@@ -91,14 +91,24 @@ static void open_committed(struct op *op, int error)
     op_await_pages(op, self->knode->inode, open_reply);
 }
 
+/* In `job >f 2>f`, both streams share one draft. Otherwise a warning would replace the output. */
+static struct data *open_draft(const struct open *self)
+{
+    struct data *draft = NULL;
+    if (self->draft != NULL && self->draft->draft.has_origin) {
+        draft = self->draft;
+    } else if (access_of(self) == O_WRONLY && !(self->file.flags & O_APPEND)) {
+        draft = drafts_find_empty_output(self->knode->inode, self->op.thread);
+    }
+    return draft != NULL ? data_ref(draft) : data_open_copy(self->data, DATA_DRAFT);
+}
+
 static void open_described(struct open *self)
 {
     struct op *op = &self->op;
     struct knode *knode = self->knode;
     if (needs_draft(self)) {
-        bool has_origin = self->draft != NULL && self->draft->draft.has_origin;
-        struct data *draft =
-            has_origin ? data_ref(self->draft) : data_open_copy(self->data, DATA_DRAFT);
+        struct data *draft = open_draft(self);
         data_close(self->data);
         self->data = draft;
     }

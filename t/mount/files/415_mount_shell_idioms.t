@@ -40,6 +40,9 @@ echo $TEXT 1<>f; cat f
 echo $TEXT >f 2>f; cat f
 /bin/echo $TEXT >f 2>f; /bin/echo $TEXT 2>g >g; cat f g
 job >f 2>f; cat f; sync f
+sh -c 'echo $TEXT; echo w >&2' >f 2>f; sh -c 'echo $TEXT >&2; echo w' 2>g >g; cat f g
+{ echo w >&2; /bin/echo $TEXT; echo x >&2; } >f 2>f; cat f
+sh -c 'echo w >&2; job' >f 2>f; cat f; sync f
 (echo $TEXT >/dev/stdout) >f; cat f
 { echo $TEXT | tee /dev/stderr >/dev/null; } 2>f; cat f
 sh -c ': >/dev/stderr; echo $TEXT' >f 2>&1; cat f
@@ -139,6 +142,10 @@ for my $shell (qw(bash dash)) {
     is($rewrite->("job >f; cat $there"), "new\n", "$shell: a job's exit stores its output");
     is($rewrite->("{ job; { await 1; echo b; } & } >f; cat $there; signal 1; wait; cat $there"),
         "old\nnew\nb\n", "$shell: a child keeps the draft unfinished, and an orphan does not");
+    is($rewrite->("{ echo w >&2; /bin/echo new; cat $there >&3; } 3>&1 >f 2>f; cat $there"),
+        "old\nnew\n", "$shell: a draft with both output streams appears whole");
+    is($rewrite->("exec 3>f 4>f; echo longer >&3; echo b >&4; exec 3>&-; exec 4>&-; cat $there"),
+        "b\n", "$shell: other rewrites by one process do not mix");
     $rewrite->('launch f', sub {
         ok(wait_until('the commit', sub { read_bytes($there) eq "new\n" }), "$shell: an exit without a close is noticed");
     });
