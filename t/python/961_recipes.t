@@ -111,7 +111,19 @@ END
     $cluster->wait_back;
 }
 
+# Every worker meets the first job first, so one that raises must not stay in the queue.
+sub survives_bad_job {
+    cairn('put', "queue/jobs/$_->[0]", $_->[1]) for [ a => 'no number' ], [ b => '07' ];
+    my $program = $recipe =~ s/job\.upper\(\)/str(int(job))/r =~ s/results\//numbers\//r;
+    $program =~ s/^( +)(?=for key in queue)/$1if not queue: break\n$1/m or die 'the recipe has changed';
+    my ($exit, $output) = python($program);
+    is($exit, 0, 'a worker survives a job that raises') or die $output;
+    like($output, qr/^ValueError/m, 'logs the error');
+    is(cairn(qw(mget failed/a numbers/b)), "failed/a\tno number\nnumbers/b\t7\n", 'keeps that job, and does the next');
+}
+
 $page->run('queue/jobs/', with => \&keep, check => sub {
+    survives_bad_job();
     cairn(qw(history keep results/ --for 1h));
     my @workers = map { start() } 1 .. 8;
     round($_, \@workers) for 0 .. 5;
