@@ -72,7 +72,9 @@ $page->run('register', check => sub {
     soon_prints('wc -c <upstream.new', "0\n", 'the last instance expires');
     soon_prints('ls up; cat upstream.conf', "server 10.0.0.1:80;\n", 'an empty list leaves the old file');
 });
-$page->run('hourly');
+$page->run('hourly', check => sub {
+    like(sh('./hourly ' . 'x' x 600 . ' true 2>&1 || echo "exit $?"'), qr/ERR_\w+.*^exit 1$/ms, 'a skipped run says why');
+});
 $page->run('cat >worker', check => sub {
     is(sh('cat jobs/done/*'), "2\n" x 6, 'all jobs are done');
     is(sh('find jobs/new jobs/running -type f'), '', 'and none is left');
