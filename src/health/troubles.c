@@ -243,9 +243,10 @@ json_t *troubles_of_copies(const json_t *cluster)
     snprintf(text, sizeof text, "%zu of %zu partitions have fewer than %zu replicas, some only %zu",
              thin, json_array_size(partitions) - 1, wanted, least);
     return trouble_new(NULL, text,
-                       nodes < wanted ? "a node is missing: add one (cairnd --join)"
-                                      : "wait until the replicas are created, end a drain (cairn "
-                                        "node drain --undo), or add a node");
+                       nodes < wanted
+                           ? "a node is missing: add one (cairn invite, or cairnd --join)"
+                           : "wait until the replicas are created, end a drain (cairn "
+                             "node drain --undo), or add a node");
 }
 
 /* --- The control group and moves */
@@ -495,6 +496,9 @@ static void add_absent(json_t *troubles, const json_t *cluster, const char *name
         troubles_add(troubles, name, "unreachable",
                      "another node heard from it in the last seconds; if this lasts, check the "
                      "network from here, and its --advertise address");
+    } else if (is_member_marked(cluster, name, "leaving")) {
+        troubles_add(troubles, name, "unreachable",
+                     "it is being removed; repeat `cairn node remove` to see what that waits for");
     } else {
         troubles_add(troubles, name, "unreachable",
                      "start it, or check its machine and the network");

@@ -272,8 +272,8 @@ void node_update_topology(struct node *node)
 int node_refuse_stranger(const struct node *node, const struct topology *topology, struct err *err)
 {
     return err_set(err, ERR_CLUSTER_MISMATCH,
-                   "%s is not in the cluster '%s' any more: to add it again, start it with --join "
-                   "and an empty data directory",
+                   "%s is not in the cluster '%s' any more: to add it again, give it an empty data "
+                   "directory, and use `cairn invite` (or --join)",
                    node->config.name, topology->cluster_name);
 }
 

@@ -34,7 +34,7 @@ $cluster->kill9(3);
 is(($cluster->cairn(qw(node remove n3)))[0], 0, 'a dead one takes no copy along, and is removed');
 ($exit, $out) = $cluster->health;
 is($exit, 1, 'two nodes are not well');
-like($out, qr/a node is missing/, 'for one is missing');
+like($out, qr/a node is missing.*cairn invite/, 'for one is missing');
 
 # The primary of the control group hasn't noticed yet that it is alone.
 my $leader = coordinator($cluster);

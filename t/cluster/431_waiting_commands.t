@@ -46,6 +46,10 @@ for ([ ann => qw(user remove ann) ], [ bob => qw(cert revoke), "$pki/bob.crt" ])
 }
 
 $cluster->kill9(4);
+must($cluster, qw(node remove --force --no-wait n4));
+ok(wait_until('the advice', sub { ($cluster->cairn('health'))[1] =~ /^n4: unreachable; it is being removed/m }),
+    'health does not ask to start a dead node that is being removed');
+must($cluster, qw(node drain --undo n4));
 must($cluster, qw(topology pause --undo));
 
 # A stalled node counts as unreachable, so --force keeps these requests from being refused.

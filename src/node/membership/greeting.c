@@ -210,7 +210,8 @@ static int check_cluster(struct node *node, struct peer_link *link, const Cairn_
         err_set(err, ERR_CLUSTER_MISMATCH,
                 replaced
                     ? "%s was recovered without this node and now belongs to a new cluster: to add "
-                      "this node to it, start it with an empty data directory and --join"
+                      "this node to it, give it an empty data directory, and use `cairn invite` "
+                      "(or --join)"
                     : "%s belongs to another cluster",
                 hello->name);
         if (replaced && env_now_us(node->env) - node->started_us < STARTING_US) {
