@@ -502,7 +502,7 @@ static bool take_ranges(struct layer_record *record)
         end = range.offset + range.size;
         record->stored += range.is_hole ? 0 : range.size;
     }
-    return record->ranges.size % RANGE_BYTES == 0;
+    return record->ranges.size % RANGE_BYTES == 0 && record->meta.size < hole_bit;
 }
 
 static bool take_value(const struct layer_reader *reader, struct layer_record *record)
@@ -545,6 +545,16 @@ static bool take_value(const struct layer_reader *reader, struct layer_record *r
     return true;
 }
 
+/* Whether the writer can give this key to a record of this kind. */
+static bool has_fitting_key(const struct layer_record *record)
+{
+    if (record->is_patch || record->kind == LAYER_NAME) {
+        return !layer_is_count(record->key);
+    }
+    bool needs_key = record->kind == LAYER_VALUE || record->kind == LAYER_GONE;
+    return (unsigned)record->kind > KIND_MAX || needs_key == (record->key.size > 0);
+}
+
 /* Returns 1 or an error. */
 static int take_record(struct layer_reader *reader, const uint8_t *head,
                        struct layer_record *record, struct err *err)
@@ -553,9 +563,11 @@ static int take_record(struct layer_reader *reader, const uint8_t *head,
     if (key_size > CAIRN_KEY_BYTES_MAX || body_size > BODY_BYTES_MAX) {
         return damaged(reader, "it contains an invalid record", err);
     }
-    struct buf before = reader->before;
-    reader->before = reader->key;
-    reader->key = before;
+    if (reader->key.size > 0) {
+        struct buf before = reader->before;
+        reader->before = reader->key;
+        reader->key = before;
+    }
     int code = read_into(reader, &reader->key, key_size, err);
     code = code ? code : read_into(reader, &reader->body, body_size, err);
     if (code != 0) {
@@ -571,7 +583,7 @@ static int take_record(struct layer_reader *reader, const uint8_t *head,
     if (key_size > 0 && span_compare(buf_span(&reader->before), record->key) >= 0) {
         return damaged(reader, "its keys are out of order", err);
     }
-    if (layer_is_key(record) && !take_value(reader, record)) {
+    if (!has_fitting_key(record) || (layer_is_key(record) && !take_value(reader, record))) {
         return damaged(reader, "it contains an invalid record", err);
     }
     return 1;
@@ -655,6 +667,7 @@ bool layer_skip_damage(struct layer_reader *reader, struct span after)
         }
         if (found != 0 && is_agreed) {
             layer_seek(reader, found);
+            buf_append_span(&reader->key, after); /* for the key order check */
             return true;
         }
     }
@@ -666,6 +679,7 @@ void layer_seek(struct layer_reader *reader, uint64_t at)
 {
     stream_seek(&reader->keys, at);
     buf_clear(&reader->key); /* disables the key order check for the next record */
+    buf_clear(&reader->before);
 }
 
 void layer_reader_fini(struct layer_reader *reader)

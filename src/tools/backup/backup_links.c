@@ -119,6 +119,10 @@ int backup_links_read(struct backup_links *links, const struct backup_content *c
                       struct layer_record *record, struct buf *value, struct err *err)
 {
     int code = backup_walk_return(&links->walk, &content->mark, record, err);
+    if (code == 0 && record->meta.size > CAIRN_VALUE_BYTES_MAX) {
+        return err_set(err, ERR_CORRUPT, "%s is damaged: a file's extended attributes are too large",
+                       links->walk.readers[content->mark.layer].keys.path);
+    }
     return code ? code : backup_walk_value(&links->walk, record, value, err);
 }
 

@@ -37,8 +37,8 @@ struct backup_content *backup_links_find(const struct backup_links *links,
                                          const struct cairn_meta *name);
 /* Returns the extended attributes with this xattr_id, or NULL if there are none. */
 struct backup_content *backup_links_find_xattrs(const struct backup_links *links, uint32_t id);
-/* Reads a content's record, which is borrowed until the next call, and appends its value to
- * `value`. */
+/* Reads the record of extended attributes, which is borrowed until the next call, and appends its
+ * value to `value`. */
 int backup_links_read(struct backup_links *links, const struct backup_content *content,
                       struct layer_record *record, struct buf *value, struct err *err);
 void backup_links_fini(struct backup_links *links);
