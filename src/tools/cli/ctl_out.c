@@ -33,7 +33,7 @@ void ctl_format_time(int64_t time_us, char out[40])
     struct tm parts;
     gmtime_r(&seconds, &parts);
     char day[24];
-    strftime(day, sizeof day, "%Y-%m-%dT%H:%M:%S", &parts);
+    strftime(day, sizeof day, "%04Y-%m-%dT%H:%M:%S", &parts);
     snprintf(out, 40, "%s.%06uZ", day, (unsigned)part_us);
 }
 

@@ -90,7 +90,7 @@ static bool take_end(struct csv *csv, int byte)
         csv->next++; /* a lone CR ends a line, as on classic Mac OS */
     }
     end_cell(csv);
-    return byte == csv->separator;
+    return byte == (uint8_t)csv->separator;
 }
 
 /* Called at a quote. If the cell holds only spaces so far, drops them and returns true. */
@@ -162,6 +162,10 @@ int csv_next(struct csv *csv, struct err *err)
         }
     } while (is_blank(csv));
     int code = input_check_text(csv->input, buf_span(&csv->bytes), csv->line, err);
+    for (size_t i = 1; i < csv->count && code == 0; i++) { /* a separator may split a character */
+        struct span cell = csv_cell(csv, i);
+        code = span_utf8_size(cell) > 0 ? 0 : input_check_text(csv->input, cell, csv->line, err);
+    }
     return code ? code : 1;
 }
 

@@ -342,9 +342,10 @@ static int next_cells(struct table_reader *reader, json_t **out, struct err *err
         }
         if (name && (cell.size > 0 || strcmp(name, "value") == 0)) {
             json_t *text = json_stringn((const char *)cell.data, cell.size);
-            json_t *object = strcmp(name, "xattrs") == 0 && text
-                                 ? json_loadb((const char *)cell.data, cell.size, 0, NULL)
-                                 : NULL;
+            json_t *object =
+                strcmp(name, "xattrs") == 0 && text
+                    ? json_loadb((const char *)cell.data, cell.size, JSON_ALLOW_NUL, NULL)
+                    : NULL;
             json_object_set_new(row, name, object ? object : text);
             json_decref(object ? text : NULL);
         }
