@@ -261,6 +261,11 @@ static int check_cluster(struct config *config, struct err *err)
                            "--in-process sets --name, --listen, --advertise and --bootstrap "
                            "itself; do not combine it with them, --join or --standalone");
         }
+        /* config_of_member appends a directory to the one, and raises the port of the other. */
+        if (strlen(config->texts[CONFIG_data]) + strlen("/n1") > config_rows[CONFIG_data].max ||
+            strlen(config->texts[CONFIG_http]) + 1 > config_rows[CONFIG_http].max) {
+            return err_set(err, ERR_USAGE, "--data or --http is too long for --in-process");
+        }
         return 0;
     }
     if (config->standalone && config->bootstrap) {

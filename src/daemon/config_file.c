@@ -83,6 +83,23 @@ bool config_unquote(char **value)
     return true;
 }
 
+char *config_quote(const char *value)
+{
+    /* The last two bytes begin a no-break space and the typographic quotes. */
+    bool needs_quotes = strpbrk(value, "# \t\v\f\"'\xc2\xe2") != NULL;
+
+    for (size_t i = 0; needs_quotes && i < sizeof quotes / sizeof quotes[0]; i++) {
+        const char *close = quotes[i][1], *end = strstr(value, close);
+        while (end && end[strlen(close) + strspn(end + strlen(close), " \t\v\f")] != '#') {
+            end = strstr(end + 1, close);
+        }
+        if (!end) { /* only a quote before a '#' would end the value early */
+            return mem_printf("%s%s%s", quotes[i][0], value, close);
+        }
+    }
+    return mem_strdup(value);
+}
+
 static const char no_break_space[] = "\xc2\xa0"; /* common in text copied from a web page */
 
 static void replace_no_break_spaces(char *text)

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/mem.h"
 #include "daemon/config_private.h"
 
 static const char *source_name(enum config_source source)
@@ -123,11 +124,11 @@ void config_print_help(struct buf *out)
 void config_print(const struct config *config, struct buf *out)
 {
     for (int i = 0; i < CONFIG_PARAMS; i++) {
-        const char *text = config->texts[i];
-        bool needs_quotes = strpbrk(text, "# \t") != NULL;
+        char *text = config_quote(config->texts[i]);
         if (*text) {
-            buf_printf(out, "%s = %s%s%s  # %s\n", config_rows[i].name, needs_quotes ? "\"" : "",
-                       text, needs_quotes ? "\"" : "", source_name(config->sources[i]));
+            buf_printf(out, "%s = %s  # %s\n", config_rows[i].name, text,
+                       source_name(config->sources[i]));
         }
+        mem_free(text);
     }
 }

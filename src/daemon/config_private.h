@@ -60,6 +60,8 @@ const char *config_find_variable(char *const *environment, const char *name);
 /* Strips white space and one pair of quotes from a value, in place. A comment may follow the
  * closing quote. Returns false if a double quote is not closed. */
 bool config_unquote(char **value);
+/* Returns the value as a file must spell it. The caller frees the result. */
+char *config_quote(const char *value);
 
 /* --- config_check.c */
 
