@@ -305,13 +305,12 @@ static uint32_t copies_due(const struct log *log)
 static struct plan plan_all(const struct log *log)
 {
     struct plan plan = { .copies = copies_due(log) };
-    const struct log_pending *waiting = log->pending.items + log->pending.first;
     uint64_t bytes = 0;
     plan.count = records_that_fit(log, &log->pending, &bytes, &plan.payload);
     plan.moves = records_that_fit(log, &log->moves, &bytes, &plan.payload);
     plan.has_entries = plan.moves > 0 || plan.count > log->pending.others;
     for (size_t i = 0; i < plan.count && !plan.has_entries; i++) {
-        plan.has_entries = log_pending_is_entry(&waiting[i]);
+        plan.has_entries = log_pending_is_entry(&log->pending.items[log->pending.first + i]);
     }
     plan_measure(log, &plan, checkpoint_due(log));
     return plan;

@@ -116,6 +116,10 @@ int recovery_rewrite_last(struct recovery *recovery)
     log->sequence = is_empty ? 0 : recovery->last.sequence - 1; /* the number of what it repeats */
     log->batch_bytes = UINT32_MAX;                              /* in one piece */
     log->is_flush_wanted = true;
+    if (log->group_count == 0) { /* batch_reserve would take a capacity of 0 for a lack of memory */
+        batch->capacity =
+            mem_try_grow(NULL, &batch->records, batch->capacity, 1, sizeof *batch->records);
+    }
     CHECK(log_batch_begin(log) && log->pending.count == 0);
     log->batch_bytes = soft;
     if (!is_empty) {
