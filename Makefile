@@ -197,26 +197,6 @@ TOUR_DIR ?= .cairn
 stop: ## main: stop the cluster that `make run` started; its data is kept
 	@if [ -e $(TOUR_DIR)/state ]; then $(BUILD)/bin/cairn dev down --dir $(TOUR_DIR); else echo 'nothing is running'; fi
 
-# --- Fuzzing (clang's libFuzzer). The corpus of past findings runs in make check through the unit tests.
-FUZZ_SECONDS ?= 60
-FUZZ_TARGETS := $(patsubst t/fuzz/%.c,%,$(wildcard t/fuzz/fuzz_*.c))
-FUZZ_SOURCES  = $(wildcard src/base/*.c) src/wire/frame.c src/wire/gets_page.c src/env/whole_file.c $(wildcard src/log/log*.c)
-FUZZ_LIBS     = -lxxhash -lprotobuf-c
-QUERY_SOURCES = $(wildcard src/query/*.c) src/wire/key_shape.c
-
-fuzz_json fuzz_program fuzz_where: FUZZ_SOURCES = $(wildcard src/base/*.c) $(QUERY_SOURCES)
-fuzz_json fuzz_program fuzz_where: FUZZ_SAMPLES = t/fuzz/query
-fuzz_json: FUZZ_LIBS += $(JSON_LIBS)
-
-.PHONY: fuzz $(FUZZ_TARGETS)
-fuzz: $(FUZZ_TARGETS) ## test: run each fuzz target (FUZZ_SECONDS=60)
-
-$(FUZZ_TARGETS): $(PROTO_C)
-	@mk/deps.sh fuzz
-	@mkdir -p $(BUILD)/fuzz/corpus-$@
-	@clang $(ALL_CPPFLAGS) -std=gnu11 -O1 -g $(INSTRUCTIONS) -fsanitize=fuzzer,address,undefined -o $(BUILD)/fuzz/$@ t/fuzz/$@.c $(FUZZ_SOURCES) $(FUZZ_LIBS)
-	@$(BUILD)/fuzz/$@ -max_total_time=$(FUZZ_SECONDS) -artifact_prefix=$(BUILD)/fuzz/ $(BUILD)/fuzz/corpus-$@ $(FUZZ_SAMPLES)
-
 .PHONY: clean
 clean: ## main: remove build/
 	rm -rf build

@@ -44,10 +44,3 @@ HTTP_INPUT := $(BUILD)/obj/t/lib/http_input.o $(BUILD)/obj/t/lib/fake_env.o $(BU
               $(BUILD)/obj/t/lib/fake_history.o
 $(BUILD)/t/door/test_http_input: $(HTTP_INPUT)
 $(BUILD)/obj/t/lib/http_input.o $(BUILD)/obj/t/lib/fake_env.o $(BUILD)/obj/t/unit/door/%.o: ALL_CPPFLAGS += -It/lib
-
-fuzz_http: $(EMBEDDED)
-fuzz_http: ALL_CPPFLAGS += -It/lib
-fuzz_http: FUZZ_SOURCES = $(wildcard src/base/*.c src/base/*/*.c src/door/*.c src/door/*/*.c src/health/*.c) $(PROTO_C) t/lib/http_input.c t/lib/fake_env.c t/lib/fake_cairn.c t/lib/fake_history.c \
-                          src/client/scan/client_query.c $(QUERY_SOURCES)
-fuzz_http: FUZZ_LIBS += $(HTTP_LIBS) -lcrypto
-fuzz_http: FUZZ_SAMPLES = t/fuzz/http

@@ -9,10 +9,9 @@
 
 #include "../unit/log/fake_env.h"
 #include "base/hash.h"
+#include "harness.h"
 #include "log/log.h"
 #include "log/log_record.h"
-
-int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 enum { SEGMENT = 64 << 10, SECTORS = SEGMENT / LOG_RECORD_SECTOR };
 
@@ -133,7 +132,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                         &file, &err) == 0);
     CHECK(env_file_write(&fake->env, file, 0, image, SEGMENT, &err) == 0);
     CHECK(env_file_read(&fake->env, file, 0, image, SEGMENT, &got, &err) == 0 && got == SEGMENT);
-    if (fuzz_open(fake) == 0) {
+    harness_is_accepted = fuzz_open(fake) == 0;
+    if (harness_is_accepted) {
         CHECK(fuzz_open(fake) == 0);
     }
     mem_free(image);

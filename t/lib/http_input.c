@@ -30,7 +30,7 @@ static void blank_times(struct buf *answer)
 
     for (size_t i = 0; i < sizeof times / sizeof times[0]; i++) {
         size_t before = strlen(times[i].mark);
-        uint8_t *at = answer->data, *end = at + answer->size;
+        uint8_t *at = answer->data, *end = at ? at + answer->size : NULL;
         while (at && (at = memmem(at, (size_t)(end - at), times[i].mark, before)) &&
                (size_t)(end - at) >= before + times[i].size) {
             memset(at + before, '0', times[i].size);
