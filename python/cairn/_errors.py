@@ -83,6 +83,9 @@ def exception(status: int, subject: str, detail: bytes = b"") -> Exception:
     info = c.error(status).contents
     name = info.name.decode()
     kind = _CLASSES.get(name, UnavailableError if info.is_retryable else Error)
+    if b"the peer uses TLS" in detail:  # the library has no error code for this cause
+        detail += (b". You need credentials: have an administrator run `cairn invite --client "
+                   b"USER`, and pass its output to `cairn join`")
     error = kind(f"{subject}: {(detail or info.text).decode(errors='replace')}")
     error.name = name
     return error

@@ -33,7 +33,8 @@ class Access(unittest.TestCase):
         self.assertRaisesRegex(cairn.Error, "nobody", connect, "nobody")
         self.assertRaises(cairn.AccessError, connect("shop", user="admin").get, "shop/a")
         self.assertRaises(cairn.UsageError, cairn.connect, NODE, tls_cert=PKI / "shop.crt")
-        self.assertRaises(cairn.Error, cairn.connect(NODE, timeout=0.3).get, "shop/a")
+        with cairn.connect(NODE, timeout=2) as plain:
+            self.assertRaisesRegex(cairn.Error, "cairn invite --client", plain.get, "shop/a")
 
     def test_client_file_is_read_once(self):
         file = PKI / "client.env"
