@@ -25,7 +25,8 @@
 enum sqlite_file { SQLITE_DATABASE, SQLITE_WAL, SQLITE_JOURNAL, SQLITE_SHM, SQLITE_FILES };
 
 enum {
-    SQLITE_HEAD_BYTES = 16, /* enough to recognize each header */
+    SQLITE_HEAD_BYTES = 16,       /* enough to recognize each header */
+    SQLITE_SIZED_HEAD_BYTES = 32, /* includes the database's size */
     SQLITE_PAGE_BYTES_MIN = 512,
 };
 
@@ -106,6 +107,16 @@ static inline bool sqlite_has_header(enum sqlite_file file, struct span head)
 static inline bool sqlite_is_database_size(uint64_t size)
 {
     return size > 0 && size % SQLITE_PAGE_BYTES_MIN == 0;
+}
+
+/* The size that a database's header states (https://sqlite.org/fileformat.html, section 1.3). */
+static inline uint64_t sqlite_used_size(const uint8_t head[SQLITE_SIZED_HEAD_BYTES])
+{
+    uint64_t page_size = head[17] == 1 ? 65536 : (uint64_t)head[16] << 8, pages = 0;
+    for (size_t i = 28; i < SQLITE_SIZED_HEAD_BYTES; i++) {
+        pages = pages << 8 | head[i];
+    }
+    return pages * page_size;
 }
 
 /* --- LMDB and Berkeley DB. These names have no directory. */

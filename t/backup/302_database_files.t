@@ -120,6 +120,31 @@ like(join(' ', attempt($commands{'--last'}->())), qr/^4 .*its directory with --t
 cairn($commands{undo}->());
 is(rows(), '20 ok', 'and the advice helps');
 
+for my $story (
+    # The journal mode, the wrong statements, and whether --last can reverse them
+    [ 'delete',   'delete from t', 1 ],
+    [ 'truncate', 'delete from t', 1 ],
+    [ 'delete',   'delete from t; vacuum' ],
+    [ 'wal',      'delete from t' ],
+    [ 'wal',      'delete from t; pragma wal_checkpoint(truncate)' ],
+) {
+    my ($mode, $statements, $is_reversed) = @$story;
+    begin_story('close', '');
+    open_database();
+    $db->run($_) for "pragma journal_mode=$mode", split(/; /, $statements), 'close';
+    wait_closed();
+    like(join(' ', attempt(qw(undo --last), $top)), $is_reversed ? qr/^0 / : qr/^4 .*directory with --to/s,
+        "--last after $statements in mode $mode");
+    cairn($commands{undo}->()) unless $is_reversed;
+    is(rows(), '10 ok', 'it or its advice brings the rows back');
+}
+for my $mistake (sub { unlink "$_[0]-wal" }, sub { truncate $_[0], 4096 }) {
+    begin_story('close', 'crash');
+    $mistake->($mount->path("${top}db")) or die "cannot damage the database: $!";
+    cairn(qw(undo --last), $top);
+    is(rows(), '20 ok', '--last reverses a removal or truncation that SQLite did not make');
+}
+
 for my $source (qw(export directory)) {
     begin_story('close', '');
     my $path = "$folder/$source";

@@ -7,11 +7,15 @@
  *
  * The newest transaction of `rm -r` removes an empty directory, which is not what the user wants
  * back. So the search goes on to the beginning of that series of deletions. Likewise, `cp` can create
- * an empty file in one transaction and fill it in the next. */
+ * an empty file in one transaction and fill it in the next.
+ *
+ * SQLite cleans up after a commit: it removes a checkpointed WAL and the shared memory, or cuts
+ * unused pages off the database. Undoing that would change no row, so it is refused. */
 #include "tools/history/ctl_undo_last.h"
 
 #include <stdlib.h>
 
+#include "base/file_family.h"
 #include "base/file_id.h"
 #include "base/internal_key.h"
 #include "fsformat/xattr_list.h"
@@ -97,6 +101,8 @@ static int search_page(struct ctl *ctl, struct cairn_log_options *options, struc
             series_author(&entry, cairn_log_label(log), best->by);
             best->is_deletion = series_is_deletion(&entry) && options->key_size == 0;
             best->is_first_write = entry.kind == CAIRN_LOG_UPDATE && entry.old_size == 0;
+            best->size = entry.size;
+            best->old_size = entry.old_size;
             snprintf(best->prefix, sizeof best->prefix, "%.*s", (int)options->prefix_size,
                      options->prefix_size > 0 ? (const char *)options->prefix : "");
         }
@@ -212,13 +218,63 @@ static int find_creation(struct ctl *ctl, struct undo_last *last)
     return status < 0 ? status : 0;
 }
 
+/* Reads the metadata and the SQLite header that a key had at `time`. Returns false if it was no
+ * database, or cannot be read. */
+static bool read_database(struct ctl *ctl, struct span key, uint64_t time, struct cairn_meta *meta,
+                          uint8_t head[SQLITE_SIZED_HEAD_BYTES])
+{
+    struct cairn_request get = { .verb = CAIRN_GET,
+                                 .key = key.data,
+                                 .key_size = key.size,
+                                 .attributes.form = CAIRN_LARGE,
+                                 .consistency = CAIRN_SNAPSHOT };
+    struct cairn_snapshot *snapshot;
+    struct cairn_content *content = NULL;
+    struct cairn_result value;
+    if (cairn_snapshot_at(ctl_open(ctl), time, &snapshot) != 0) {
+        return false;
+    }
+    get.snapshot = snapshot;
+    bool is_read =
+        cairn_call(ctl_open(ctl), &get, &value) == 0 &&
+        cairn_content_open(ctl_open(ctl), NULL, 0, &value, &content) == 0 &&
+        cairn_content_read(content, 0, head, SQLITE_SIZED_HEAD_BYTES) == SQLITE_SIZED_HEAD_BYTES;
+    *meta = value.meta;
+    cairn_content_close(content);
+    cairn_result_free(&value);
+    cairn_snapshot_close(snapshot);
+    return is_read && sqlite_is_database(span_of(head, SQLITE_SIZED_HEAD_BYTES));
+}
+
+static bool is_sqlite_cleanup(struct ctl *ctl, const struct undo_last *last)
+{
+    struct span key = span_of(last->key, last->key_size);
+    struct span name = span_of(key.data, key.size - sqlite_suffix_size(key));
+    uint64_t before = last->commit.time - 1;
+    uint8_t head[SQLITE_SIZED_HEAD_BYTES];
+    struct cairn_meta database, wal;
+    switch (sqlite_file_of(key)) {
+    case SQLITE_DATABASE:
+        return sqlite_is_database_size(last->size) && last->size < last->old_size &&
+               read_database(ctl, name, before, &database, head) &&
+               sqlite_used_size(head) == last->size;
+    case SQLITE_WAL: /* one that is newer than its database has not been checkpointed */
+        return last->size == 0 && read_database(ctl, name, before, &database, head) &&
+               (last->old_size == 0 ||
+                (read_meta(ctl, key, before, &wal) == 0 && mtime_of(&wal) <= mtime_of(&database)));
+    case SQLITE_SHM:
+        return read_database(ctl, name, before, &database, head);
+    default:
+        return false; /* a restored journal rolls its commit back */
+    }
+}
+
 static int find_first(struct ctl *ctl, struct undo_last *last)
 {
     int status = 0;
     last->first = last->commit;
     if (last->is_deletion || last->is_first_write) {
-        status = find_only_key(ctl, last);
-        status = status ? status : (last->is_deletion ? find_series : find_creation)(ctl, last);
+        status = (last->is_deletion ? find_series : find_creation)(ctl, last);
     }
     last->key_size = last->first.time == last->commit.time ? 0 : last->key_size;
     return status;
@@ -231,6 +287,17 @@ int undo_last_find(struct ctl *ctl, const struct past_scope *scope, const char *
     int status = scope->key.size > 0 || past_is_kept(ctl, scope->prefix)
                      ? search(ctl, scope->prefix, scope->key, by, out)
                      : search_rules(ctl, scope->prefix, by, out);
+    if (status == 0 && out->commit.time != 0) {
+        status = find_only_key(ctl, out);
+    }
+    if (status == 0 && out->key_size > 0 && is_sqlite_cleanup(ctl, out)) {
+        char name[PAST_KEY_TEXT_BYTES];
+        return ctl_fail(
+            CAIRN_CONDITION_FAILED,
+            "nothing was undone, because the last change of %s is only SQLite's cleanup; "
+            "to reverse a statement, undo the database's directory with --to WHEN",
+            past_prefix(out->key, out->key_size, name));
+    }
     status = status ? status : find_first(ctl, out);
     if (status != 0) {
         return past_fail(ctl, status, scope);

@@ -11,6 +11,7 @@ struct undo_last {
     char by[SERIES_BY_BYTES];
     char prefix[CAIRN_KEY_BYTES_MAX + 1]; /* under which it was found */
     bool is_deletion, is_first_write;     /* the latter: it has filled an empty file */
+    uint64_t size, old_size;              /* of the changed key */
     struct deletion_series series; /* the one under that prefix that ends with the transaction */
     /* If it has completed the removal of a directory or the creation of a file, the author's changes
      * of `key` are to be undone from `first` on. Otherwise key_size is 0, and `first` is `commit`. */
