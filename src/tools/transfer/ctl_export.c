@@ -428,9 +428,33 @@ static void copy_permissions(const struct export *export)
     (void)fchmod(fd, mode);
 }
 
+/* An export without keys may be due to a mistyped prefix. The prefix may also have become empty, so
+ * a script only gets a warning. */
+static bool may_replace_file(const struct export *export)
+{
+    struct stat old;
+    char answer[8], prefix[PAST_KEY_TEXT_BYTES];
+    if (export->rows > 0 || stat(export->place, &old) != 0 || old.st_size <= ftello(export->file)) {
+        return true;
+    }
+    ctl_warn("found no key with the prefix \"%s\", so the export empties %s",
+             ctl_escape(export->prefix, strlen(export->prefix), prefix, sizeof prefix),
+             export->path);
+    if (!isatty(STDIN_FILENO) || !isatty(STDERR_FILENO)) {
+        return true;
+    }
+    fputs("Replace the file? [y/N] ", stderr);
+    return fgets(answer, sizeof answer, stdin) && (answer[0] == 'y' || answer[0] == 'Y');
+}
+
 /* Stores the part, and renames it if `exit_code` is 0. Returns the command's exit code. */
 static int finish_part(struct export *export, int exit_code)
 {
+    if (exit_code == 0 && !may_replace_file(export)) {
+        unlink(export->part);
+        unlink(export->note);
+        return ctl_fail(CAIRN_CANCELLED, "%s is unchanged", export->path);
+    }
     if (exit_code == 0) {
         copy_permissions(export);
     }
