@@ -60,7 +60,10 @@ subtest 'command line' => sub {
     is((attempt(@restore, $_))[0], 3, "but none at $_") for 'yesterday', '1h30m', $clock;
     local $ENV{TZ} = 'CET-1CEST,M3.5.0,M10.5.0/3';
     like(outcome(@restore, '2020-10-25 02:30'), qr/warning: --at .* occurred twice/, 'restore warns of a repeated local time');
-    unlike(outcome(@restore, $_), qr/warning: --at/, "but not of $_") for '2020-10-25 03:30', '2020-10-25 02:30+01:00';
+    like(outcome(@restore, '2020-10-25 03:30'), qr/warning: --at .* in your time zone/, 'and of a date without an offset');
+    unlike(outcome(@restore, $_), qr/warning: --at/, "but not of $_") for '2020-10-25 03:30Z', '2020-10-25 03:30 CET', '2020-10-25 02:30+01:00';
+    local $ENV{TZ} = 'UTC';
+    unlike(outcome(@restore, '2020-10-25 03:30'), qr/warning: --at/, 'nor where local time is UTC');
 };
 
 subtest 'cairnd' => sub {

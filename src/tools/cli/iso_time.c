@@ -32,6 +32,10 @@ const char *iso_time_parse_when(const char *text, int64_t *time_us, const char *
         int64_t unused;
         *warning =
             date_parse(text, &date) ? zone_resolve(&date, cairn_local_zone, now_us, &unused) : NULL;
+        if (!*warning && point_warning(text, cairn_local_zone)) {
+            *warning = "restore takes a date without an offset in your time zone, but --list and "
+                       "`cairn log` show UTC; for UTC, end its time of day with Z";
+        }
         return NULL;
     }
     if (date_parse(text, &date)) {
