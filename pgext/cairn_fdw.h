@@ -73,6 +73,7 @@
  *   publish.c           stores a definition; finds definitions for IMPORT
  *   table_copy.c        checks the statements and commits of outdated copies
  *   copy_compare.c      whether a statement fits another definition
+ *   unique_record.c     the unique indexes that an owned table's definition requires
  *   copy_rows.c         checks written rows against that definition's constraints
  *
  * plan/, tested by t/sql/queries/622_random_where.t and t/sql/queries/660_pushdown.t

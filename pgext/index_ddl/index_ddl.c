@@ -22,6 +22,7 @@
 #include "pgext/lock/index_lock.h"
 #include "pgext/table/catalog.h"
 #include "pgext/txn/statement.h"
+#include "pgext/publish/unique_record.h"
 
 #include "client/index/index_extra.h"
 
@@ -86,6 +87,7 @@ static void create(IndexStmt *statement)
     Oid relid = RangeVarGetRelidExtended(statement->relation, ShareUpdateExclusiveLock, 0,
                                          RangeVarCallbackOwnsRelation, NULL);
     Relation relation = table_open(relid, NoLock);
+    struct connection *connection;
     const struct table *table;
 
     if (!catalog_is_cairn_table(relid)) {
@@ -97,9 +99,12 @@ static void create(IndexStmt *statement)
     table = table_describe(relation);
     table_close(relation, NoLock);
     check_schema_privilege(relid);
-    connect_for_change(table->server_id);
+    connection = connect_for_change(table->server_id);
     if (index_create(table, transformIndexStmt(relid, copyObject(statement), NULL))) {
         note_change(relid);
+        if (statement->unique) {
+            unique_record_update(connection, relid, NULL);
+        }
         report_command(relid, (Node *)statement);
     }
 }
@@ -286,7 +291,14 @@ static DropStmt *drop(DropStmt *statement)
         }
     }
     foreach (cell, targets) {
-        change_index(lfirst(cell), NULL);
+        const struct target *target = lfirst(cell);
+        struct connection *connection = connection_get(target->table->server_id, GetUserId());
+        const char *entry = unique_record_entry(index_cache_find(connection, target->id));
+
+        change_index(target, NULL);
+        if (entry != NULL) {
+            unique_record_update(connection, target->table->relid, entry);
+        }
     }
     rest->concurrent = false; /* PostgreSQL would commit in the middle of the statement */
     return targets != NIL ? rest : statement;

@@ -45,6 +45,10 @@ struct published {
     TimestampTz read_at;
     uint32 reported_hash;                  /* for the warning */
     struct cairn_generation_lookup lookup; /* see published_begin_search */
+    struct {
+        uint32 hash;
+        uint64 generation, version;
+    } indexed; /* the definition and the list of indexes that unique_record_check has accepted */
 };
 
 enum published_need {

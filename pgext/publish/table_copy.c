@@ -22,6 +22,7 @@
 #include "pgext/table/catalog.h"
 #include "pgext/txn/write_buffer.h"
 #include "pgext/table/owned.h"
+#include "pgext/publish/unique_record.h"
 
 #include "access/htup_details.h"
 #include "access/relation.h"
@@ -466,6 +467,11 @@ void table_copy_begin_write(struct connection *connection, const struct table *t
                             !published->is_settled);
         published_list(published, table->prefix);
     }
+    if (table->is_owned && (use.inserts || use.written != NULL)) {
+        index_cache_use(connection, table);
+        index_cache_check(connection, table->relid);
+        unique_record_check(published);
+    }
     old = MemoryContextSwitchTo(TopTransactionContext);
     entry = get_written(published, table);
     entry->use.read = bms_add_members(entry->use.read, use.read);
@@ -490,10 +496,14 @@ static bool check_written(struct written_table *entry)
     struct published *published = entry->published;
     const struct write_buffer *buffer = published->id.connection->buffer;
     const struct write *newest = buffer != NULL ? write_buffer_top(buffer) : NULL;
-    bool is_new = entry->hash != published->hash;
-    bool advances = is_new || entry->generation != published->generation;
     const char *reason = NULL;
+    bool is_new, advances;
 
+    if (newest != NULL && (entry->use.inserts || entry->use.written != NULL)) {
+        unique_record_check(published);
+    }
+    is_new = entry->hash != published->hash;
+    advances = is_new || entry->generation != published->generation;
     entry->checked_serial = is_new ? 0 : entry->checked_serial;
     if (buffer != NULL && get_rel_name((Oid)published->id.relid) != NULL) {
         reason = compare(published, &entry->use, &entry->checked_serial, true);

@@ -103,7 +103,8 @@ static void check_options(const List *options, const List *fixed, const char *ta
         DefElem *option = lfirst(cell);
         const char *name = option->defname, *value = definition_option(fixed, name);
         bool is_free = owned_is_local_option(name) || strcmp(name, "date_order") == 0 ||
-                       strcmp(name, "time_zone") == 0 || strcmp(name, "on_read_only") == 0;
+                       strcmp(name, "time_zone") == 0 || strcmp(name, "on_read_only") == 0 ||
+                       strcmp(name, "unique_fields") == 0;
 
         if (!is_free &&
             (value == NULL || option->arg == NULL || strcmp(value, defGetString(option)) != 0)) {

@@ -74,6 +74,7 @@ static const struct option_name option_names[] = {
     { "as_of", ForeignTableRelationId },
     { "keep_fields", ForeignTableRelationId },
     { "dropped_fields", ForeignTableRelationId },
+    { "unique_fields", ForeignTableRelationId },
     { "unrecorded_drops", ForeignTableRelationId },
     { "published", ForeignTableRelationId },
     { "owned", ForeignTableRelationId },

@@ -147,6 +147,9 @@ class Judge:
             server.cairn.roll_back()
         return got
 
+    def changes_definition(self, sql: str) -> bool:
+        return bool(LOCAL_DDL.match(sql))
+
     def awaits_publication(self, got: Result) -> bool:
         """Whether Cairn has refused what the published definition forbids, and the table not."""
         is_ahead = not self.is_published or self.uncommitted[-1:] not in ([], [PUBLISH])
@@ -184,7 +187,7 @@ class Judge:
         if got.code:
             native.run("ROLLBACK TO step; RELEASE step; SELECT 1 / 0" if in_block else "ROLLBACK")
         else:
-            if LOCAL_DDL.match(step.sql) or step.sql == PUBLISH:
+            if self.changes_definition(step.sql) or step.sql == PUBLISH:
                 self.uncommitted.append(step.sql)
             if not step.sql.startswith(QUERIES):
                 if not WRITE.match(step.sql):

@@ -36,6 +36,10 @@ class OwnedGenerator(Generator):
         yield Step("A", f"CREATE FOREIGN TABLE t ({columns}) SERVER @app", "create")
         yield Step("B", r"\join", "join")
 
+    def create(self) -> Steps:
+        yield from super().create()
+        yield Step("B", r"\join", "join")  # A may have added a unique index
+
     def turn(self) -> Steps:
         if self.chance(0.5, "serial"):
             yield Step(self.rng.choice("AB"), rf"\serial {self.rng.choice([0, 1, 500])}", "serial")
@@ -73,6 +77,9 @@ class OwnedJudge(EventJudge):
     def expand(self, sql: str) -> str:
         sql = re.sub(r"; DROP SEQUENCE \w+", "", sql)  # a serial column has no local one
         return super().expand(sql).replace("@app", f"app_{self.directory}")
+
+    def changes_definition(self, sql: str) -> bool:
+        return super().changes_definition(sql) or sql.startswith(("CREATE UNIQUE", "DROP INDEX"))
 
     def awaits_publication(self, got: Result) -> bool:
         return False

@@ -105,8 +105,9 @@ subtest 'a copy of the database changes nothing' => sub {
     my $staging = new_cluster();
     setup('copy', 'shop/', $staging);
     like(ask('copy', $JOIN, 'TABLE t'), $ABSENT, 'an empty cluster lacks the definition');
-    is(ask('copy', "SELECT cairn_publish('t')", 'INSERT INTO t (n) VALUES (7)', 'TABLE t'),
-        "shop/.sql-tables/t\n1|7", 'cairn_publish stores it');
+    is(ask('copy', "SELECT cairn_publish('t')"), 'shop/.sql-tables/t', 'cairn_publish stores it');
+    refused('copy', 'INSERT INTO t (n) VALUES (7)', 'unique index on \(n\) is missing');
+    is(ask('copy', 'CREATE UNIQUE INDEX ON t (n)', 'INSERT INTO t (n) VALUES (7)', 'TABLE t'), '1|7', 'with its index, it works');
     setup('copy', 'shop/');
     refused('copy', 'DELETE FROM t', 'another cluster');
     like(($postgres->run("\\c copy\nDROP SERVER app CASCADE"))[2], qr/"t" only from this database/, 'DROP is local');
@@ -295,6 +296,36 @@ subtest 'an undone ADD COLUMN is repeated in another database' => sub {
     must('b', $JOIN, 'ALTER TABLE r ADD again int');
     refused('b', $index, '42P07: .*does not fit');    # the same member, with another type
     must('b', 'DROP INDEX r_again');
+};
+
+subtest 'an undo brings back a definition without its unique indexes' => sub {
+    my $insert = "INSERT INTO uq (mail) VALUES ('x')";
+    must('a', create('uq', 'mail text, "A, b" int'), 'CREATE UNIQUE INDEX ON uq (mail)', $insert,
+        'CREATE UNIQUE INDEX ON uq (id, "A, b") NULLS NOT DISTINCT', "SELECT cairn_snapshot_create('uq', 'shop/', 'app')");
+    my $other = session('b');
+    $other->value($JOIN, 'UPDATE uq SET mail = mail');
+    for my $migration ('DROP INDEX uq_mail_idx, "uq_id_A, b_idx"', 'ALTER TABLE uq DROP mail, DROP "A, b", ADD mail text',
+        "SELECT cairn_drop('uq'); " . create('uq', 'mail text')) {
+        unlike(ask('a', 'BEGIN', $migration, $insert, 'COMMIT', $insert), qr/ERROR/, $migration);
+        $cluster->cairn(qw(undo --to uq shop/));
+        like($other->value($insert), qr/55000: .*unique index/, 'a session that has missed the migration cannot write');
+        must('a', $JOIN);
+        is(ask('a', 'DELETE FROM uq WHERE id = 0', 'SELECT mail FROM uq'), 'x', 'SELECT and DELETE work');
+        for my $write ($insert, "UPDATE uq SET mail = 'x'") {
+            my ($advice) = ask('a', $write) =~ /55000: .*unique index.*^HINT: .*?run: (\N*)/ms;
+            ok($advice, "refused: $write") or return;
+            must('a', $advice);
+        }
+        like($other->value($insert), qr/23505/, 'the hints work');
+    }
+    $other->close;
+};
+
+subtest "Django's loaddata, and skipping ids" => sub {
+    my $next = 'INSERT INTO loaded DEFAULT VALUES RETURNING id';
+    must('a', create('loaded'), 'INSERT INTO loaded VALUES (50)');
+    is(ask('a', "SELECT setval(pg_get_serial_sequence('loaded', 'id'), max(id)) FROM loaded", $next), "\n51", 'setval is needless');
+    is(ask('a', 'BEGIN', 'INSERT INTO loaded VALUES (1000)', 'ROLLBACK', $next), 1001, 'a rolled-back INSERT skips ahead');
 };
 
 for my $case ([ h => 'shop/h/' ], [ whole => 'shop/' ]) {
