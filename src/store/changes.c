@@ -173,7 +173,7 @@ static struct slot *make_room(struct changes *changes, size_t size)
     return (struct slot *)(uintptr_t)slot_at(changes, changes->head);
 }
 
-/* Copies a value that has no blob. Such a value is small (overlay.h). */
+/* Copies a small value even if it has a blob, so that a few large ones cannot push it out. */
 static void copy_value(struct changes *changes, struct span value, struct slot *slot)
 {
     CHECK(value.size < BLOB_SUM_MIN);
@@ -248,7 +248,7 @@ void changes_note(struct changes *changes, uint32_t number, enum change_kind kin
     slot->has_attributes = attributes != NULL;
     slot->time = entry->time;
     slot->value_size = entry->value.size;
-    if (entry->blob) {
+    if (entry->value.size > OVERLAY_VALUE_MAX) {
         share_value(changes, entry, slot);
     } else {
         copy_value(changes, entry->value, slot);

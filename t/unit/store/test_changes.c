@@ -190,6 +190,27 @@ static void changes_from_an_offset_are_compared_or_count_as_matching(void **stat
     changes_free(model.changes);
 }
 
+/* The overlay also uses a blob for a small value, for example one that has outgrown its room. */
+static void large_values_do_not_push_out_a_small_one(void **state)
+{
+    static const size_t sizes[] = { OVERLAY_VALUE_MAX, RING_BYTES };
+    struct changes *changes = changes_new(RING_BYTES);
+    changes_begin(changes, 1, 0);
+    for (size_t i = 0; i < 2; i++) {
+        struct blob *blob = blob_new(sizes[i]);
+        memset(blob->data, 'a' + (int)i, blob->size);
+        struct overlay_entry entry = { .index = i + 1, .value = blob_span(blob), .blob = blob };
+        changes_note(changes, 1, CHANGE_PUT, span_of_string("key"), &entry, NULL);
+        blob_unref(blob);
+    }
+    struct change change;
+    uint64_t at = 0;
+    assert_true(changes_next(changes, &at, &change));
+    assert_int_equal(change.value.size, OVERLAY_VALUE_MAX);
+    assert_int_equal(change.value.data[0], 'a');
+    changes_free(changes);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -197,6 +218,7 @@ int main(void)
         cmocka_unit_test(what_a_group_noted_before_it_began_anew_is_not_told),
         cmocka_unit_test(a_group_that_never_began_is_unknown),
         cmocka_unit_test(changes_from_an_offset_are_compared_or_count_as_matching),
+        cmocka_unit_test(large_values_do_not_push_out_a_small_one),
     };
     return cmocka_run_group_tests_name("changes", tests, NULL, NULL);
 }
