@@ -39,7 +39,7 @@ for group; do
     tests) more="python3-yaml python3-jsonschema nodejs valgrind iproute2 python3-django python3-sqlalchemy
         python3-psycopg2 inotify-tools python3-watchdog dnsmasq-base bind9-dnsutils rsync rclone gdb
         nghttp2-client sqlite3 zsh fish libjson-xs-perl python3-pip python3-setuptools python3-wheel
-        mariadb-server-core mariadb-client-core" ;;
+        mariadb-server-core mariadb-client-core e2fsprogs" ;;
     lint) more="clang-tidy shellcheck flake8 mypy eslint node-typescript systemd" ;;
     coverage) more=gcovr ;;
     fuzz) more="clang libclang-rt-dev" ;;

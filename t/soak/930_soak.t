@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that all features work together, through an upgrade and through faults. Real programs use
 # one site (Soak/Site.pm), and record what they were told (programs/). An operator upgrades it from
-# 0.3.0, and then moves, compacts, undoes and restores, while two faults at a time strike
+# 0.4.0, and then moves, compacts, undoes and restores, while two faults at a time strike
 # (Soak/Faults.pm). The records must match the cluster, its history, its snapshots, its backups, and
 # at the end the promoted standby. No program may hang, and no resource may keep growing.
 #
@@ -16,8 +16,16 @@ use Test::More;
 use List::Util qw(uniq);
 use Time::HiRes qw(time);
 use Cairn::Cluster;
-use Cairn::Follow qw(state_under);
 use Cairn::Mount qw(can_mount read_bytes write_bytes);
+
+BEGIN {
+    my $obstacle = !can_mount ? 'no /dev/fuse here' : $> != 0 ? 'needs root' : undef;
+    $ENV{MINUTES} ? die "cannot soak: $obstacle\n" : plan skip_all => $obstacle if $obstacle;
+    Cairn::Mount::hide_others();
+    $ENV{PATH} .= ':/usr/sbin';
+}
+
+use Cairn::Follow qw(state_under);
 use Cairn::Pki qw(files);
 use Cairn::Seed;
 use Cairn::Upgrade qw(released_build);
@@ -27,13 +35,11 @@ use Soak::Site;
 use Soak::Upgrade;
 use Soak::Workloads;
 
-plan skip_all => 'no /dev/fuse here' unless can_mount;
-
 use constant ROUNDS_MIN => 3;
 
 my ($begin, $owner) = (time, $$);
 my $seconds = 60 * ($ENV{MINUTES} // 0);
-my $site    = Soak::Site->new(released_build('17da73e4'));
+my $site    = Soak::Site->new(released_build('97382951'), $seconds > 0);
 my ($workloads, $resources, $mixed_time, $has_passed);
 
 END {
@@ -70,7 +76,7 @@ sub wait_for_standby {
 rand for 1 .. 3;    # the first numbers of neighbouring seeds are alike
 note sprintf 'SEED=%d, in %s', test_seed, $site->run;
 
-stage 'the programs work on 0.3.0', sub {
+stage 'the programs work on 0.4.0', sub {
     $site->start;
     $workloads = Soak::Workloads->new($site);
     $workloads->must('prepare');
@@ -91,15 +97,25 @@ stage 'the upgraded site has its past', sub {
     $site->insist($site->live, undef, qw(history keep site/ --for 2m --force));
 };
 
+stage 'it gets owned tables and an archive', sub {
+    $workloads->must('open-shop');
+    $workloads->insist('load-archive');
+    return if !$seconds;
+    wait_for_standby();
+    $workloads->wait_for(sub { map {"the data of n$_ fits its memory"} $site->memory->nodes_that_fit });
+};
+
 stage 'the programs and the operator work through faults', sub {
     my $faults = Soak::Faults->new($site, $workloads);
     $resources = Soak::Resources->new($site);
     $workloads->start_all;
+    $site->memory->sample;
     for (my $round = 1; $round <= ROUNDS_MIN || time - $begin < $seconds; $round++) {
         $faults->spare_backup if $seconds && time - $begin > $seconds / 4;
+        $site->memory->evict($site->live->nodes) if !$seconds;
         note elapsed(), ' ', $faults->inflict($seconds > 0);
         $workloads->wait_progress;
-        $resources->sample;
+        $_->sample for $resources, $site->memory;
     }
     $workloads->wait_progress(is_last => 1);
     $workloads->stop;
@@ -110,6 +126,12 @@ stage 'memory, descriptors and disk use are bounded', sub {
     my @complaints = $resources->complaints;
     die map {"resources\t$_\n"} @complaints if @complaints;
 };
+
+if (my $lack = $site->memory->lack) {
+    diag "the soak has no cold reads, because this machine lacks $lack";
+} else {
+    stage 'the nodes have read from their disks', sub { note $site->memory->judge };
+}
 
 stage 'the mounts and the cluster match the records', sub {
     # A mount may still be storing files whose close has failed.

@@ -11,6 +11,7 @@ use List::Util qw(any max);
 use Time::HiRes qw(time);
 use Cairn::Cluster qw(run_command);
 use Cairn::Seed;
+use Soak::Disks qw(must_run);
 
 sub pick { return $_[ rand @_ ] }
 
@@ -61,6 +62,15 @@ sub fill {
     return sub { unlink "$disk/ballast" };
 }
 
+# The tmpfs shrinks first, because filling it takes memory and time.
+sub fill_backup {
+    my $disk = $_[0]->backup;
+    my ($size, $used) = (run_command([ 'df', '--output=size,used', '-B1', $disk ]))[1] =~ /(\d+) +(\d+)/;
+    run_command([ qw(mount -o), 'remount,size=' . ($used + (16 << 20)), $disk ]);    # fails if more is used by now
+    my $empty = fill($disk);
+    return sub { $empty->(); must_run(qw(mount -o), "remount,size=$size", $disk) };
+}
+
 sub shrink_store {
     my ($site, $n) = @_;
     $site->live->kill9($n);
@@ -83,6 +93,14 @@ sub kill_command {
     my ($site, $name) = @_;
     $site->processes->kill9($name);
     return sub { $site->processes->start($name) };
+}
+
+# Pauses the programs that renew a host's locks. The commands of `cairn lock` have process groups of
+# their own, so they go on.
+sub pause_locks {
+    my ($site, $host) = @_;
+    my @names = ("sqlite-$host", "tickets-lock-$host", $host eq 'a' ? 'leader-0' : 'leader-1');
+    return pause(map { -$site->processes->pid($_) } @names);
 }
 
 sub lower_quota {
@@ -110,11 +128,13 @@ my %FAULTS = (
         $site->live->disk_delay($n, 0.3);
         return sub { $site->live->disk_delay($n, 0) };
     } },
-    'fill disk'     => { targets => \@NODES, needs_disks => 1, excuses => 1, begin => sub { fill($_[0]->live->folder($_[1])) } },
+    'evict cache'   => { targets => \@NODES, begin => sub { $_[0]->memory->evict($_[1]); sub { } } },
+    'fill disk'     => { targets => \@NODES, excuses => 1, begin => sub { fill($_[0]->live->folder($_[1])) } },
     'fill store'    => { targets => \@NODES, kills => 1, excuses => 1, begin => \&shrink_store },
-    'fill quota'    => { targets => [qw(queue logs releases bank)], excuses => 1, waits => 1, is_first => 1, begin => \&lower_quota },
+    'fill quota'    => { targets => [qw(queue logs releases bank shop visits)], excuses => 1, waits => 1, is_first => 1, begin => \&lower_quota },
     'kill host'     => { targets => \@HOSTS, kills => 1, waits => 1, begin => \&kill_host },
     'pause mount'   => { targets => \@HOSTS, begin => sub { pause($_[0]->mount($_[1])->pid) } },
+    'pause locks'   => { targets => [qw(a c)], begin => \&pause_locks },
     'cut host'      => { targets => \@HOSTS, begin => sub { change_link(@_[ 0, 1 ], is_cut => 1) } },
     'slow host'     => { targets => \@HOSTS, begin => sub { change_link(@_[ 0, 1 ], ms => 100, bytes_per_second => 5e5) } },
     'kill postgres' => { targets => [qw(pg0 pg1)], begin => sub {
@@ -124,7 +144,7 @@ my %FAULTS = (
     'pause postgres' => { targets => [qw(pg0 pg1)], begin => sub { pause($_[0]->backends(substr $_[1], 2)) } },
     'kill command'   => { targets => \@COMMANDS, kills => 1, begin => \&kill_command },
     'pause command'  => { targets => \@COMMANDS, begin => sub { pause($_[0]->processes->pid($_[1])) } },
-    'fill backup'    => { targets => ['backup'], needs_disks => 1, begin => sub { fill($_[0]->backup) } },
+    'fill backup'    => { targets => ['backup'], begin => \&fill_backup },
     'kill standby'   => { targets => ['standby'], kills => 1, begin => sub {
         my $standby = $_[0]->standby;
         $standby->kill9(1);
@@ -145,8 +165,7 @@ sub choose {
         my $fault = $FAULTS{$kind};
         my %barred = ((map { $_ => 1 } @taken), $fault->{kills} ? %{ $self->{spared} } : ());
         my @targets = grep { !any { $barred{$_} } split } @{ $fault->{targets} };
-        return { %$fault, kind => $kind, target => pick(@targets) }
-            if @targets && ($self->{site}->has_disks || !$fault->{needs_disks});
+        return { %$fault, kind => $kind, target => pick(@targets) } if @targets;
     }
 }
 

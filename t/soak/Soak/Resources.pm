@@ -43,17 +43,30 @@ sub sample {
         (map { ($_ => [ $site->processes->pid($_) ]) } qw(backup follower)),
         standby => [ $site->standby->pid(1) ],
     );
-    # Moves shift data between the nodes, so only their sum can level off.
-    my %disks = (nodes => [ map { $site->live->folder($_) } $site->live->nodes ],
-        backup => [ $site->backup ], standby => [ $site->standby->folder(1) ]);
+    my %counters = map { $_ => counters_of($site->live, $_) } $site->live->nodes;
     for my $name (sort keys %pids) {
         my ($n) = $name =~ /^n(\d)$/;
-        my @snapshots = $n ? counters_of($site->live, $n)->{read_snapshot_bytes} / 2**20 : ();
+        my @snapshots = $n ? $counters{$n}{read_snapshot_bytes} / 2**20 : ();
         $self->add(memory => $name, read_bytes($site->heap_file($n)) / 2**20, @snapshots) if $n;
         $self->add($n ? 'resident' : 'memory', $name, max(0, map { memory_of($_) } @{ $pids{$name} }), @snapshots);
         $self->add(descriptors => $name, max 0, map { descriptors_of($_) } @{ $pids{$name} });
     }
-    $self->add(disk => $_, sum0 map { disk_of('--exclude=log', $_) } @{ $disks{$_} }) for sort keys %disks;
+    $self->sample_disks(values %counters);
+}
+
+# The archive's copies are left out, because a tenth of them would hide growth. Moves shift data
+# between the nodes, and leave free pages until a compaction. So only the sum of what their stores
+# use can level off.
+sub sample_disks {
+    my ($self, @counters) = @_;
+    my $site    = $self->{site};
+    my $archive = $site->memory->archive_mib;
+    my $copies  = grep { ((-s $_) // 0) / 2**20 > 0.99 * $archive } glob $site->backup . '/*.values';
+    my $stores  = sum0 map { $_->{store_used_bytes} / 2**20 } @counters;
+    my $others  = sum0 map { disk_of(qw(--exclude=log --exclude=store), $site->live->folder($_)) } $site->live->nodes;
+    $self->add(disk => nodes   => $stores + $others - 3 * $archive);
+    $self->add(disk => backup  => disk_of($site->backup) - $copies * $archive);
+    $self->add(disk => standby => disk_of('--exclude=log', $site->standby->folder(1)) - $archive);
     # A node's log grows by whole segments of 32 MiB.
     $self->add(log => "n$_", disk_of($site->live->folder($_) . '/log')) for $site->live->nodes;
     $self->add(log => 'standby', disk_of($site->standby->folder(1) . '/log'));

@@ -1,11 +1,11 @@
 package Soak::Site;
 
 # The site of the soak: five nodes in three zones, three mounts, two PostgreSQL servers, a continuous
-# backup and a standby. It starts with the programs of 0.3.0. A third cluster, the drill, takes
+# backup and a standby. It starts with the programs of 0.4.0. A third cluster, the drill, takes
 # restores. All use TLS, and each client has its own user.
 #
-# Everything is below the directory `run`. If this user may mount, each node and the backup have a
-# tmpfs of their own, which a fault can fill.
+# Everything is below the directory `run`. Each node and the backup have a disk of their own. The
+# caller must be in a private mount namespace.
 use strict;
 use warnings;
 use Carp;
@@ -18,24 +18,33 @@ use Cairn::Mount qw(write_bytes);
 use Cairn::Pki qw(files);
 use Cairn::Postgres;
 use Cairn::Seed;
+use Soak::Disks qw(must_run);
+use Soak::Memory;
 use Soak::Processes;
+use Soak::Protect;
 
 our @HOSTS = qw(a b c);
 
-my %OLD_MOUNT_OPTIONS = (a => 'timeout=60s', b => 'timeout=60s,writeback', c => 'timeout=60s,noac');
 my %MOUNT_OPTIONS = (a => 'hard', b => 'writeback,defer_unlink,notify=queue', c => 'noac');
 my @ZONES = qw(x y z x y);
 
-# Everything that grows has a limit that it reaches within about three minutes.
-my @NODE_OPTIONS = qw(--partitions 16 --log-bytes 16MiB --flush-bytes 4MiB --watch-bytes 1MiB
+# Everything that grows has a limit that it reaches within about six minutes.
+my @NODE_OPTIONS = qw(--partitions 16 --log-bytes 16MiB --flush-bytes 4MiB --watch-bytes 8MiB
     --keep-replaced 1m --reserve-bytes 16MiB --scrub-interval-ms 5m);
-my @BACKUP_OPTIONS = ('--every', '2s', '--retain', 'all:30s,10s:1m');
+
+# A merge beyond the last tier copies the archive, so that tier's step is long.
+my @BACKUP_OPTIONS = (qw(--timeout 60s --every 2s --retain), 'all:30s,10s:1m,2m:4m');
+
+# By default glibc keeps up to about 25 MiB of freed buffers, which looks like growth or hides it.
+my $EXACT_MEMORY = 'MALLOC_MMAP_THRESHOLD_=131072';
 
 sub new {
-    my ($class, $old_build) = @_;
+    my ($class, $old_build, $is_long) = @_;
+    my $memory = Soak::Memory->new($is_long);
     my $run = tempdir('cairn-soak-XXXXXX', DIR => '/tmp');
     make_path(map {"$run/$_"} qw(logs records progress copies sqlite disks));
-    return bless { run => $run, old_build => $old_build, disks => [], mounts => {}, postgres => [],
+    return bless { run => $run, old_build => $old_build, memory => $memory, mounts => {}, postgres => [],
+        disks     => Soak::Disks->new((640 + 4 * $memory->archive_mib) << 20),
         processes => Soak::Processes->new("$run/logs") }, $class;
 }
 
@@ -45,9 +54,9 @@ sub live      { return $_[0]{clusters}{live} }
 sub standby   { return $_[0]{clusters}{standby} }
 sub mount     { return $_[0]{mounts}{ $_[1] } }
 sub postgres  { return $_[0]{postgres}[ $_[1] ] }
-sub backup    { return "$_[0]{run}/disks/backup" }
+sub backup    { return '/var/backups' }    # shows disks/backup, because `cairn protect` refuses /tmp
 sub heap_file { return $_[0]->live->folder($_[1]) . '.heap' }
-sub has_disks { return scalar @{ $_[0]{disks} } }
+sub memory    { return $_[0]{memory} }
 
 sub start {
     my ($self) = @_;
@@ -55,9 +64,8 @@ sub start {
     $self->start_clusters;
     $self->add_users_and_rules;
     $self->start_postgres for 1 .. 2;
-    $self->start_mount($_, "$self->{old_build}/bin/cairn-fuse", $OLD_MOUNT_OPTIONS{$_}) for @HOSTS;
-    $self->add_disk($self->backup);
-    $self->start_backup("$self->{old_build}/bin/cairn");
+    $self->start_mount($_, "$self->{old_build}/bin/cairn-fuse", "timeout=60s,$MOUNT_OPTIONS{$_}") for @HOSTS;
+    $self->start_old_backup;
     $self->describe;
 }
 
@@ -77,20 +85,13 @@ sub insist {
 sub make_certificates {
     my $pki = Cairn::Pki::directory();
     for my $words (['ca'], (map { [ 'node', $_, '127.0.0.1' ] } qw(node standby)),
-        map { [ 'client', $_ ] } qw(admin saver sql web), map {"host-$_"} @HOSTS) {
+        map { [ 'client', $_ ] } qw(admin saver sql web python), map {"host-$_"} @HOSTS) {
         my ($exit, undef, $err) = Cairn::Pki::cert(@$words, '--dir', $pki);
         $exit eq '0' or croak "cairn cert @$words: $err";
     }
     @ENV{qw(CAIRN_TLS_CA CAIRN_TLS_CERT CAIRN_TLS_KEY)} = (files('admin'))[ 1, 3, 5 ];
     chmod 0755, $pki;
-    chown scalar(getpwnam 'postgres'), -1, "$pki/sql.key" if $> == 0;
-}
-
-sub add_disk {
-    my ($self, $path) = @_;
-    make_path($path);
-    my ($exit) = run_command([ qw(mount -t tmpfs -o), 'size=640m,mode=700', 'cairn-soak', $path ]);
-    push @{ $self->{disks} }, $path if $exit eq '0';
+    chown scalar(getpwnam 'postgres'), -1, "$pki/sql.key";
 }
 
 sub start_clusters {
@@ -102,7 +103,8 @@ sub start_clusters {
             timeout => '60s', args => [ @NODE_OPTIONS, files($name eq 'live' ? 'node' : 'standby') ],
             $name eq 'live' ? (nodes => 5, shims => 1, delay => 0) : (standalone => 1));
         for my $n ($cluster->nodes) {
-            $self->add_disk($cluster->folder($n));
+            $name eq 'live' ? $self->memory->confine($cluster, $n, $self->{disks})
+                : $self->{disks}->add_tmpfs($cluster->folder($n));
             $cluster->program($n, "$self->{old_build}/bin/cairnd") if $name ne 'drill';
             $name eq 'live' ? $self->start_node($n) : $cluster->start($n);
         }
@@ -127,10 +129,10 @@ sub add_users_and_rules {
         $self->insist($cluster, qr/exists/, qw(user add admin --admin --no-token));
         $self->insist($cluster, qr/no user|no such/, qw(user remove anonymous));
     }
+    my @grants   = map { ('--read', $_, '--write', $_) } qw(site/ locks/ archive/);
     my @commands = (
         [qw(user add saver --backup --no-token)],
-        (map { [ qw(user add), $_, qw(--read site/ --write site/ --no-token) ] }
-            qw(sql web), map {"host-$_"} @HOSTS),
+        (map { [ qw(user add), $_, @grants, '--no-token' ] } qw(sql web python), map {"host-$_"} @HOSTS),
         [qw(put site/README soak)],
         [qw(quota set site/ --bytes 1GiB --keys 10000)],
         [qw(history keep site/ --for 1h)],
@@ -152,7 +154,7 @@ sub start_mount {
     my ($self, $host, $program, $options) = @_;
     $self->{mounts}{$host} = Cairn::Mount->new(source => $self->live->endpoints . '/site',
         program => $program, options => credentials_of($host) . ",$options",
-        launcher => $self->live->host_launcher($self->link_of($host)));
+        launcher => [ 'env', $EXACT_MEMORY, @{ $self->live->host_launcher($self->link_of($host)) } ]);
 }
 
 # Mounts again at the same place, with this build. A mount without -o hard may give up at first.
@@ -169,14 +171,30 @@ sub remount {
     eval { wait_until('the mount', $stands, 300) } or croak "mount $host does not start: $error";
 }
 
-sub start_backup {
-    my ($self, $program) = @_;
-    # By default glibc keeps up to about 25 MiB of freed buffers, which looks like growth or hides it.
-    my @cairn = ('env', 'MALLOC_MMAP_THRESHOLD_=131072', $program);
-    $self->processes->start(backup => @cairn, '--endpoints', $self->live->endpoints, files('saver'),
-        qw(--timeout 60s backup --follow), $self->backup, @BACKUP_OPTIONS);
-    $self->processes->start(follower => @cairn, '--endpoints', $self->standby->endpoints,
+sub start_old_backup {
+    my ($self) = @_;
+    my ($cairn, $disk) = ("$self->{old_build}/bin/cairn", "$self->{run}/disks/backup");
+    $self->{disks}->add_tmpfs($disk);
+    must_run(qw(mount --bind), $disk, $self->backup);
+    $self->processes->start(backup => $cairn, '--endpoints', $self->live->endpoints, files('saver'),
+        qw(backup --follow), $self->backup, @BACKUP_OPTIONS);
+    $self->start_follower($cairn);
+}
+
+sub protect { Soak::Protect::start($_[0], "OPTIONS=@BACKUP_OPTIONS", $EXACT_MEMORY) }
+
+sub start_follower {
+    my ($self, $cairn) = @_;
+    $self->processes->start(follower => 'env', $EXACT_MEMORY, $cairn, '--endpoints', $self->standby->endpoints,
         qw(--timeout 60s restore --follow), $self->backup);
+}
+
+# The words of `cairn lock` on a host, up to the lock's name. That of 0.4.0 cannot fence mounts.
+sub lock_command {
+    my ($self, $host, $is_old) = @_;
+    return (qw(unshare --mount), abs_path('t/soak/on-host'), $self->mount($host)->root,
+        $is_old ? "$self->{old_build}/bin/cairn" : bin('cairn'), '--endpoints', $self->live->endpoints,
+        files("host-$host"), 'lock', $is_old ? () : '--fence-mounts');
 }
 
 # Writes site.json, for the programs.
@@ -185,6 +203,8 @@ sub describe {
     write_bytes("$self->{run}/site.json", encode_json({
         seed => test_seed, cairn => bin('cairn'), linear => bin('../t/linear'), lib => abs_path('t/lib'),
         pki => Cairn::Pki::directory(), http => $self->{http}, backup => $self->backup,
+        archive_mib => $self->memory->archive_mib,
+        lock      => { map { $_ => [ $self->lock_command($_) ] } @HOSTS },
         mounts    => { map { $_ => $self->mount($_)->root } @HOSTS },
         postgres  => [ map { $_->{folder} } @{ $self->{postgres} } ],
         endpoints => { map { $_ => $self->{clusters}{$_}->endpoints } keys %{ $self->{clusters} } },
@@ -235,12 +255,8 @@ sub destroy {
         kill 'CONT', $self->backends($server);
         $self->postgres($server)->destroy;
     }
-    for my $disk (@{ $self->{disks} }) {
-        unlink "$disk/ballast";
-        system 'cp', '-a', '--sparse=always', $disk, "$disk.kept" if $is_kept;
-        system 'umount', '-l', $disk;
-        rename "$disk.kept", $disk if $is_kept;
-    }
+    $self->{disks}->destroy($is_kept);
+    $self->memory->destroy;
     system 'cp', '-a', Cairn::Pki::directory(), "$self->{run}/pki" if $is_kept && -d Cairn::Pki::directory();
     remove_tree($self->{run}) if !$is_kept;
 }

@@ -10,6 +10,7 @@ use List::Util qw(max);
 use Time::HiRes qw(time sleep);
 use Cairn::Cluster qw(run_command scaled);
 use Cairn::Mount qw(read_bytes write_bytes);
+use Cairn::Python;
 use Cairn::Seed;
 
 # A program hangs if it has no success for this long in a healthy site. Load does not reach that.
@@ -28,24 +29,20 @@ sub new {
         $self->{workers}{$name} = { host => $host, is_early => $is_early, is_slow => $is_slow,
             kinds => \@kinds, command => [ @PYTHON, 't/soak/programs', $self->{run}, work => $name ] };
     }
-    $self->add_sqlite;
+    write_bytes("$self->{run}/sqlite/events", '');
     write_bytes("$self->{run}/awaited", '');
     return $self;
 }
 
-# The service runs on two hosts by the recipe in the manual, as in t/mount/databases/573_sqlite_failover.t.
-# Two mounts of 0.3.0 must not have the database open at once.
-sub add_sqlite {
-    my ($self) = @_;
-    my ($script) = read_bytes('docs/reference/mount.md') =~ /^(# usage: with-lock .*?)^END$/ms or die;
-    write_bytes("$self->{run}/sqlite/with-lock", $script);
-    write_bytes("$self->{run}/sqlite/events", '');
+# The service fails over between two hosts as in docs/guides/volumes.md. The loop is Restart=always.
+sub define_sqlite {
+    my ($self, $is_old) = @_;
     for my $host (@Soak::Site::HOSTS) {
         my $directory = $self->{site}->mount($host)->path('app');
         my @command = (@PYTHON, '-SE', 't/lib/sqlite_service.py', $host eq 'b' ? 'read' : 'serve',
             "$self->{run}/sqlite", $host, test_seed, "$directory/app.db");
-        unshift @command, 'sh', '-c', 'while :; do sh "$@"; sleep 1; done', 'sh',
-            "$self->{run}/sqlite/with-lock", "$directory/service.lock" if $host ne 'b';
+        unshift @command, 'sh', '-c', 'while :; do "$@"; sleep 1; done', 'sh',
+            $self->{site}->lock_command($host, $is_old), qw(locks/service --) if $host ne 'b';
         $self->{workers}{"sqlite-$host"} =
             { host => $host, is_early => $host eq 'a', kinds => [], command => \@command };
     }
@@ -65,8 +62,17 @@ sub start {
     $self->processes->start($_, @{ $self->{workers}{$_}{command} }) for @names;
 }
 
-sub start_early { $_[0]->start(grep { $_[0]{workers}{$_}{is_early} } sort keys %{ $_[0]{workers} }) }
-sub start_all   { $_[0]->start(sort keys %{ $_[0]{workers} }) }
+sub start_early {
+    my ($self) = @_;
+    $self->define_sqlite(1);
+    $self->start(grep { $self->{workers}{$_}{is_early} } sort keys %{ $self->{workers} });
+}
+
+sub start_all {
+    my ($self) = @_;
+    $self->define_sqlite(0);
+    $self->start(sort keys %{ $self->{workers} });
+}
 
 # Lets each program finish its round.
 sub stop {

@@ -5,6 +5,8 @@
     work NAME          repeat that worker's rounds until SIGTERM
     before-upgrade     make a mistake, and note the time
     after-upgrade TIME undo that mistake; judge the past of then, and of TIME
+    open-shop          create the owned tables
+    load-archive       store the data that exceeds the nodes' memory
     judge CLUSTER      judge the present state of `live` or `standby`
     compare-mounts     exit with 1 unless all mounts show the cluster's files
     summary            print the outcomes of all operations
@@ -18,6 +20,8 @@ import sys
 import threading
 import time
 
+import archive
+import bank
 import copies
 import mistakes
 import record
@@ -25,8 +29,8 @@ import upkeep
 from record import Failed, chance
 from setting import RUN
 
-WORKERS = {worker.name: worker
-           for module in (*copies.WORKLOADS, copies, mistakes, upkeep) for worker in module.WORKERS}
+WORKERS = {worker.name: worker for module in (*copies.WORKLOADS, archive, copies, mistakes, upkeep)
+           for worker in module.WORKERS}
 
 
 def list_workers():
@@ -93,6 +97,11 @@ def after_upgrade(mixed_time):
     copies.after_upgrade(float(mixed_time))
 
 
+def judge(cluster):
+    copies.judge_present(cluster)
+    archive.judge_all(cluster)
+
+
 def summary():
     counts = collections.defaultdict(collections.Counter)
     for name in WORKERS:
@@ -105,6 +114,7 @@ def summary():
 
 COMMANDS = {"list": list_workers, "prepare": prepare, "work": work, "summary": summary,
             "before-upgrade": before_upgrade, "after-upgrade": after_upgrade,
-            "judge": copies.judge_present, "compare-mounts": copies.compare_mounts}
+            "open-shop": bank.open_shop, "load-archive": archive.load,
+            "judge": judge, "compare-mounts": copies.compare_mounts}
 record.become(sys.argv[3] if sys.argv[2] == "work" else sys.argv[2])
 COMMANDS[sys.argv[2]](*sys.argv[3:])

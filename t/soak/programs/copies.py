@@ -24,11 +24,12 @@ import flags
 import jobs
 import repositories
 import tickets
+import visits
 from interfaces import cairn, remove_tree, run, write
 from record import View, Worker, attempt, operations, own, together, violate
 from setting import RUN, SETTING
 
-WORKLOADS = (repositories, database, jobs, bank, flags, edits, tickets)
+WORKLOADS = (repositories, database, jobs, bank, flags, edits, tickets, visits)
 # The nodes stamp changes with a clock that may run a little ahead of this one.
 CLOCK_MARGIN = 1
 ON_HARD_MOUNT = ("developer", "queue-mount", "table-linked", "table-large", "flags-a")
@@ -115,7 +116,7 @@ def before_upgrade():
 
 def after_upgrade(mixed_time):
     [op] = operations("before-upgrade", "old snapshot")
-    judge("the snapshot of 0.3.0", op.begin, "--at", "before-upgrade", end=op.end)
+    judge("the snapshot of 0.4.0", op.begin, "--at", "before-upgrade", end=op.end)
     judge_history(op.begin)
     judge_history(mixed_time)
     cairn("snapshot", "remove", "before-upgrade")

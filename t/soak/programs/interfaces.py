@@ -78,6 +78,12 @@ def cairn_command(cluster="live"):
     return SETTING["cairn"], "--endpoints", SETTING["endpoints"][cluster], "--timeout", "20s"
 
 
+def credentials(user):
+    pki = SETTING["pki"]
+    return ("--tls-ca", pki + "/ca.crt", "--tls-cert", f"{pki}/{user}.crt",
+            "--tls-key", f"{pki}/{user}.key")
+
+
 def cairn(*words, cluster="live"):
     return must(*cairn_command(cluster), *words)
 

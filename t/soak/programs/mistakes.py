@@ -5,7 +5,7 @@ script then damages it through the mount, and SQL changes one of its files. A ro
 fails is given up, because that step may still take effect later.
 
     undo     After a successful undo, another host sees the tree exactly as it was.
-    restore  The same after a restore from the continuous backup.
+    restore  The same after `restore --exact` from the continuous backup.
 """
 import itertools
 import os
@@ -115,9 +115,9 @@ def restore():
     enter("a", "documents")
     with attempt("restore", tree=(tree := free_name())):
         before, number = build(tree), backups.next_backup()
-        steps = damage(tree, removes=True)
+        steps = damage(tree, removes=chance.random() < 0.3)
         repair("restore", tree, before, steps, "restore", backups.DIRECTORY,
-               f"site/documents/{tree}/", "--merge", "--at", str(number))
+               f"site/documents/{tree}/", "--exact", "--at", str(number))
 
 
 def before_upgrade():

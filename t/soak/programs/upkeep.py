@@ -53,4 +53,4 @@ def check():
 
 
 ROUNDS = {each.__name__: each for each in (move, drain, compact, check)}
-WORKERS = [Worker("operator", None, 10, ROUNDS, is_early=False, is_slow=True)]
+WORKERS = [Worker("operator", None, 20, ROUNDS, is_early=False, is_slow=True)]
