@@ -102,6 +102,8 @@ sub complaint_of {
 sub complaints {
     my ($self) = @_;
     my @complaints;
+    # Until the first full merge, the archive is spread over layers, which are merged with each other.
+    local $CEILING{disk} = $CEILING{disk} + 2 * $self->{site}->memory->archive_mib;
     for my $resource (sort keys %{ $self->{series} }) {
         my $series = $self->{series}{$resource};
         for my $name (sort keys %$series) {
