@@ -1386,8 +1386,8 @@ struct cairn_change {
     enum cairn_change_kind kind;
     const void *key;
     size_t key_size;
-    /* NULL for a delete and with meta_only. Also NULL for a large value that was replaced before it
-     * could be fetched; that later change follows. */
+    /* NULL for a delete and with meta_only. Also NULL for a value that has been replaced, and
+     * that the node no longer has; that later change follows. */
     const void *value;
     size_t value_size;
     struct cairn_meta meta;  /* version and time are those of the change, even for a delete */
