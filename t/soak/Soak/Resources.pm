@@ -102,11 +102,11 @@ sub complaint_of {
 sub complaints {
     my ($self) = @_;
     my @complaints;
-    # Until the first full merge, the archive is spread over layers, which are merged with each other.
-    local $CEILING{disk} = $CEILING{disk} + 2 * $self->{site}->memory->archive_mib;
     for my $resource (sort keys %{ $self->{series} }) {
         my $series = $self->{series}{$resource};
         for my $name (sort keys %$series) {
+            # Until the backup's first full merge, it has the archive in layers and in their merged copy.
+            local $CEILING{disk} = $CEILING{disk} + ($name eq 'backup' ? 2 * $self->{site}->memory->archive_mib : 0);
             push @complaints, map {"$resource of $name $_"} complaint_of($resource, @{ $series->{$name} });
         }
     }
