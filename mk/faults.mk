@@ -16,7 +16,7 @@ failovers: programs $(TEST_PROGRAMS) ## sim: kill, pause and cut off the hosts o
 FAULTS_SECONDS ?= 60
 FAULT_TESTS := $(sort $(wildcard t/*/26[1-9]_*.t t/interfaces/53[02]_*.t))
 .PHONY: faults
-faults: programs $(TEST_PROGRAMS) $(LINEAR_BINARY) ## sim: inject faults into real processes and check the clients' histories (FAULTS_SECONDS=60 per test)
+faults: programs $(TEST_PROGRAMS) $(BUILD)/t/linear ## sim: inject faults into real processes and check the clients' histories (FAULTS_SECONDS=60 per test)
 	@FAULTS_SECONDS=$(FAULTS_SECONDS) BUILD=$(abspath $(BUILD)) prove -It/lib $(PROVE_FLAGS) $(FAULT_TESTS)
 
 # Preloaded into daemons by tests (t/lib/shim.c): clock jumps, a slow disk.

@@ -41,7 +41,7 @@ matrix-clang-build:
 	@$(MAKE) -s --no-print-directory BUILD=$(CLANG_BUILD) CC=$(CLANG) WERROR=-Werror programs \
 	  $(call matrix_files,$(CLANG_BUILD),$(MATRIX_PROGRAMS) $(HOTPATH) $(UNIT_TESTS))
 
-matrix-clang: matrix-clang-build $(SIM_BINARY) ## system: build with clang, run the unit tests, compare simulator traces (CLANG=clang-19)
+matrix-clang: matrix-clang-build $(BUILD)/t/sim ## system: build with clang, run the unit tests, compare simulator traces (CLANG=clang-19)
 	@CMOCKA_MESSAGE_OUTPUT=TAP prove -j$(TEST_JOBS) --exec '' $(call matrix_files,$(CLANG_BUILD),$(UNIT_TESTS))
 	@$(call matrix_traces,$(CLANG_BUILD)/t/sim)
 
@@ -87,7 +87,7 @@ matrix-arm64-unit: export MODEL_SEEDS ?= 40
 matrix-arm64-unit: matrix-arm64-build
 	@CMOCKA_MESSAGE_OUTPUT=TAP prove -j$(TEST_JOBS) --exec '$(ARM64_RUN)' $(call matrix_files,$(ARM64_BUILD),$(UNIT_TESTS))
 
-matrix-arm64-sim: matrix-arm64-build $(SIM_BINARY)
+matrix-arm64-sim: matrix-arm64-build $(BUILD)/t/sim
 	@$(ARM64_BUILD)/emulated/t/sim --self-test
 	@$(call matrix_traces,$(ARM64_BUILD)/emulated/t/sim)
 
