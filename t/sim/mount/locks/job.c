@@ -342,6 +342,9 @@ static bool write_stamp(struct job *job, struct handle *handle, uint32_t cell, b
                      : vfs_write(handle->open, bytes, sizeof bytes);
     CHECK(result < 0 || result == STAMP_BYTES);
     stamps_end_write(stamp, result > 0);
+    if (result == -EDQUOT && handle->is_draft) {
+        stamps_note_over_quota(handle);
+    }
     if (result > 0 && was_lost) {
         holds_note_former_write(guard, cell, handle);
     }

@@ -409,6 +409,8 @@ struct site_file *stamps_new_file(struct site *site, enum file_kind kind, struct
 struct stamp *stamps_begin_write(struct handle *handle, struct owner *guard, uint32_t cell,
                                  char bytes[STAMP_BYTES]);
 void stamps_end_write(struct stamp *stamp, bool is_accepted);
+/* A write during a rewrite got EDQUOT, so the mount may discard what the handle has written. */
+void stamps_note_over_quota(const struct handle *handle);
 /* The handle's contents replace what others on its mount have written to the file so far. */
 void stamps_note_replacement(const struct handle *handle, const struct owner *guard);
 void stamps_note_sync(const struct handle *handle);

@@ -107,6 +107,16 @@ void stamps_end_write(struct stamp *stamp, bool is_accepted)
     }
 }
 
+void stamps_note_over_quota(const struct handle *handle)
+{
+    LIST_FOR_SAFE(link, &site_of(handle)->pending)
+    {
+        if (container_of(link, struct stamp, in_pending)->handle == handle) {
+            list_remove(link);
+        }
+    }
+}
+
 void stamps_note_replacement(const struct handle *handle, const struct owner *guard)
 {
     struct site_file *file = handle->file;
