@@ -378,6 +378,27 @@ static void store_first_append(struct place at)
     }
 }
 
+/* So may a store of edits. It contains everything up to the last edit. */
+static bool store_without_tail(struct place at)
+{
+    struct model_copy *copy = at.copy;
+    if (copy->tail_size == 0) {
+        return false;
+    }
+    struct text next = copy->edited, tail = { 0 };
+    int size = text_size(&next) - copy->tail_size;
+    CHECK(copy->has_edits && size >= 0);
+    text_concatenate(&tail, next.letters + size);
+    text_resize(&next, size);
+    publish(at, &next, false);
+    *copy = (struct model_copy){ .appends = tail, .is_behind = copy->is_behind };
+    FOR_OPEN(at)
+    {
+        each->has_changes &= each->view != VIEW_SHARED || (each->flags & O_APPEND);
+    }
+    return true;
+}
+
 static bool is_empty_draft(const struct model_descriptor *fd)
 {
     return fd->view == VIEW_DRAFT && (!fd->has_own_bytes || text_size(&fd->text) == 0);
@@ -460,7 +481,11 @@ bool model_store_in_background(struct model *model, int event)
         return is_pid_file;
     }
     event -= FILES_DESCRIPTORS;
-    struct place at = place_of(model, &model->files[event / FILES_HOSTS], event % FILES_HOSTS);
+    int copy = event % MODEL_COPIES;
+    struct place at = place_of(model, &model->files[copy / FILES_HOSTS], copy % FILES_HOSTS);
+    if (event >= MODEL_COPIES) {
+        return store_without_tail(at);
+    }
     if (!is_dirty(at)) {
         return false;
     }
@@ -471,7 +496,7 @@ bool model_store_in_background(struct model *model, int event)
 /* F5 */
 bool model_has_stored_appends(const struct model *model)
 {
-    for (int i = 0; i < MODEL_FILES * FILES_HOSTS; i++) {
+    for (int i = 0; i < MODEL_COPIES; i++) {
         const struct model_copy *copy = &model->files[i / FILES_HOSTS].copies[i % FILES_HOSTS];
         if (!copy->has_edits && text_size(&copy->appends) > 0) {
             return false;
@@ -599,6 +624,7 @@ static void append(struct place at, const struct model_descriptor *fd,
     text_append(&at.copy->appends, step->letter, step->count);
     if (at.copy->has_edits) {
         text_append(&at.copy->edited, step->letter, step->count);
+        at.copy->tail_size += step->count;
     }
     carry(at, fd, step);
     bool has_editor = false; /* a lock does not cover what that one writes through another inode */
@@ -627,6 +653,7 @@ static bool edit(struct place at, struct model_descriptor *fd, const struct file
         return true;
     }
     at.copy->edited = working_copy(at);
+    at.copy->tail_size = 0;
     at.copy->has_edits = true;
     at.copy->is_behind = false;
     at.copy->may_win_conflict |= may_win;

@@ -8,7 +8,8 @@ enum {
     MODEL_FILES = 6,
     MODEL_ANY = -1,    /* no promise about this number */
     MODEL_CHOICES = 3, /* the most outcomes that one call has in one state */
-    MODEL_EVENTS = MODEL_FILES * FILES_HOSTS + FILES_DESCRIPTORS,
+    MODEL_COPIES = MODEL_FILES * FILES_HOSTS,
+    MODEL_EVENTS = FILES_DESCRIPTORS + 2 * MODEL_COPIES,
 };
 
 /* Padded with NUL, because states are compared as bytes. */
@@ -20,6 +21,7 @@ struct text {
 struct model_copy {
     struct text edited;  /* all contents, if has_edits */
     struct text appends; /* not stored yet */
+    uint8_t tail_size;   /* the letters appended since the last edit, if has_edits */
     bool has_edits;
     bool is_behind; /* another host has stored something that writers here need not see yet */
     bool may_win_conflict; /* the edits may be merged, or may replace the file */
