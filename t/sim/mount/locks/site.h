@@ -133,6 +133,7 @@ struct stamp {
     uint64_t succeeded_time;
     bool is_stored; /* under any name */
     bool is_saved, is_replaced, is_synced;
+    bool is_over_quota;       /* part of a rewrite in which a write got EDQUOT */
     bool is_disowned;         /* the call that was to publish it has failed, or was not made */
     bool is_closed_with_lock; /* that call closed its only descriptor, and ended its fcntl lock */
 };

@@ -109,11 +109,9 @@ void stamps_end_write(struct stamp *stamp, bool is_accepted)
 
 void stamps_note_over_quota(const struct handle *handle)
 {
-    LIST_FOR_SAFE(link, &site_of(handle)->pending)
+    FOR_STAMPS(stamp, handle->file)
     {
-        if (container_of(link, struct stamp, in_pending)->handle == handle) {
-            list_remove(link);
-        }
+        stamp->is_over_quota |= stamp->handle == handle;
     }
 }
 
@@ -197,7 +195,7 @@ static enum site_rule rule_for_reader(const struct stamp *stamp, const struct ho
         return RULE_STALE;
     }
     bool is_excused = stamp->accepted_us == 0 || stamp->is_disowned || stamp->is_saved ||
-                      life_has_ended(life) ||
+                      stamp->is_over_quota || life_has_ended(life) ||
                       (stamp->owner && host_may_have_lost(life->host, stamp->held_us));
     return is_excused ? RULE_COUNT : RULE_HANDOVER;
 }
@@ -424,7 +422,7 @@ bool stamps_check_pending(struct site *site)
         enum site_rule rule = is_open ? RULE_AGE : RULE_KEPT;
         uint64_t from_us = handle->is_draft ? handle->closed_us : stamp->accepted_us;
         from_us = from_us > site->quiet_us ? from_us : site->quiet_us;
-        if (stamp->is_stored || stamp->is_saved || stamp->is_replaced ||
+        if (stamp->is_stored || stamp->is_saved || stamp->is_replaced || stamp->is_over_quota ||
             life_has_ended(handle->life)) {
             list_remove(link);
         } else if (now_us > from_us + STORED_WITHIN_US && !(is_open && handle->is_draft)) {
