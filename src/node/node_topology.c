@@ -255,13 +255,16 @@ void node_update_topology(struct node *node)
     uint64_t away = balance_away(node, topology);
     /* Who is back may be owed a share that others took meanwhile. */
     node->planned_epoch = node->planned_away & ~away ? 0 : node->planned_epoch;
-    if (is_changed || node->planned_epoch != topology->epoch) {
+    if (is_changed || (node->planned_epoch != topology->epoch && !node->is_publishing)) {
         node->planned_away = away;
         changed.partitions =
             mem_dup(topology->partitions, topology->partition_count * sizeof *topology->partitions);
         is_changed |= plan(node, &changed);
-        node->planned_epoch =
-            !is_changed || node_propose_topology(node, &changed) ? topology->epoch : 0;
+        /* A proposal may fail later, so only a plan without changes settles the epoch. */
+        node->planned_epoch = is_changed ? 0 : topology->epoch;
+        if (is_changed) {
+            node_propose_topology(node, &changed);
+        }
         mem_free(changed.partitions);
     }
     mem_free(changed.nodes);
