@@ -81,6 +81,9 @@
  *
  *   I15 What is committed here every later leader has. So a replica whose log was lost below what
  *       its store has applied begins it behind that, and learns the term of the entry before.
+ *       Damage can also bring back entries that had been replaced, even below the store's index.
+ *       A suspect keeps its log, which a recovery may need, until a leader contradicts it there.
+ *       Then the log restarts in the same way (raft_restart_log).
  *
  *   I17 What others remember of this replica's promises binds it, whatever its disk says (raft_remind,
  *       docs/reference/limits.md): it goes to the newest term in which they heard it, without a vote there (the

@@ -406,6 +406,9 @@ bool raft_fetched(struct raft *raft, uint64_t to, uint64_t first, uint32_t count
 /* The log was cut: it begins at log_start now. log_start - 1 must be committed and durable here. Up to raft->cut no replica
  * needs what is gone; who needs what was cut above it gets an image. */
 void raft_log_cut(struct raft *raft, uint64_t log_start);
+/* Call after out.diverged. If damage to the log explains it (I15), empties the log and returns true.
+ * The driver then resets its log to raft->log_start, with an unknown start term. */
+bool raft_restart_log(struct raft *raft);
 /* The connection to the replica broke or came back: what is in flight there may be lost; probe again. */
 void raft_peer_reset(struct raft *raft, uint64_t replica);
 /* The connection to this follower's leader has closed, so the leader has probably died (I28). Call

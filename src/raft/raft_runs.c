@@ -124,9 +124,31 @@ uint64_t raft_held_index(const struct raft *raft)
     return index;
 }
 
+/* Whether the entry at the store's index may be another one than the store has applied (I15). */
+static bool may_be_outdated(const struct raft *raft)
+{
+    return raft->is_suspect && raft->commit == raft->flushed && raft->commit >= raft->log_start &&
+           raft->private->verified < raft->commit;
+}
+
+bool raft_restart_log(struct raft *raft)
+{
+    if (!may_be_outdated(raft)) {
+        return false;
+    }
+    CHECK(!raft->out.append);
+    raft->private->run_count = 0;
+    raft->log_start = raft->commit + 1;
+    raft->start_term = 0;
+    raft->last_index = raft->durable_index = raft->commit;
+    raft_members_truncate(raft, raft->log_start);
+    return true;
+}
+
 uint64_t raft_cut_at(const struct raft *raft, enum raft_cut level)
 {
-    uint64_t cut = raft->flushed;
+    /* An outdated entry stays, because a restart must advance the log's start. */
+    uint64_t cut = raft->flushed - may_be_outdated(raft);
     if (level == RAFT_CUT_SPARING || raft->needs_image) { /* a damaged store holds nothing */
         cut = min_u64(cut, raft->cut);
     }

@@ -727,6 +727,27 @@ static void report_images(struct replica *replica)
     }
 }
 
+/* A primary has contradicted an entry that counts as committed here. It will send it again. */
+static void settle_conflict(struct replica *replica)
+{
+    struct raft *raft = &replica->raft;
+    if (replica->is_installing || !raft_restart_log(raft)) {
+        LOG_ERROR(replica->host->logger,
+                  "part=%u term=%lu a primary sent entries that conflict with committed entries on "
+                  "this node; its message was dropped",
+                  replica->group.group, raft->term);
+        return;
+    }
+    LOG_WARN(replica->host->logger,
+             "part=%u the damaged log has outdated entries, so it restarts after index %lu",
+             replica->group.group, raft->commit);
+    replica_keep_members(replica);
+    replica_drop_replaced(replica, raft->log_start);
+    lease_gate_truncate(&replica->gate, raft->log_start);
+    log_reset(replica->host->log, replica->group.group, raft->log_start, 0);
+    replica_settle(replica);
+}
+
 void replica_turn(struct replica *replica)
 {
     struct raft *raft = &replica->raft;
@@ -744,16 +765,14 @@ void replica_turn(struct replica *replica)
         raft->out.role_changed = false;
         note_role(replica);
     }
-    if (raft->out.diverged) {
-        LOG_ERROR(replica->host->logger,
-                  "part=%u term=%lu a primary sent entries that conflict with committed entries on "
-                  "this node; its message was dropped",
-                  replica->group.group, raft->term);
-    }
     report_images(replica);
     report_digests(replica);
     uint64_t cut_wanted = raft->out.cut_wanted;
+    bool has_diverged = raft->out.diverged;
     raft_effects_clear(raft);
+    if (has_diverged) {
+        settle_conflict(replica);
+    }
     replica_apply_committed(replica);
     raft_applied(raft, replica->applied);
     drop_payloads(replica);

@@ -150,12 +150,17 @@ static int find_members(const struct replica *replica, const struct log_group_st
     uint32_t group = replica->group.group;
     struct raft_members *members = MEM_NEW(struct raft_members), logged;
     replica_stored_members(replica, members);
+    /* The store knows the members up to its index, where a suspect's log may be outdated (I15). */
+    bool trusts_store = start && start->raft.is_suspect && members->count > 0 &&
+                        !store_replica_is_damaged(replica->store);
+    uint64_t known = trusts_store ? store_replica_applied(replica->store) : 0;
     if (start && raft_members_unpack(start->members, &logged) == 0 &&
         (members->count == 0 || logged.index >= members->index)) {
         *members = logged;
     }
     *count = 1;
-    for (uint64_t index = start ? log_next_members(log, group, members->index + 1) : 0; index != 0;
+    known = members->index > known ? members->index : known;
+    for (uint64_t index = start ? log_next_members(log, group, known + 1) : 0; index != 0;
          index = log_next_members(log, group, index + 1)) {
         struct blob *payload;
         uint32_t read;

@@ -533,8 +533,12 @@ static void check_raft(struct checker *checker, uint32_t node, uint32_t number,
     } else if (raft->role == RAFT_LEADER && raft->commit > seen->commit) {
         check_leader_commit(checker, node, number, raft, has_new_members);
     }
-    if (raft->commit > seen->commit) {
-        check_commit(checker, node, number, raft, seen->commit + 1);
+    /* A suspect starts at its store's index, where its log may be outdated (I15 in raft.c). Those
+     * entries are checked when it commits another, or is repaired. */
+    bool has_committed = is_seen(seen) && raft->commit > seen->commit;
+    if (raft->commit > seen->matched && (has_committed || !raft->is_suspect)) {
+        check_commit(checker, node, number, raft, seen->matched + 1);
+        seen->matched = raft->commit;
     }
     seen->term = raft->term;
     seen->commit = raft->commit;

@@ -56,6 +56,7 @@ struct checker_round {
 struct checker_seen {
     uint64_t self; /* its id: a node may have another one of the group later */
     uint64_t term, commit, applied, durable;
+    uint64_t matched;       /* C3 is checked up to this index */
     uint64_t members;       /* index of the newest entry that names the members */
     uint64_t deaf_since_us; /* a leader that hears no majority; 0: hears one */
     int role;

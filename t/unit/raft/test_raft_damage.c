@@ -285,6 +285,38 @@ static void a_log_lost_below_the_store_begins_behind_it(void **state)
     world_free(w);
 }
 
+/* I15. The store has applied index 2 of term 2, but the log has the entries that it replaced. */
+static void an_outdated_log_restarts_when_a_leader_contradicts_it(void **state)
+{
+    struct world *w = world_new(3);
+    struct raft *raft = world_raft(w, 2);
+    world_set_log(w, 2, 2, (const uint64_t[]){ 1, 1, 1 }, 3);
+    w->nodes[2].disk_flushed = 2;
+    world_restart(w, 2);
+    assert_false(raft_restart_log(raft)); /* an intact log is never given up */
+    lose(w, 2, 3);
+    assert_int_equal(raft->last_index, 3);
+    assert_int_equal(raft_cut_at(raft, RAFT_CUT_ALL), 1);
+
+    struct raft_message append = {
+        .type = RAFT_APPEND, .from = 1, .to = 2, .term = 2, .index = 2, .log_term = 2, .sequence = 1
+    };
+    world_say(w, append, NULL);
+    assert_true(w->nodes[2].saw_diverged);
+    assert_true(raft_restart_log(raft));
+    assert_int_equal(raft->last_index, 2);
+
+    w->nodes[2].saw_diverged = false;
+    append.count = 1;
+    append.commit = 3;
+    world_say(w, append, (const struct world_entry[]){ { 2, 99 } });
+    assert_false(w->nodes[2].saw_diverged);
+    assert_int_equal(raft_term_at(raft, 2), 2);
+    assert_int_equal(raft->commit, 3);
+    assert_false(raft_restart_log(raft));
+    world_free(w);
+}
+
 /* I21. The only one up that has what was committed needs an image: it stands in until the other has that, too. */
 static void a_damaged_replica_stands_in_for_who_lacks_entries(void **state)
 {
@@ -523,6 +555,7 @@ int main(void)
         cmocka_unit_test(a_suspect_confirms_no_read),
         cmocka_unit_test(a_word_about_an_earlier_suspicion_ends_nothing),
         cmocka_unit_test(a_log_lost_below_the_store_begins_behind_it),
+        cmocka_unit_test(an_outdated_log_restarts_when_a_leader_contradicts_it),
         cmocka_unit_test(a_damaged_replica_stands_in_for_who_lacks_entries),
         cmocka_unit_test(a_stand_in_steps_down_again),
         cmocka_unit_test(an_unfit_replica_lets_others_go_first),
