@@ -109,17 +109,29 @@ class Watch(Iterator[Change], AbstractContextManager["Watch"]):
             if record.kind == c.CHANGE_READY:
                 return _READY
             key, is_delete = key_of(record), record.kind == c.CHANGE_DELETE
-            # A large value is missing if it was replaced before it could be fetched.
-            is_replaced = not is_delete and not record.value and record.meta.size > 0
-            if not is_replaced and not is_hidden(key, self._prefix):
+            if is_hidden(key, self._prefix):
+                continue
+            if is_delete or record.value or record.meta.size == 0:
                 return Change(key=key, value=None if is_delete else value_of(record),
                               version=version_of(record), expired=record.has_expired)
+            self._miss_value(key)
         return None
+
+    def _miss_value(self, key: str) -> None:
+        error = TooOldError(f"{key}: the watch has missed a value that was replaced since; "
+                            "use `mirror` if you need only the latest values")
+        error.name = "ERR_TOO_OLD"
+        raise error
+
+
+class _MirrorWatch(Watch):
+    def _miss_value(self, key: str) -> None:
+        """Do nothing: the change that has replaced the value follows."""
 
 
 def mirror(pool: Pool, prefix: bytes) -> Iterator[dict[str, bytes]]:
     while True:
-        with suppress(TooOldError), Watch(pool, prefix, initial=True) as watch:
+        with suppress(TooOldError), _MirrorWatch(pool, prefix, initial=True) as watch:
             try:
                 yield from _states(watch)
             except UsageError:

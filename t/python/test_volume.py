@@ -73,3 +73,14 @@ class Volume(Case):
             next(change for change in watch if change.value == b"last")
         self.assertEqual(next(state for state in mirror if state.get("m/busy") == b"last"),
                          {"m/busy": b"last"})
+
+    def test_a_watch_does_not_skip_a_value_that_is_gone(self):
+        watch, mirror = self.db.watch("v/"), self.db.mirror("v/")
+        self.assertEqual(next(mirror), {})
+        values = [bytes([n]) * 4000 for n in range(40)]  # the node keeps only their changes
+        for value in values:
+            self.db.put("v/busy", value)
+        with self.assertRaisesRegex(cairn.TooOldError, "v/busy.*mirror"):
+            for value in values:
+                self.assertEqual(watch.poll(60).value[0], value[0])
+        self.assertIn({"v/busy": values[-1]}, mirror)
