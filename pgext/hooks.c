@@ -101,6 +101,7 @@ static PlannedStmt *on_planner(Query *query, const char *text, int cursor_option
                                ParamListInfo params)
 {
     upsert_hide_target(query);
+    (void)sequence_redirect_setval((Node *)query, NULL);
     return distrust_plan(next.planner, query, text, cursor_options, params);
 }
 

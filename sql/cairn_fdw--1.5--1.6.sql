@@ -19,6 +19,10 @@ CREATE FUNCTION cairn_drop(relation regclass)
     RETURNS void LANGUAGE C STRICT VOLATILE AS 'MODULE_PATHNAME', 'cairn_fdw_drop';
 COMMENT ON FUNCTION cairn_drop IS 'deletes an owned table with its rows, indexes and sequences, for all databases';
 
+CREATE FUNCTION cairn_advance(relation regclass, name text, value bigint, is_called boolean DEFAULT true)
+    RETURNS bigint LANGUAGE C STRICT VOLATILE AS 'MODULE_PATHNAME', 'cairn_fdw_advance';
+COMMENT ON FUNCTION cairn_advance IS 'advances the sequence of an owned table''s serial column';
+
 -- COMMENT ON INDEX must not pass over a Cairn index, even before the library is loaded.
 DROP EVENT TRIGGER cairn_fdw_ddl_start;
 CREATE EVENT TRIGGER cairn_fdw_ddl_start ON ddl_command_start

@@ -311,6 +311,14 @@ void table_copy_check_read(struct connection *connection, const struct table *ta
     }
 }
 
+void table_copy_check_default(struct connection *connection, const struct table *table, int attnum)
+{
+    struct copy_use use = { .read = bms_make_singleton(attnum), .inserts = true };
+
+    use.defaulted = use.read;
+    check_statement(published_get(connection, table), &use, PUBLISHED_FOR_READING, true);
+}
+
 struct copy_scan *table_copy_begin_scan(struct connection *connection, const struct table *table,
                                         ForeignScanState *node, const bool *wanted)
 {

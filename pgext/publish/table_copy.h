@@ -32,6 +32,9 @@ extern void table_copy_check_scan(struct copy_scan *scan);
  * all columns. */
 extern void table_copy_check_read(struct connection *connection, const struct table *table,
                                   Bitmapset *attnums);
+/* For what relies on a column's default without writing a row. It reads the definition. */
+extern void table_copy_check_default(struct connection *connection, const struct table *table,
+                                     int attnum);
 /* Call before a statement writes or locks a row. It waits for a migration on another server.
  * `target` is NULL for TRUNCATE. */
 extern void table_copy_begin_write(struct connection *connection, const struct table *table,

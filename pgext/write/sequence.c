@@ -1,4 +1,4 @@
-/* sequence.c: cairn_nextval and cairn_setval.
+/* sequence.c: cairn_nextval, cairn_setval and cairn_advance.
  *
  * A sequence is an ordinary key that holds the last reserved number in decimal, so backups have it.
  * A session reserves a block of numbers with a conditional put, outside its transaction.
@@ -13,26 +13,37 @@
 #include "pgext/cairn_fdw.h"
 #include "pgext/write/sequence.h"
 #include "pgext/cluster/function.h"
+#include "pgext/publish/table_copy.h"
 #include "pgext/row/segment.h"
 #include "pgext/row/text.h"
+#include "pgext/table/owned.h"
 
 #include "access/htup_details.h"
+#include "access/relation.h"
+#include "catalog/dependency.h"
+#include "catalog/namespace.h"
 #include "catalog/pg_class.h"
+#include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
 #include "commands/sequence.h"
 #include "common/pg_prng.h"
 #include "lib/ilist.h"
 #include "miscadmin.h"
+#include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
 #include "rewrite/rewriteHandler.h"
+#include "utils/acl.h"
 #include "utils/builtins.h"
+#include "utils/fmgroids.h"
 #include "utils/fmgrprotos.h"
 #include "utils/hsearch.h"
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
+#include "utils/varlena.h"
 
 PG_FUNCTION_INFO_V1(cairn_fdw_nextval);
 PG_FUNCTION_INFO_V1(cairn_fdw_setval);
+PG_FUNCTION_INFO_V1(cairn_fdw_advance);
 
 enum { NUMBER_BYTES = 32, UNKNOWN_OUTCOMES_MAX = 3, BACKOFF_US = 500, BACKOFF_STEPS = 20 };
 
@@ -192,20 +203,43 @@ static struct block reserve(const struct sequence *sequence, int count)
 
 /* --- Serial columns */
 
+static char *literal(const Const *node)
+{
+    return IsA(node, Const) && node->consttype == TEXTOID && !node->constisnull
+               ? TextDatumGetCString(node->constvalue)
+               : NULL;
+}
+
 /* Returns the key if the expression is a call of cairn_nextval, and otherwise NULL. */
 static const char *key_in(Node *expression)
 {
     const FuncExpr *call = (const FuncExpr *)strip_implicit_coercions(expression);
-    const Const *key;
 
     if (!IsA(call, FuncExpr) || call->args == NIL ||
         strcmp(get_func_name(call->funcid), "cairn_nextval") != 0) {
         return NULL;
     }
-    key = linitial(call->args);
-    return IsA(key, Const) && key->consttype == TEXTOID && !key->constisnull
-               ? TextDatumGetCString(key->constvalue)
-               : NULL;
+    return literal(linitial(call->args));
+}
+
+/* Returns the key of a serial column's sequence, and NULL for any other relation or name. */
+static const char *key_of(Oid relid, const char *name, const struct table **table)
+{
+    Relation relation;
+    AttrNumber attnum;
+    Node *value;
+
+    if (!owned_is_table(relid)) {
+        return NULL;
+    }
+    relation = relation_open(relid, AccessShareLock);
+    *table = table_describe(relation);
+    attnum = get_attnum(relid, name);
+    value = attnum > 0 && segment_type_is_integer(table_column(*table, attnum)->type)
+                ? build_column_default(relation, attnum)
+                : NULL;
+    relation_close(relation, NoLock);
+    return value != NULL ? key_in(value) : NULL;
 }
 
 static void forget_column(void *column)
@@ -388,6 +422,107 @@ Datum cairn_fdw_setval(PG_FUNCTION_ARGS)
         read_number(&sequence, &version);
     } while (!write_number(&sequence, version, PG_GETARG_INT64(1), false));
     PG_RETURN_DATUM(PG_GETARG_DATUM(1));
+}
+
+Datum cairn_fdw_advance(PG_FUNCTION_ARGS)
+{
+    Oid relid = PG_GETARG_OID(0);
+    const char *name = text_to_cstring(PG_GETARG_TEXT_PP(1));
+    int64 value = PG_GETARG_INT64(2);
+    const AclMode needed = ACL_INSERT | ACL_UPDATE;
+    const struct table *table = NULL;
+    struct serial_column column = { .key = key_of(relid, name, &table), .reached = PG_INT64_MIN };
+
+    PreventCommandIfReadOnly("cairn_advance()");
+    if (column.key == NULL) {
+        ereport(ERROR, (errcode(ERRCODE_WRONG_OBJECT_TYPE),
+                        errmsg("\"%s\" is not a serial column of an owned table", name)));
+    }
+    if (pg_class_aclmask(relid, GetUserId(), needed, ACLMASK_ALL) != needed) {
+        aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_FOREIGN_TABLE, table->name);
+    }
+    if (!table->updatable) {
+        ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+                        errmsg("foreign table \"%s\" is not updatable", table->name)));
+    }
+    column.type = table_column(table, get_attnum(relid, name))->type;
+    if (value < 0 || (column.type == INT2OID && value > PG_INT16_MAX) ||
+        (column.type == INT4OID && value > PG_INT32_MAX)) {
+        ereport(ERROR, (errcode(ERRCODE_NUMERIC_VALUE_OUT_OF_RANGE),
+                        errmsg("value is out of range for the sequence of column \"%s\"", name)));
+    }
+    column.connection = connection_get(table->server_id, GetUserId());
+    column.inserted = PG_GETARG_BOOL(3) ? value : value - 1;
+    table_copy_check_default(column.connection, table, get_attnum(relid, name));
+    advance(&column);
+    if (column.reached > column.inserted) {
+        ereport(WARNING,
+                (errmsg("sequence \"%s\" stays at %lld", column.key, (long long)column.reached),
+                 errhint("Only cairn_setval() sets a sequence back.")));
+    }
+    PG_RETURN_INT64(Max(value, column.reached));
+}
+
+/* Unlike a cast to regclass, it raises no error, because the call may never be executed. */
+static Oid find_relation(char *name)
+{
+    List *parts;
+
+    if (name == NULL || !SplitIdentifierString(name, '.', &parts) || parts == NIL) {
+        return InvalidOid;
+    }
+    return list_length(parts) == 1
+               ? RelnameGetRelid(linitial(parts))
+               : get_relname_relid(
+                     llast(parts),
+                     get_namespace_oid(list_nth(parts, list_length(parts) - 2), true));
+}
+
+static bool is_call(const void *node, Oid function)
+{
+    return IsA(node, FuncExpr) && ((const FuncExpr *)node)->funcid == function;
+}
+
+static void redirect(FuncExpr *call, const List *names)
+{
+    static const Oid types[] = { REGCLASSOID, TEXTOID, INT8OID, BOOLOID };
+    const char *column = literal(lsecond(names));
+    const struct table *table = NULL;
+    Oid handler, function;
+    Datum relid;
+
+    if (column == NULL || key_of(find_relation(literal(linitial(names))), column, &table) == NULL) {
+        return;
+    }
+    handler = GetForeignDataWrapper(GetForeignServer(table->server_id)->fdwid)->fdwhandler;
+    function = GetSysCacheOid3(PROCNAMEARGSNSP, Anum_pg_proc_oid, CStringGetDatum("cairn_advance"),
+                               PointerGetDatum(buildoidvector(types, lengthof(types))),
+                               ObjectIdGetDatum(get_func_namespace(handler)));
+    if (!OidIsValid(getExtensionOfObject(ProcedureRelationId, function))) {
+        return; /* before version 1.6, any role could have taken the name */
+    }
+    relid = DirectFunctionCall1(text_regclass, linitial_node(Const, names)->constvalue);
+    call->funcid = function;
+    call->args =
+        list_make4(makeConst(REGCLASSOID, -1, InvalidOid, sizeof(Oid), relid, false, true),
+                   lsecond(names), lsecond(call->args),
+                   list_length(call->args) > 2 ? lthird(call->args) : makeBoolConst(true, false));
+}
+
+bool sequence_redirect_setval(Node *node, void *arg)
+{
+    if (node == NULL) {
+        return false;
+    }
+    if (is_call(node, F_SETVAL_REGCLASS_INT8) || is_call(node, F_SETVAL_REGCLASS_INT8_BOOL)) {
+        const FuncExpr *cast = linitial(((FuncExpr *)node)->args);
+
+        if (is_call(cast, F_REGCLASS) && is_call(linitial(cast->args), F_PG_GET_SERIAL_SEQUENCE)) {
+            redirect((FuncExpr *)node, linitial_node(FuncExpr, cast->args)->args);
+        }
+    }
+    return IsA(node, Query) ? query_tree_walker((Query *)node, sequence_redirect_setval, arg, 0)
+                            : expression_tree_walker(node, sequence_redirect_setval, arg);
 }
 
 void sequence_after_utility(const Node *statement)

@@ -14,6 +14,9 @@ extern void sequence_note_row(const List *serials, const TupleTableSlot *slot);
  * ends, and before a commit. */
 extern void sequence_advance(void);
 
+/* A tree walker to call before planning. It turns setval(pg_get_serial_sequence('t', 'c'), ...),
+ * which would do nothing for a serial column, into cairn_advance. Other calls stay as they are. */
+extern bool sequence_redirect_setval(Node *node, void *arg);
 /* Call after each utility statement. DISCARD SEQUENCES and DISCARD ALL drop the numbers that the
  * session has reserved. */
 extern void sequence_after_utility(const Node *statement);

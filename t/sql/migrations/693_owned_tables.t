@@ -321,11 +321,48 @@ subtest 'an undo brings back a definition without its unique indexes' => sub {
     $other->close;
 };
 
-subtest "Django's loaddata, and skipping ids" => sub {
-    my $next = 'INSERT INTO loaded DEFAULT VALUES RETURNING id';
-    must('a', create('loaded'), 'INSERT INTO loaded VALUES (50)');
-    is(ask('a', "SELECT setval(pg_get_serial_sequence('loaded', 'id'), max(id)) FROM loaded", $next), "\n51", 'setval is needless');
-    is(ask('a', 'BEGIN', 'INSERT INTO loaded VALUES (1000)', 'ROLLBACK', $next), 1001, 'a rolled-back INSERT skips ahead');
+subtest 'a unique expression needs a generated column, whose index is required' => sub {
+    my $insert = q{INSERT INTO ux (doc) VALUES ('{"x": 1}')};
+    must('a', create('ux', 'doc jsonb'), $insert);
+    my ($advice) = ask('a', "CREATE UNIQUE INDEX ux_x ON ux ((doc ->> 'x'))") =~ /cannot have an expression.*instead: (\N*)/s;
+    ok($advice, 'the expression is refused') or return;
+    must('a', $advice, "SELECT cairn_snapshot_create('ux', 'shop/', 'app')", 'DROP INDEX ux_x');
+    $cluster->cairn(qw(undo --to ux shop/));
+    must('a', $JOIN);
+    refused('a', $insert, 'unique index on \(ux_x_value\) is missing');
+};
+
+subtest "setval, as in Django's loaddata and sqlsequencereset" => sub {
+    my $next   = 'INSERT INTO loaded DEFAULT VALUES RETURNING id';
+    my $load   = "LOAD 'cairn_fdw'";
+    my $setval = q{setval(pg_get_serial_sequence('"loaded"', 'id')};
+    my $reset  = "SELECT $setval, coalesce(max(id), 1), max(id) IS NOT null) FROM loaded";
+    must('a', create('loaded', 'n int, small smallserial'), 'CREATE ROLE loader');
+    is(ask('a', $load, $reset, $next), "1\n1", 'an empty table');
+    is(ask('a', 'INSERT INTO loaded VALUES (50)', $reset, $next), "50\n51", 'after an INSERT');
+    is(ask('a', 'UPDATE loaded SET id = 70 WHERE id = 51', $reset, $next), "70\n71", 'after an UPDATE');
+    is(ask('a', 'BEGIN', 'INSERT INTO loaded VALUES (100)', 'ROLLBACK', $next), 101, 'a rolled-back INSERT skips ahead');
+    is(ask('a', $load, "SELECT setval(pg_get_serial_sequence('public.Loaded', 'id'), 1000)", $next), "1000\n1001", 'so does setval');
+    is(ask('a', $load, "DO 'BEGIN PERFORM " . ($setval =~ s/'/''/gr) . ", 2000, false); END'", $next), 2000, 'in PL/pgSQL');
+    like(($postgres->run("\\c a\n$load; SELECT $setval, 5)"))[2], qr/WARNING: .*stays at 2000/, 'it does not rewind');
+    must('a', $load, "EXPLAIN SELECT $setval, 9000)", "SELECT $setval, NULL)", 'GRANT SELECT, INSERT ON loaded TO loader');
+    like(ask('a', $load, 'SET ROLE loader', "SELECT $setval, 9000)"), qr/42501/, 'it needs privileges');
+    like(ask('a', $load, 'BEGIN READ ONLY', "SELECT $setval, 9000)"), qr/25006/, 'a read-only transaction');
+    like(ask('a', 'BEGIN', "ALTER TABLE loaded OPTIONS (updatable 'false')", "SELECT $setval, 9000)"), qr/55000/, 'a read-only table');
+    is(ask('a', $next), 2001, 'none of these has changed the sequence');
+    is(ask('a', $load, 'GRANT UPDATE ON loaded TO loader', 'SET ROLE loader', "SELECT (SELECT $setval, 3000))", $next),
+        "3000\n3001", 'INSERT and UPDATE suffice');
+    is(ask('a', "SELECT cairn_advance('loaded', 'id', 4000)", $next), "4000\n4001", 'cairn_advance');
+    like(ask('a', "SELECT cairn_advance('loaded', 'small', 32768)"), qr/22003/, 'a number that the column cannot hold');
+    like(ask('a', "SELECT cairn_advance($_, 1)"), qr/42809/, "no serial column: $_")
+        for "'loaded', 'n'", "'loaded', 'ctid'", "'loaded', 'absent'", "'pg_class', 'oid'", "0, 'id'";
+    is(ask('a', $load, "SELECT setval(pg_get_serial_sequence('a..b', 'id'), 1) WHERE false"), '', 'planning accepts any name');
+    is(ask('a', $load, "PREPARE p AS SELECT $setval, 5000)", 'EXECUTE p', 'CREATE TEMP TABLE loaded (id serial)', 'EXECUTE p',
+        $next, "SELECT $setval, 5)", $next), "5000\n5000\n5001\n5\n6", 'a native table');
+    must('b', $JOIN);
+    is(ask('a', 'BEGIN', "DO 'BEGIN PERFORM cairn_drop(''loaded''); END'", create('loaded', 'n int, small smallserial'),
+        "SELECT $setval, 7)", 'COMMIT', $next), "7\n8", 'in the migration that creates the table');
+    like(ask('b', $load, "SELECT $setval, 9000)"), $OUTDATED, 'a copy that has the former sequence');
 };
 
 for my $case ([ h => 'shop/h/' ], [ whole => 'shop/' ]) {
