@@ -30,8 +30,8 @@
  * The kernel ignores the reply that follows a raise by P6. A new mode or owner therefore comes with
  * a lookup, which shows the old size.
  *
- * Only a reply can lower the kernel's size, and an append's position begins at that size. If it is
- * too large when an O_APPEND descriptor takes a lock, ops/revisit.c corrects it. For the same
+ * Only a reply can lower the kernel's size, and an append's position begins at that size. If it may
+ * be too large when an O_APPEND descriptor takes a lock, ops/revisit.c corrects it. For the same
  * reason, the kernel is made to ignore a reply that describes another version than the one to which
  * the knode's owner appends. */
 #include "pages.h"
@@ -112,6 +112,20 @@ static uint64_t version_of(const struct data *data)
                : (data->base_version ^ data->meta.time_us << 20) | (uint64_t)1 << 63;
 }
 
+/* The kernel keeps its size if an invalidation overtakes the reply (P3). */
+static void note_size(struct knode *knode, uint64_t size)
+{
+    if (size < knode->size && knode->larger_size < knode->size) {
+        knode->larger_size = knode->size;
+    }
+    knode->size = size;
+}
+
+bool pages_may_exceed(const struct knode *knode, const struct data *data)
+{
+    return knode->size > data_size(data) || knode->larger_size > data_size(data);
+}
+
 /* --- Padding (P6) */
 
 static uint64_t least_size(uint64_t known, uint64_t size)
@@ -121,7 +135,7 @@ static uint64_t least_size(uint64_t known, uint64_t size)
 
 void pages_note_padding(struct knode *knode, uint64_t size)
 {
-    knode->size = size < knode->size ? size : knode->size; /* the read was short (P3) */
+    note_size(knode, size < knode->size ? size : knode->size); /* the read was short (P3) */
     knode->padding_size = least_size(knode->padding_size, size + 1);
     knode->new_padding_size = least_size(knode->new_padding_size, size + 1);
 }
@@ -370,7 +384,10 @@ void pages_note_attributes(struct knode *knode, const struct stat *attributes)
 {
     uint64_t *numbers = knode->shown.last;
     knode->has_other_size |= numbers[0] != 0 && knode->size < (uint64_t)attributes->st_size;
-    knode->size = (uint64_t)attributes->st_size;
+    note_size(knode, (uint64_t)attributes->st_size);
+    if (knode->is_revisiting && knode->drops == 0) {
+        knode->larger_size = 0; /* the visitor brings this size */
+    }
     knode->mode = attributes->st_mode;
     knode->uid = attributes->st_uid;
     knode->gid = attributes->st_gid;

@@ -22,6 +22,8 @@ bool pages_have_reader(const struct knode *knode);
 enum description_caching pages_choose_caching(const struct description *description);
 /* The kernel is about to take these attributes for the knode. */
 void pages_note_attributes(struct knode *knode, const struct stat *attributes);
+/* Whether the kernel's size may be larger than the data's. */
+bool pages_may_exceed(const struct knode *knode, const struct data *data);
 
 /* The kernel is about to fill the pages with zeros from `size` on. */
 void pages_note_padding(struct knode *knode, uint64_t size);

@@ -2,7 +2,7 @@
  * the rules.
  *
  * A struct inode stands for a file, a struct knode for one FUSE node id, and a struct dentry for a
- * name under which the kernel may have a knode. On x86-64 they take 376, 248 and 72 bytes, plus the
+ * name under which the kernel may have a knode. On x86-64 they take 376, 256 and 72 bytes, plus the
  * path and the name. A file usually has one of each. With hash tables and the allocator's overhead,
  * that is about 0.9 KiB. */
 #ifndef FUSE_KNODE_H
@@ -43,6 +43,7 @@ struct knode {
     struct list descriptions;
     uint64_t pages_version; /* of the bytes in its pages; 0: it has none */
     uint64_t size;          /* as last reported to the kernel */
+    uint64_t larger_size;   /* an earlier one that the kernel may have kept; or 0 */
     bool has_other_size;    /* the kernel may have a smaller one, if it ignored that report */
     bool lacks_appends;     /* its size is to be raised when they are stored */
     uint32_t drops;         /* invalidations and raises that are under way */

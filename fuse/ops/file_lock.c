@@ -92,17 +92,22 @@ static void prepared(struct op *op, int error)
 
 static void await_visit(struct op *op, int error)
 {
-    if (error == 0 && revisit_is_pending(op, LOCKING(op)->description->knode)) {
+    const struct description *description = LOCKING(op)->description;
+    if (error == 0 && revisit_is_pending(op, description->knode)) {
         op_poll(op, await_visit);
-    } else {
-        prepared(op, 0);
+        return;
     }
+    /* A visit sends no request if the kernel has cached the right size. Do not repeat it. */
+    if (error == 0 && description->is_append && !description->knode->is_revisiting) {
+        description->knode->larger_size = 0;
+    }
+    prepared(op, 0);
 }
 
 /* An append's position begins at the kernel's size, which only a reply can lower. */
 static bool is_position_too_large(const struct description *description)
 {
-    return description->is_append && description->knode->size > data_size(description->data);
+    return description->is_append && pages_may_exceed(description->knode, description->data);
 }
 
 /* The file may have no path, or may have lost it during the visit. */

@@ -53,7 +53,7 @@ static bool visits_appenders(struct truncation *self)
         if (!at->is_append || !at->has_locked || at->knode == self->knode) {
             continue;
         }
-        if (!self->has_visited && at->knode->size > data_size(data)) {
+        if (!self->has_visited && pages_may_exceed(at->knode, data)) {
             revisit_start(data->mount, at->knode);
             revisit_description(data->mount, at, at->holders.process); /* if it has no path */
         }
@@ -76,7 +76,9 @@ static void truncation_reply(struct op *op, int error)
     if (awaits_pages || visits_appenders(self)) {
         op_poll(op, truncation_reply);
     } else {
-        reply_setattr(op, self->knode);
+        struct knode *knode = self->knode;
+        reply_setattr(op, knode);
+        knode->larger_size = 0; /* the kernel never ignores this reply */
     }
 }
 
