@@ -34,6 +34,11 @@
  * V10 A damaged chunk would keep the only copy of a partition from ever being copied. So that replica
  *    drops such chunks before it raises its versions, and the check of V8 names their keys.
  *    Scrubs and replica snapshots read the flushed state, so they wait until the drop is flushed.
+ * V11 A log that ended before its store's applied index restarts there with an unknown term, so V1
+ *    cannot rank it. That replica is chosen if the newest log may lack what it has applied. It then
+ *    makes up the term, and all other replicas are replaced, because they may know the true one.
+ *    The term is far above theirs, so that they get no vote and are allowed to leave. If another
+ *    replica becomes the only member, this one is replaced, because it would stay suspect.
  *
  * After a partition was lost, group numbers no longer ascend in the topology. A prepared part of a
  * transaction whose home was lost is discarded. The other parts may have been committed, but
@@ -53,6 +58,7 @@
 enum {
     LISTED_MAX = 8,            /* the report lists at most this many partitions */
     DAMAGED_CHUNKS_MAX = 1024, /* of a partition; a further recovery drops as many again */
+    LOST_TERMS_MAX = 1 << 20,  /* elections that a damaged log may have forgotten */
 };
 #define LOST_VERSIONS_MAX (1ull << 40)
 
@@ -64,7 +70,7 @@ struct copy {
 /* What survives of one partition. The array of these is in the order of the topology. */
 struct inventory {
     struct copy copies[LIMIT_NODES];
-    int count, usable;
+    int count;
     struct copy best;          /* the usable replica with the newest log; .replica NULL: none */
     bool has_majority;         /* a majority of its members survives */
     uint64_t end;              /* the last entry of the best replica that stays (V9) */
@@ -175,7 +181,6 @@ static void take_inventory(const struct salvage *salvage, uint32_t group, struct
         }
         struct copy *copy = &out->copies[out->count++];
         *copy = (struct copy){ node, replica };
-        out->usable += is_usable(replica);
         if (is_usable(replica) && (!out->best.replica || is_better(copy, &out->best))) {
             out->best = *copy;
         }
@@ -201,12 +206,45 @@ static uint64_t find_intact_end(const struct copy *copy)
     return hole != 0 ? hole - 1 : replica_raft(copy->replica)->last_index;
 }
 
+static bool is_last_term_unknown(const struct replica *replica)
+{
+    const struct raft *raft = replica_raft(replica);
+    return raft->last_index > 0 && raft_term_at(raft, raft->last_index) == 0;
+}
+
+/* Whether the intact log of `copy` may lack an entry that `other` has applied. A log that is long
+ * enough but ends in an earlier term may consist of entries that were never committed. */
+static bool may_lack_applied(const struct copy *copy, const struct replica *other)
+{
+    uint64_t applied = replica_applied(other), end = find_intact_end(copy);
+    return replica_applied(copy->replica) < applied &&
+           (end < applied ||
+            raft_term_at(replica_raft(copy->replica), end) < replica_raft(other)->term);
+}
+
+/* V11. Returns the usable replica that has applied the most, if possible one with a known term. */
+static const struct copy *find_most_applied(const struct inventory *inventory)
+{
+    const struct copy *most = &inventory->best;
+    for (int i = 0; i < inventory->count; i++) {
+        const struct replica *replica = inventory->copies[i].replica;
+        uint64_t applied = replica_applied(replica), highest = replica_applied(most->replica);
+        if (is_usable(replica) &&
+            (applied > highest || (applied == highest && !is_last_term_unknown(replica)))) {
+            most = &inventory->copies[i];
+        }
+    }
+    return most;
+}
+
 /* Whether the replica continues in the new cluster. */
 static bool is_kept(const struct inventory *inventory, const struct replica *replica)
 {
     const struct replica *best = inventory->best.replica;
+    bool is_replaced = !inventory->has_majority &&
+                       (is_last_term_unknown(best) || is_last_term_unknown(replica)); /* V11 */
     return replica == best ||
-           (is_usable(replica) &&
+           (is_usable(replica) && !is_replaced &&
             !is_newer_at(replica, replica_raft(replica)->last_index, best, inventory->end));
 }
 
@@ -217,7 +255,7 @@ static bool is_left_alone(const struct inventory *inventory)
            raft_members_newest(replica_raft(inventory->best.replica))->count == 1;
 }
 
-/* V9 and V10, for a replica that is left alone. */
+/* V9 to V11, for a replica that is left alone. */
 static void give_up_damage(struct inventory *inventory)
 {
     struct copy *best = &inventory->best;
@@ -229,9 +267,18 @@ static void give_up_damage(struct inventory *inventory)
             inventory->has_majority = false; /* its own log may name more members */
         }
     }
+    const struct copy *most = find_most_applied(inventory);
+    if (is_last_term_unknown(most->replica) && may_lack_applied(best, most->replica)) {
+        *best = *most;
+        inventory->has_majority = false;
+    }
     inventory->end = find_intact_end(best);
     CHECK(inventory->end >= replica_applied(best->replica));
-    if (inventory->usable == 1) {
+    int kept = 0;
+    for (int i = 0; i < inventory->count; i++) {
+        kept += is_kept(inventory, inventory->copies[i].replica);
+    }
+    if (kept == 1) {
         chunk_check_replica(replica_store(best->replica), DAMAGED_CHUNKS_MAX,
                             &inventory->damaged_chunks);
     }
@@ -571,7 +618,7 @@ static void pack_replica(Cairn__Control__Salvaged *out, const struct inventory *
     out->is_sole = !inventory->has_majority && copy->replica == inventory->best.replica;
     if (copy->replica == inventory->best.replica && is_left_alone(inventory)) {
         out->has_holes = find_hole(copy, 0) != 0;
-        out->applied = out->has_holes ? replica_applied(copy->replica) : 0;
+        out->applied = replica_applied(copy->replica);
         out->is_sole |= out->has_holes; /* the entry that names its members may go */
         out->damaged_chunks =
             (ProtobufCBinaryData){ inventory->damaged_chunks.size, inventory->damaged_chunks.data };
@@ -734,6 +781,26 @@ bool salvage_drops_holes(void *ctx, uint32_t group, uint64_t replica, uint64_t *
     return found && found->has_holes;
 }
 
+/* V11. The recovery has not written to the log, which may therefore still end before `applied`.
+ * A log with an unknown term is suspect, so the caller records the current term as it heals it. */
+static void make_up_start_term(struct log *log, struct log_group_start *start, uint64_t applied)
+{
+    struct raft_start *raft = &start->raft;
+    if (applied > raft->last_index) {
+        log_rebase(log, start->group, applied + 1);
+        *raft = (struct raft_start){ .term = raft->term,
+                                     .vote = raft->vote,
+                                     .log_start = applied + 1,
+                                     .last_index = applied,
+                                     .is_suspect = true };
+    }
+    if (raft->log_start > 1 && raft->start_term == 0 && raft->run_count == 0) {
+        raft->start_term = raft->term + LOST_TERMS_MAX;
+        log_set_start_term(log, start->group, raft->start_term);
+    }
+    raft->term = raft->start_term > raft->term ? raft->start_term : raft->term;
+}
+
 void salvage_fit(const struct node *node, struct log_group_start *start, uint8_t *members)
 {
     const Cairn__Control__Salvaged *found = find_salvaged(node, start->group, start->replica);
@@ -743,6 +810,7 @@ void salvage_fit(const struct node *node, struct log_group_start *start, uint8_t
         return; /* V5 */
     }
     if (found->is_sole) {
+        make_up_start_term(node->log, start, found->applied);
         known = (struct raft_members){ .index = start->raft.last_index,
                                        .epoch = node->recovered->epoch,
                                        .count = 1,
