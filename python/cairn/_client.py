@@ -147,7 +147,8 @@ class Client(Reads, AbstractContextManager["Client"]):
         """Yield a new dict of all keys with this prefix: at once, and then after changes.
 
         Unlike a watch, it may skip states, and so never falls too far behind. A dict can show
-        part of a transaction. The iteration ends when the client is closed.
+        part of a transaction. Like a watch, it misses writes to hard-linked files. The iteration
+        ends when the client is closed.
         """
         return _watch.mirror(self._pool, encode(prefix))
 
