@@ -148,6 +148,7 @@
  *   I25 A leader appends such an entry only when the last one is committed and something of its own term is, too; it adds or removes one
  *       member, never itself. So any two sets that are in force at a time differ by one, and their majorities meet. Who is no
  *       member by its own log never campaigns, and a leader always is one. An entry is never one of an older epoch than the last.
+ *       An only member may also append an entry that changes nothing.
  *   I26 A replica follows a leader and answers a candidate that its log doesn't name: it may not have heard of them yet. Who was removed
  *       can't win: it lacks the entry that did it, which a majority of each set has that could elect it. An id is never given a second time: a
  *       replica that began anew would have forgotten its votes.

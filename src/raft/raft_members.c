@@ -270,7 +270,8 @@ void raft_learn(struct raft *raft, const uint64_t *ids, int count)
     }
 }
 
-/* Whether `next` adds or removes exactly one voter, and keeps this replica (I25). */
+/* Whether `next` adds or removes exactly one voter, and keeps this replica (I25). An only voter may
+ * also repeat itself, which changes no majority. */
 static bool is_one_step(const struct raft *raft, const struct raft_members *next)
 {
     const struct raft_members *now = raft_members_newest(raft);
@@ -286,7 +287,8 @@ static bool is_one_step(const struct raft *raft, const struct raft_members *next
     for (int i = 0; i < now->count; i++) {
         removed += !raft_members_find(next, now->items[i].id);
     }
-    return added + removed == 1 && raft_members_find(next, raft->config.self);
+    bool is_repeated = now->count == 1 && added + removed == 0;
+    return (added + removed == 1 || is_repeated) && raft_members_find(next, raft->config.self);
 }
 
 bool raft_may_change_members(const struct raft *raft)

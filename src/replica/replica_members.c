@@ -329,6 +329,20 @@ static bool may_join(const struct replica *replica, const struct view *view)
            view->working + 1 > count / 2 && !has_to_wait;
 }
 
+/* Whether an only member should log its membership, at most once in a term. `cairnd recover` sets
+ * it without an entry, so a learner's log may still name the lost members. A suspect learner would
+ * wait for their reports for ever (I17 in raft.c). */
+static bool should_repeat_members(const struct raft *raft, const struct view *view)
+{
+    const struct raft_members *members = raft_members_newest(raft);
+    bool has_suspect = false;
+    for (int i = 0; i < view->learner_count; i++) {
+        const struct raft_progress *peer = replica_find_progress(raft, view->learners[i]);
+        has_suspect |= peer && peer->episode;
+    }
+    return has_suspect && members->count == 1 && members->index < raft->noop_index;
+}
+
 static void add_member(const struct replica *replica, struct raft_members *members, uint64_t id)
 {
     for (int i = 0; i < replica->target.replica_count; i++) {
@@ -419,6 +433,8 @@ bool replica_steer(struct replica *replica)
     } else if (may_join(replica, &view)) {
         add_member(replica, &next, view.learners[view.ready]);
         propose(replica, &next, "added", view.learners[view.ready]);
+    } else if (should_repeat_members(raft, &view)) {
+        propose(replica, &next, "kept", replica->self);
     } else {
         replica_settle(replica);
         return false;

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows how `cairnd recover` ranks a replica whose log ends before its store's applied index: above
 # a stale survivor, and below one with later writes. The recovered cluster takes writes, restarts,
-# and has all keys on each node.
+# and has all keys on each node, even on one whose directory is older than its last start.
 #
 # Tier: gate
 use strict;
@@ -48,6 +48,7 @@ $cluster->wait_settled;
 must($cluster, qw(put --ack all k/early v));
 $cluster->kill9(1);
 copy('n1/log', 'old-log');
+copy('n1',     '1-rolled-back');
 
 # The stale node knows later terms than that log.
 for (1, 2) {
@@ -82,5 +83,6 @@ copy('n1', '1-started');
 is_recovered(21, qw(1-short 3-stale));
 is_recovered(21, qw(1-started 3-stale));
 is_recovered(22, qw(3-stale 2-ahead 1-short));
+is_recovered(22, qw(2-ahead 1-rolled-back));
 
 done_testing;
