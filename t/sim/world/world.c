@@ -851,6 +851,7 @@ static void live_with_new_groups(struct world *world)
         expect_groups(world, world_change_members, world_are_members_there);
     }
     LOG_INFO(&world->logger, "world: all groups are replaced");
+    world->may_reopen_deleted = !world_knows_members(world);
     expect_groups(world, world_replace_groups, world_are_groups_replaced);
 }
 

@@ -42,6 +42,7 @@ struct world_node {
         uint64_t boot_id, epoch, since_tick;
     } debt;
     uint32_t starts;
+    uint64_t reopened;      /* deleted replicas that its last start has opened again */
     uint32_t known_level; /* of its build; 0: the newest */
     struct mem_gates gates;
     /* Countdowns that have struck, as last counted. */
@@ -141,6 +142,9 @@ struct world {
     /* world_history.c: when it last read the clocks, and the number of starts by then. */
     uint64_t clocks_noted_us, boots_noted;
     bool is_index_damaged; /* on the victim; see world_indexes.c */
+    /* Groups were replaced before LEVEL_MEMBERS, where a log cannot record that a replica has ended.
+     * A node that crashes before it saves the topology opens its deleted replicas as damaged. */
+    bool may_reopen_deleted;
     uint32_t wrong_clocks; /* a bit for each node whose wall clock has been wrong */
     struct schedule_event strike, heal_links;
     struct {
