@@ -94,7 +94,7 @@ $page->run('cairn umount', check => sub { is_deeply([ mounts() ], [], 'nothing i
 
 # --- A migration, while a client on each server pays 2 in each transaction
 # The page leaves out the notices of ALTER TABLE and cairn_join.
-sh('export PGOPTIONS="-c client_min_messages=error"');
+sh('export PGOPTIONS="-c client_min_messages=warning"');
 $page->run('cairn sql setup', check => sub {
     is($postgres->value('SELECT sum(balance) FROM account'), -5, 'server B sees the rows');
 });
