@@ -364,7 +364,7 @@ const struct raft_members *raft_members_committed(const struct raft *raft);
 /* Leader: whether a change could begin now: the last one is committed, and something of the own term. */
 bool raft_may_change_members(const struct raft *raft);
 /* Appends an entry that makes these the members: one more than before, or one less, and not this replica; *index becomes its. The driver hands it
- * to the log as any other. ERR_NOT_PRIMARY; ERR_BUSY: not yet; ERR_BAD_REQUEST: more than one step, or of an older epoch. */
+ * to the log as any other. An only member may also repeat itself. ERR_NOT_PRIMARY; ERR_BUSY: not yet; ERR_BAD_REQUEST: more than one step, or of an older epoch. */
 int raft_change_members(struct raft *raft, const struct raft_members *next, uint64_t *index);
 /* Those that are to become members: sent to as followers, and counted for nothing. As many as there is room for; a leader's to be told, by others
  * kept until they lead. */
