@@ -29,11 +29,11 @@ sub is_mounted { open my $f, '<', '/proc/mounts' or die; return scalar grep { (s
 
 # Puts batches of values of a size until one is refused: (keys of acknowledged batches, exit, error). Bounded.
 sub fill {
-    my ($cluster, $prefix, $size, $batches_max) = @_;
+    my ($cluster, $prefix, $size, $batches_max, $timeout) = @_;
     my @acknowledged;
     for my $batch (1 .. $batches_max) {
         my @keys = map { sprintf '%s/%04d-%03d', $prefix, $batch, $_ } 1 .. 200;
-        my ($exit, undef, $err) = $cluster->cairn('--timeout', '2s', 'mput', { input => join '', map { "$_\t$_ " . 'x' x $size . "\n" } @keys });
+        my ($exit, undef, $err) = $cluster->cairn('--timeout', $timeout // '2s', 'mput', { input => join '', map { "$_\t$_ " . 'x' x $size . "\n" } @keys });
         return (\@acknowledged, $exit, $err) if $exit ne '0';
         push @acknowledged, @keys;
     }
@@ -191,7 +191,8 @@ SKIP: {
     mkdir "$room/stuck" and system('rm', '-r', "$room/n1") == 0 or die "$!";
     my $stuck = Cairn::Cluster->new(standalone => 1, folder => "$room/stuck", args => [qw(--partitions 16 --flush-idle-ms 1h --reserve-bytes 4MiB)]);
     push @clusters, $stuck;
-    ($keys) = fill($stuck, 'f', 10000, 6);
+    ($keys, $exit, $err) = fill($stuck, 'f', 10000, 6, '20s');
+    is($exit, 0, 'more is written than the reserve holds') or diag $err;
     # A full disk makes the log delete a spare segment that is half written, which would give the flush room.
     wait_until('both spare segments', sub { my @segments = glob "$room/stuck/n1/log/*.log"; @segments >= 3 });
     eat("$room/ballast", 300 << 20);
