@@ -195,7 +195,10 @@ SKIP: {
     is($exit, 0, 'more is written than the reserve holds') or diag $err;
     # A full disk makes the log delete a spare segment that is half written, which would give the flush room.
     wait_until('both spare segments', sub { my @segments = glob "$room/stuck/n1/log/*.log"; @segments >= 3 });
+    # A node that sees the disk filling flushes while there is still room.
+    $stuck->pause(1);
     eat("$room/ballast", 300 << 20);
+    $stuck->resume(1);
     ($exit, undef, $err) = $stuck->cairn('compact', { timeout => 30 });
     like("$exit $err", qr/^5 .*cannot compact n1: a flush found no space; free some on the disk first.*ERR_DISK_FULL/s, 'a compaction does not wait for such a flush');
     system('mount', '-o', 'remount,size=500m', $room) == 0 or die 'remount';
