@@ -37,8 +37,9 @@
  * V11 A log that ended before its store's applied index restarts there with an unknown term, so V1
  *    cannot rank it. That replica is chosen if the newest log may lack what it has applied. It then
  *    makes up the term, and all other replicas are replaced, because they may know the true one.
- *    The term is far above theirs, so that they get no vote and are allowed to leave. If another
- *    replica becomes the only member, this one is replaced, because it would stay suspect.
+ *    If another replica becomes the only member, this one is replaced, as it would stay suspect.
+ * V12 An only member continues in a term far above those of the replaced replicas. Otherwise it
+ *    could be a deposed leader, which must not allow them to leave.
  *
  * After a partition was lost, group numbers no longer ascend in the topology. A prepared part of a
  * transaction whose home was lost is discarded. The other parts may have been committed, but
@@ -58,7 +59,7 @@
 enum {
     LISTED_MAX = 8,            /* the report lists at most this many partitions */
     DAMAGED_CHUNKS_MAX = 1024, /* of a partition; a further recovery drops as many again */
-    LOST_TERMS_MAX = 1 << 20,  /* elections that a damaged log may have forgotten */
+    LOST_TERMS_MAX = 1 << 20,  /* elections that a replica may have missed or forgotten */
 };
 #define LOST_VERSIONS_MAX (1ull << 40)
 
@@ -781,24 +782,28 @@ bool salvage_drops_holes(void *ctx, uint32_t group, uint64_t replica, uint64_t *
     return found && found->has_holes;
 }
 
-/* V11. The recovery has not written to the log, which may therefore still end before `applied`.
- * A log with an unknown term is suspect, so the caller records the current term as it heals it. */
-static void make_up_start_term(struct log *log, struct log_group_start *start, uint64_t applied)
+/* V11 and V12. The recovery has not written to the log, which may still end before `applied`. */
+static void begin_own_term(struct log *log, struct log_group_start *start, uint64_t applied)
 {
     struct raft_start *raft = &start->raft;
     if (applied > raft->last_index) {
         log_rebase(log, start->group, applied + 1);
-        *raft = (struct raft_start){ .term = raft->term,
-                                     .vote = raft->vote,
-                                     .log_start = applied + 1,
-                                     .last_index = applied,
-                                     .is_suspect = true };
+        *raft = (struct raft_start){
+            .term = raft->term, .log_start = applied + 1, .last_index = applied, .is_suspect = true
+        };
     }
+    raft->term = (raft->start_term > raft->term ? raft->start_term : raft->term) + LOST_TERMS_MAX;
+    raft->vote = 0;
     if (raft->log_start > 1 && raft->start_term == 0 && raft->run_count == 0) {
-        raft->start_term = raft->term + LOST_TERMS_MAX;
+        raft->start_term = raft->term;
         log_set_start_term(log, start->group, raft->start_term);
     }
-    raft->term = raft->start_term > raft->term ? raft->start_term : raft->term;
+    if (raft->is_suspect) { /* no remaining replica could repair it */
+        log_append_healed(log, start->group, raft->term, raft->vote);
+        raft->is_suspect = false;
+    } else {
+        log_append_state(log, start->group, raft->term, raft->vote);
+    }
 }
 
 void salvage_fit(const struct node *node, struct log_group_start *start, uint8_t *members)
@@ -809,17 +814,17 @@ void salvage_fit(const struct node *node, struct log_group_start *start, uint8_t
     if (!found || (is_known && (!found->is_sole || known.epoch >= node->recovered->epoch))) {
         return; /* V5 */
     }
+    bool is_over;
+    if (log_group_replica(node->log, start->group, &is_over) != start->replica || is_over) {
+        return; /* `start` describes a replica that has been moved away */
+    }
     if (found->is_sole) {
-        make_up_start_term(node->log, start, found->applied);
+        begin_own_term(node->log, start, found->applied);
         known = (struct raft_members){ .index = start->raft.last_index,
                                        .epoch = node->recovered->epoch,
                                        .count = 1,
                                        .items = { { found->replica, node->id } } };
         start->members = span_of(members, raft_members_pack(&known, members));
-        if (start->raft.is_suspect) { /* no remaining replica could repair it */
-            log_append_healed(node->log, start->group, start->raft.term, start->raft.vote);
-            start->raft.is_suspect = false;
-        }
         LOG_DEBUG(node->logger, "event=recovered part=%u index=%lu members=1", start->group,
                   start->raft.last_index);
     } else if (found->members.len <= RAFT_MEMBERS_BYTES_MAX) {
