@@ -11,7 +11,9 @@
  * V1 The newest log has every entry that any surviving replica knows to be committed, because the
  *    leader of its last term had them (Raft, 5.4).
  * V2 The survivors of such a group are not a majority of its old members. So they cannot elect a
- *    leader without the chosen replica, although their logs still name the old members.
+ *    leader without the chosen replica, although their logs still name the old members. A survivor
+ *    that already is an only member, as after an earlier recovery, could. It is therefore chosen,
+ *    or the recovery is refused if another survivor has more.
  * V3 The recovered cluster has a new id, so lost nodes cannot return to it and the survivors do not
  *    talk to them. Logs and stores keep their old id (Genesis.data_id). A lost node that starts and
  *    learns of the recovery exits, so that several of them do not continue as the old cluster
@@ -256,8 +258,43 @@ static bool is_left_alone(const struct inventory *inventory)
            raft_members_newest(replica_raft(inventory->best.replica))->count == 1;
 }
 
+/* Returns a replica besides the best one that can elect itself, or NULL. */
+static const struct copy *find_rival(const struct inventory *inventory)
+{
+    for (int i = 0; i < inventory->count; i++) {
+        const struct raft *raft = replica_raft(inventory->copies[i].replica);
+        const struct raft_members *members = raft_members_newest(raft);
+        if (inventory->copies[i].replica != inventory->best.replica && members->count == 1 &&
+            raft_members_find(members, raft->config.self)) {
+            return &inventory->copies[i];
+        }
+    }
+    return NULL;
+}
+
+/* V2. */
+static int yield_to_rival(struct inventory *inventory, struct err *err)
+{
+    struct copy *best = &inventory->best;
+    const struct copy *rival = find_rival(inventory);
+    uint64_t end = rival ? find_intact_end(rival) : 0;
+    if (rival && is_usable(rival->replica) && end >= replica_applied(best->replica) &&
+        !is_newer_at(best->replica, find_intact_end(best), rival->replica, end)) {
+        *best = *rival;
+        rival = find_rival(inventory);
+    }
+    if (!rival) {
+        return 0;
+    }
+    return err_set(err, ERR_CORRUPT,
+                   "cannot recover: %s is the only member of partition %u, but %s has more of its "
+                   "data intact; recover without %s, or restore a backup",
+                   rival->node->config.name, replica_group(best->replica), best->node->config.name,
+                   rival->node->config.data);
+}
+
 /* V9 to V11, for a replica that is left alone. */
-static void give_up_damage(struct inventory *inventory)
+static int give_up_damage(struct inventory *inventory, struct err *err)
 {
     struct copy *best = &inventory->best;
     for (int i = 0; i < inventory->count; i++) {
@@ -273,6 +310,10 @@ static void give_up_damage(struct inventory *inventory)
         *best = *most;
         inventory->has_majority = false;
     }
+    int status = yield_to_rival(inventory, err);
+    if (status != 0) {
+        return status;
+    }
     inventory->end = find_intact_end(best);
     CHECK(inventory->end >= replica_applied(best->replica));
     int kept = 0;
@@ -283,6 +324,7 @@ static void give_up_damage(struct inventory *inventory)
         chunk_check_replica(replica_store(best->replica), DAMAGED_CHUNKS_MAX,
                             &inventory->damaged_chunks);
     }
+    return 0;
 }
 
 /* Whether a usable replica has an intact copy of the best one's entry. */
@@ -308,8 +350,7 @@ static int judge_damage(struct inventory *inventory, struct err *err)
         return 0;
     }
     if (is_left_alone(inventory)) {
-        give_up_damage(inventory);
-        return 0;
+        return give_up_damage(inventory, err);
     }
     uint64_t hole = find_hole(best, replica_applied(best->replica) + 1);
     while (hole != 0 && is_entry_left(inventory, hole)) {
