@@ -249,7 +249,7 @@ static void pushed(struct broadcast *broadcast)
     if (admin->pushed < admin->catalog.message->generation) {
         rest(admin);
     } else if (has_pending(&admin->catalog)) {
-        begin_barrier(admin); /* A4 */
+        confirmed(broadcast); /* A4: a push of the same generation may be incomplete */
     } else {
         broadcast_stop(broadcast);
         wake(admin);
