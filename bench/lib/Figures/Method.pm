@@ -217,7 +217,7 @@ the leader.
 
 Runs this short disagree. A median's ratio can differ by a factor of two, and a p99 by more than ten.
 Beside scans, either Cairn or etcd can have the lower ratio. Cold gets at the disk's limit fill both
-cores, and Cairn's ratio beside them ranges from 2 to 3.5.
+cores, and Cairn's ratio beside them ranges from 1.7 to 3.5.
 
 == failover
 `t/lib/failover.c` kills a node of either release while it serves writes. It then writes
