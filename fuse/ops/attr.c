@@ -83,6 +83,14 @@ static struct attr *attr_start(fuse_req_t request, struct knode *knode,
     return self;
 }
 
+/* The data of a removed file is never dirty, so there the description has to tell. */
+static bool has_dropped_draft(const struct description *description)
+{
+    const struct data *data = description->data;
+    return data->role == DATA_DRAFT &&
+           (data_is_local(data) ? description->writing == WRITING_POSTPONED : !data_is_dirty(data));
+}
+
 /* The data that the caller means, or NULL. Even fstat names no description, so the knode decides. */
 static struct data *find_seen(const struct attr *self)
 {
@@ -102,7 +110,7 @@ static struct data *find_seen(const struct attr *self)
     {
         const struct description *at = KNODE_DESCRIPTION(link);
         bool is_unlikely = at->data->role == DATA_OLD_VERSION && (is_looked_up || own != NULL);
-        is_unlikely |= at->data->role == DATA_DRAFT && !data_is_changed(at->data); /* dropped */
+        is_unlikely |= has_dropped_draft(at);
         own = caller > 0 && at->holders.opener == caller && !is_unlikely ? at : own;
     }
     const struct description *meant = own != NULL ? own : owner;
