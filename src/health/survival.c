@@ -115,6 +115,16 @@ static void restrict_to(const struct layout *layout, uint64_t voters, uint64_t b
     }
 }
 
+/* The same for these voters together with each subset of `optional`, including the empty one. */
+static void restrict_to_each(const struct layout *layout, uint64_t voters, uint64_t optional,
+                             uint64_t behind, struct survival *out)
+{
+    restrict_to(layout, voters, behind, out);
+    for (uint64_t some = optional; some != 0; some = (some - 1) & optional) {
+        restrict_to(layout, voters | some, behind, out);
+    }
+}
+
 bool survival_find(const json_t *cluster, struct survival *out)
 {
     const json_t *groups = json_object_get(cluster, "partitions");
@@ -129,16 +139,9 @@ bool survival_find(const json_t *cluster, struct survival *out)
         uint64_t members = nodes_in(&layout, group, "members");
         uint64_t target = nodes_in(&layout, group, "replicas");
         uint64_t behind = nodes_in(&layout, group, "behind");
-        restrict_to(&layout, members, behind, &found);
-        if (members != target) { /* a successor is added before its predecessor is removed */
-            restrict_to(&layout, members | target, behind, &found);
-            restrict_to(&layout, target, behind, &found);
-        }
-        /* New members are added one at a time, in any order. */
-        uint64_t coming = target & ~members & layout.working;
-        for (uint64_t some = coming; some != 0; some = (some - 1) & coming) {
-            restrict_to(&layout, members | some, behind, &found);
-        }
+        /* A move adds members and then removes members, one at a time and in any order. */
+        restrict_to_each(&layout, members, target & ~members & layout.working, behind, &found);
+        restrict_to_each(&layout, target, members & ~target, behind, &found);
     }
     if (json_array_size(groups) == 0 || found.nodes < 0) {
         return false;

@@ -1,4 +1,4 @@
-/* Tests what a cluster is said to survive. Its nodes are named 1 to 5, and node 1 leads the control
+/* Tests what a cluster is said to survive. Its nodes are named 1 to 7, and node 1 leads the control
  * group and the only partition. */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -126,6 +126,56 @@ static void every_step_of_a_raise_counts(void **state)
           ONE ", or any host, or any zone");
 }
 
+enum { NODES = 7, SETS = 1 << NODES };
+
+static const char *digits_of(unsigned nodes, char out[NODES + 1])
+{
+    size_t count = 0;
+    for (; nodes != 0; nodes &= nodes - 1) {
+        out[count++] = (char)('1' + __builtin_ctz(nodes));
+    }
+    out[count] = 0;
+    return out;
+}
+
+/* Makes this group the cluster's only one. Both sets are bitmaps. */
+static struct survival claim_for(json_t *cluster, unsigned members, unsigned target)
+{
+    char from[NODES + 1], to[NODES + 1];
+    json_t *group = group_of(digits_of(members, from), digits_of(target, to));
+    struct survival claim;
+    json_object_set_new(cluster, "partitions", json_pack("[o]", group));
+    assert_true(survival_find(cluster, &claim));
+    return claim;
+}
+
+/* For any members and target, the claim is the weakest of what the members survive and of the
+ * claims after each possible step. So a claim never becomes false while the move continues. */
+static void a_claim_holds_until_the_move_ends(void **state)
+{
+    json_t *cluster = cluster_of("aaabbcc", "1", "1");
+    for (unsigned target = 1; target < SETS; target++) {
+        struct survival claims[SETS] = { 0 };
+        for (unsigned members = 1; members < SETS; members++) {
+            claims[members] = claim_for(cluster, members, target);
+        }
+        for (unsigned members = 1; members < SETS; members++) {
+            struct survival weakest = claim_for(cluster, members, members);
+            unsigned steps = target & ~members ? target & ~members : members & ~target;
+            for (; steps != 0; steps &= steps - 1) {
+                const struct survival *next = &claims[members ^ 1U << __builtin_ctz(steps)];
+                weakest.nodes = next->nodes < weakest.nodes ? next->nodes : weakest.nodes;
+                weakest.vital_zones |= next->vital_zones;
+                weakest.vital_hosts |= next->vital_hosts;
+            }
+            assert_int_equal(claims[members].nodes, weakest.nodes);
+            assert_int_equal(claims[members].vital_zones, weakest.vital_zones);
+            assert_int_equal(claims[members].vital_hosts, weakest.vital_hosts);
+        }
+    }
+    json_decref(cluster);
+}
+
 static void nothing_is_claimed_without_a_primary_or_a_majority(void **state)
 {
     check(NULL, "-");
@@ -141,6 +191,7 @@ int main(void)
         cmocka_unit_test(only_working_replicas_count),
         cmocka_unit_test(every_step_of_a_move_counts),
         cmocka_unit_test(every_step_of_a_raise_counts),
+        cmocka_unit_test(a_claim_holds_until_the_move_ends),
         cmocka_unit_test(nothing_is_claimed_without_a_primary_or_a_majority),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
