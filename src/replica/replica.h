@@ -152,6 +152,8 @@ bool replica_forget(struct replica *replica);
 void replica_follow_target(struct replica *replica, const struct topology_partition *group, uint64_t epoch);
 /* Now and then, where the group is led here: goes one step towards that. True: one began. */
 bool replica_steer(struct replica *replica);
+/* Like replica_topology, but without changes of members that are not known to be committed. */
+struct topology_partition replica_committed_members(const struct replica *replica);
 /* Whether the group may need a vote from that node: it has a member there, its removal is not
  * known to be committed, or the topology that this replica follows would add one. */
 bool replica_needs_node(const struct replica *replica, uint64_t node_id);

@@ -75,9 +75,10 @@ bool replica_is_kept(const struct replica *replica, uint64_t node_id)
     return replica_member_of(&replica->target, node_id) != NULL;
 }
 
-void replica_set_members(struct replica *replica, const struct raft_members *members)
+/* Lists the members in `group`: those of the target in its order, and then the others. */
+static void list_members(const struct replica *replica, const struct raft_members *members,
+                         struct topology_partition *group)
 {
-    struct topology_partition *group = &replica->group;
     group->replica_count = 0;
     for (int i = 0; i < replica->target.replica_count; i++) {
         for (int j = 0; j < members->count; j++) {
@@ -96,6 +97,19 @@ void replica_set_members(struct replica *replica, const struct raft_members *mem
         }
     }
     CHECK(group->replica_count == members->count);
+}
+
+struct topology_partition replica_committed_members(const struct replica *replica)
+{
+    struct topology_partition group = replica->group;
+    list_members(replica, raft_members_committed(&replica->raft), &group);
+    return group;
+}
+
+void replica_set_members(struct replica *replica, const struct raft_members *members)
+{
+    struct topology_partition *group = &replica->group;
+    list_members(replica, members, group);
     for (int i = 0; i < group->replica_count; i++) {
         const struct topology_replica *member = &group->replicas[i];
         if (member->node_id == replica->self_node_id && member->id != replica->self) {

@@ -135,21 +135,17 @@ static void add_node_id(ProtobufCBinaryData *ids, uint64_t id)
     ids->len += 8;
 }
 
-/* Leaves out a member whose addition is not committed, because a failure could still undo it. */
+/* Reports the committed members, because a failure could still undo any later change. */
 static void add_members(struct request *request, Cairn__V1__GroupStatus *group,
                         const struct replica *replica)
 {
-    const struct topology_partition *members = replica_topology(replica);
-    const struct raft_members *committed = raft_members_committed(replica_raft(replica));
+    struct topology_partition members = replica_committed_members(replica);
     group->members.data = request_take(request, (size_t)2 * NODE_IDS_BYTES);
     group->behind.data = group->members.data + NODE_IDS_BYTES;
-    for (int i = 0; i < members->replica_count; i++) {
-        if (!raft_members_find(committed, members->replicas[i].id)) {
-            continue;
-        }
-        add_node_id(&group->members, members->replicas[i].node_id);
-        if (replica_is_far_ahead_of(replica, members->replicas[i].id)) {
-            add_node_id(&group->behind, members->replicas[i].node_id);
+    for (int i = 0; i < members.replica_count; i++) {
+        add_node_id(&group->members, members.replicas[i].node_id);
+        if (replica_is_far_ahead_of(replica, members.replicas[i].id)) {
+            add_node_id(&group->behind, members.replicas[i].node_id);
         }
     }
 }
