@@ -180,6 +180,12 @@ static bool is_at_rest(const struct log *log, const struct log_group *group)
     return !group->is_held && (!log->moving || log->moving->group != group);
 }
 
+bool log_group_has_ended(const struct log *log, uint32_t group_number)
+{
+    const struct log_group *group = log_group_find(log, group_number);
+    return group && group->is_over && is_at_rest(log, group);
+}
+
 bool log_group_renew(struct log *log, uint32_t group_number, uint64_t replica)
 {
     struct log_group *group = log_group_find(log, group_number);

@@ -87,6 +87,8 @@ void log_group_add(struct log *log, uint32_t group, uint64_t replica, uint64_t s
 
 /* The replica has ended: its log is empty from now on, and it is not to be opened again. From LEVEL_MEMBERS on; before, log_reset empties it. */
 void log_group_end(struct log *log, uint32_t group);
+/* Whether the record of log_group_end is durable. */
+bool log_group_has_ended(const struct log *log, uint32_t group);
 /* The replica that the node has, or had last, of the group; 0: none. */
 uint64_t log_group_replica(const struct log *log, uint32_t group, bool *is_over);
 /* Another one begins where the last one has ended, as log_group_add would. False: something of that one is on its way to the disk; to be tried

@@ -3,8 +3,8 @@
  *
  * replica_close frees the replica and leaves its data on disk. To remove a replica,
  * node/membership/node_follow.c calls replica_retire and later replica_forget, which drops the data
- * and frees the replica. replica_forget returns false while the log or the store is still being
- * read, and is then called again at a later tick. Both paths first answer every waiting read and
+ * and frees the replica. replica_forget returns false while the log or the store is still
+ * busy, and is then called again at a later tick. Both paths first answer every waiting read and
  * write. */
 #include "replica/replica_private.h"
 
@@ -79,18 +79,29 @@ static bool is_reading_log(const struct replica *replica)
     return replica->apply_is_reading;
 }
 
+/* Returns whether the log durably says that the replica has ended. If the store dropped its data
+ * before that, a crash could bring the replica back as a damaged one. */
+static bool end_log(struct replica *replica)
+{
+    bool is_over;
+    log_group_replica(replica->host->log, replica->group.group, &is_over);
+    if (!is_over) {
+        log_group_end(replica->host->log, replica->group.group);
+    }
+    return log_group_has_ended(replica->host->log, replica->group.group);
+}
+
 bool replica_forget(struct replica *replica)
 {
     struct raft *raft = &replica->raft;
+    bool can_end_log = replica->host->feature_level >= LEVEL_MEMBERS;
     CHECK(replica->is_closing);
-    if (is_reading_log(replica) || !store_replica_drop(replica->store)) {
+    if (is_reading_log(replica) || (can_end_log && !end_log(replica)) ||
+        !store_replica_drop(replica->store)) {
         return false;
     }
-    if (replica->host->feature_level >= LEVEL_MEMBERS) {
-        log_group_end(replica->host->log, replica->group.group);
-    } else if (
-        raft->last_index >=
-        raft->log_start) { /* Keep the group with an empty log, so that it pins no segment. */
+    if (!can_end_log && raft->last_index >= raft->log_start) {
+        /* Keep the group with an empty log, so that it pins no segment. */
         log_reset(replica->host->log, replica->group.group, raft->last_index + 1, raft->term);
     }
     replica_close(replica);
