@@ -480,6 +480,7 @@ void replica_ask_to_leave(struct replica *replica, uint64_t now_ms)
         return;
     }
     replica->leave_asked_ms = now_ms;
+    replica_wake(replica); /* messages are sent after a turn, and an idle node has no other */
     for (int i = 0; i < replica->target.replica_count; i++) {
         ask_to_leave(replica, &replica->target.replicas[i]);
     }
