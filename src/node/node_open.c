@@ -172,6 +172,14 @@ static void make_host(struct node *node)
     node_hear_partitions(node, &node->host);
 }
 
+/* Replica ids only grow, and the log takes a group's next replica only after the last has ended. */
+static bool has_replica_ended(void *log, uint32_t group, uint64_t replica)
+{
+    bool is_over;
+    uint64_t newest = log_group_replica(log, group, &is_over);
+    return replica < newest || (replica == newest && is_over);
+}
+
 int node_open_cluster(struct node *node, struct err *err)
 {
     node->scratch = MEM_NEW(struct replica_scratch);
@@ -202,6 +210,7 @@ int node_open_cluster(struct node *node, struct err *err)
     }
     if (status == 0) {
         store_sample_chunk_files(node->store);
+        store_resume_drops(node->store, has_replica_ended, node->log);
     }
     rollback_sleep(node->recall);
     if (status == 0 && node_level_cap(node) != 0) {

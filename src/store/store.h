@@ -99,6 +99,10 @@ uint64_t store_partition_count(const struct store_replica *replica);
 /* The replica is gone for good: frees it and removes what is stored of it, bit by bit. Outside of turns. False: a flush, an image or a scrub
  * is under way there; to be tried again later. */
 bool store_replica_drop(struct store_replica *replica);
+/* At the start: removes what is left of the replicas for which `has_ended` returns true. They must
+ * not be open. What cannot be read stays. */
+void store_resume_drops(struct store *store,
+                        bool (*has_ended)(void *ctx, uint32_t group, uint64_t replica), void *ctx);
 /* Whether something is still being removed. */
 bool store_is_removing(const struct store *store);
 uint64_t store_replica_applied(const struct store_replica *replica); /* last applied index, 0 = none */

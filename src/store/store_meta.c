@@ -233,6 +233,27 @@ int store_meta_write(MDB_txn *txn, MDB_dbi dbi, uint32_t group, uint64_t replica
     return mdb_put(txn, dbi, &key, &value, 0);
 }
 
+bool store_meta_next(MDB_txn *txn, MDB_dbi dbi, struct store_name *name)
+{
+    uint8_t packed[META_KEY_BYTES];
+    pack_key(name->group, name->replica + 1, packed);
+    MDB_val key = val_of(span_of(packed, sizeof packed)), value;
+    MDB_cursor *cursor;
+    if (name->replica == UINT64_MAX || mdb_cursor_open(txn, dbi, &cursor) != 0) {
+        return false;
+    }
+    int rc = mdb_cursor_get(cursor, &key, &value, MDB_SET_RANGE);
+    mdb_cursor_close(cursor);
+    const uint8_t *found = key.mv_data;
+    if (rc != 0 || key.mv_size != META_KEY_BYTES || found[0] != packed[0] ||
+        memcmp(found, packed, sizeof packed) < 0) { /* a damaged page may be out of order */
+        return false;
+    }
+    name->group = __builtin_bswap32(get_u32(found + 1));
+    name->replica = __builtin_bswap64(get_u64(found + 5));
+    return true;
+}
+
 int store_meta_delete(MDB_txn *txn, MDB_dbi dbi, uint32_t group, uint64_t replica)
 {
     uint8_t packed[META_KEY_BYTES];

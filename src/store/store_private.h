@@ -571,6 +571,9 @@ int store_partition_unpack(struct span packed, struct store_meta *out, struct er
 /* ERR_CLUSTER_MISMATCH: they hold different keys. */
 int store_partition_compare(const struct store_partition *found,
                             const struct store_partition *expected, struct err *err);
+/* Advances the group and replica of `name` to the next meta record. False at the end or on an
+ * error. */
+bool store_meta_next(MDB_txn *txn, MDB_dbi dbi, struct store_name *name);
 /* LMDB's code; 0 also where there is none. */
 int store_meta_delete(MDB_txn *txn, MDB_dbi dbi, uint32_t group, uint64_t replica);
 /* A packed record's part in its replica's digest. Its checksum stands for value, time and

@@ -277,6 +277,38 @@ void store_remove(struct store *store, const struct store_name *name, uint64_t b
     store_count_staged(store);
 }
 
+static void remove_replica(struct store *store, const struct store_name *name)
+{
+    store_remove(store, name, 0);
+    struct removal *removal = container_of(store->removals.prev, struct removal, link);
+    removal->is_replica = store_name_equal(&removal->name, name);
+}
+
+/* A replica's meta record is deleted last, so it marks every drop that was interrupted. */
+void store_resume_drops(struct store *store,
+                        bool (*has_ended)(void *ctx, uint32_t group, uint64_t replica), void *ctx)
+{
+    struct store_name name = { 0 };
+    struct err err;
+    while (store_reader_begin(store, &err) == 0 &&
+           store_meta_next(store->reader, store->meta, &name)) {
+        struct store_meta meta = { 0 };
+        if (!has_ended(ctx, name.group, name.replica) ||
+            store_meta_read(store->reader, store->meta, name.group, name.replica, &meta, &err)) {
+            continue;
+        }
+        LIST_FOR(link, &store->replicas)
+        {
+            const struct store_replica *open = container_of(link, struct store_replica, link);
+            CHECK(open->group != name.group || open->id != name.replica);
+        }
+        name.generation = meta.generation;
+        remove_replica(store, &name);
+    }
+    store_reader_reset(store);
+    store_remove_next(store);
+}
+
 bool store_replica_drop(struct store_replica *replica)
 {
     struct store *store = replica->store;
@@ -286,9 +318,7 @@ bool store_replica_drop(struct store_replica *replica)
         return false;
     }
     store_reader_reset(store);
-    store_remove(store, &name, 0);
-    struct removal *removal = container_of(store->removals.prev, struct removal, link);
-    removal->is_replica = store_name_equal(&removal->name, &name);
+    remove_replica(store, &name);
     store_replica_free(replica);
     store_remove_next(store);
     return true;

@@ -18,8 +18,9 @@
  * hold read snapshots that no other replica has. It stays as a *former* replica while clients use
  * them (request/snapshot/snapshot.h), unless its space is needed. If a new replica of the same group is
  * placed here, it waits at most 10 s for the former one, because the group may lack a member
- * meanwhile. The replica is then *retired*: the log and the store drop it in one step. A crash
- * before that leaves a replica that the topology does not name, as if it had not been removed yet.
+ * meanwhile. The replica is then *retired*: the log records its end, and then the store drops it.
+ * A crash before that record leaves a replica that the topology does not name, as if it had not
+ * been removed yet. After a later crash, the next start deletes the rest of its data.
  *
  * A read snapshot counts as used while it is read every 10 seconds. A node that is being removed
  * stays until no client reads a snapshot from it. An operator who cannot wait must stop the reader
