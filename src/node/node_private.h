@@ -260,6 +260,9 @@ bool node_propose_topology(struct node *node, const struct topology *changed);
 /* Now and then: who leads the control group records what nodes have told and the topology lacks: addresses, and a feature level that all
  * know by now. */
 void node_update_topology(struct node *node);
+/* Plans the moves that the next topology calls for, unless moves are paused. `changed` must have
+ * its own array of partitions. Returns whether it was changed. */
+bool node_plan_moves(struct node *node, struct topology *changed);
 /* Takes a topology if it is of a newer epoch; it is followed later. ERR_CORRUPT; ERR_FORMAT: the cluster uses a feature level that this build
  * doesn't know, ERR_CLUSTER_MISMATCH: this node isn't in it any more; so it must stop. */
 int node_take_topology(struct node *node, struct span packed, struct err *err);

@@ -218,8 +218,7 @@ static bool take_words(const struct node *node, struct topology *changed)
     return balance_take_options(node, changed) || is_changed;
 }
 
-/* Who is to hold what, where nodes have come or are to go. */
-static bool plan(struct node *node, struct topology *changed)
+bool node_plan_moves(struct node *node, struct topology *changed)
 {
     if (changed->feature_level < LEVEL_MEMBERS || changed->is_paused) {
         return false;
@@ -259,7 +258,7 @@ void node_update_topology(struct node *node)
         node->planned_away = away;
         changed.partitions =
             mem_dup(topology->partitions, topology->partition_count * sizeof *topology->partitions);
-        is_changed |= plan(node, &changed);
+        is_changed |= node_plan_moves(node, &changed);
         /* A proposal may fail later, so only a plan without changes settles the epoch. */
         node->planned_epoch = is_changed ? 0 : topology->epoch;
         if (is_changed) {

@@ -425,6 +425,18 @@ static int change(struct admin *admin)
     }
 }
 
+/* The moves that a request causes are part of the same topology. Otherwise `cairn health` would
+ * judge the old placement after the request has succeeded. */
+static int propose(struct admin *admin)
+{
+    if (admin->changed.needs_balance) {
+        node_plan_moves(admin->node, &admin->changed);
+    }
+    return node_propose_topology(admin->node, &admin->changed)
+               ? 0
+               : err_set(admin->err, ERR_BUSY, "another topology change is in progress: try again");
+}
+
 int admin_handle(void *ctx, const Cairn__V1__NodeRequest *request, struct buf *text,
                  struct err *err)
 {
@@ -449,9 +461,8 @@ int admin_handle(void *ctx, const Cairn__V1__NodeRequest *request, struct buf *t
     admin.changed.partitions =
         mem_dup(topology->partitions, topology->partition_count * sizeof *topology->partitions);
     int status = change(&admin);
-    if (status == 0 && !request_is_admin_query(request) &&
-        !node_propose_topology(node, &admin.changed)) {
-        status = err_set(err, ERR_BUSY, "another topology change is in progress: try again");
+    if (status == 0 && !request_is_admin_query(request)) {
+        status = propose(&admin);
     }
     mem_free(admin.changed.nodes);
     mem_free(admin.changed.partitions);
