@@ -7,6 +7,8 @@
 #include "client/core_private.h"
 #include "client/status.h"
 
+enum { ROUNDS_MAX = 3 };
+
 struct reply {
     struct overview *overview;
     int status;
@@ -21,16 +23,18 @@ struct overview {
     void *arg;
     struct reply *nodes;
     size_t missing; /* outstanding responses, plus 1 while requests are still being sent */
+    int rounds;
 };
 
-static void overview_free(struct overview *overview)
+static void ask_nodes(struct overview *overview);
+
+static void free_round(struct overview *overview)
 {
     for (size_t i = 0; overview->topology && i < overview->topology->node_count; i++) {
         buf_fini(&overview->nodes[i].text);
     }
     topology_unref(overview->topology);
     mem_free(overview->nodes);
-    mem_free(overview);
 }
 
 static void overview_finish(struct overview *overview, int status, char *text)
@@ -40,7 +44,8 @@ static void overview_finish(struct overview *overview, int status, char *text)
     } else {
         free(text);
     }
-    overview_free(overview);
+    free_round(overview);
+    mem_free(overview);
 }
 
 /* Counts one response. After the last one, builds the JSON text and finishes. */
@@ -69,20 +74,24 @@ static void overview_count(struct overview *overview)
 static void node_replied(void *arg, int status, const struct frame *frame)
 {
     struct reply *reply = arg;
+    struct overview *overview = reply->overview;
 
-    reply->status = frame ? status_node_json(frame->message, &reply->text) : status;
-    overview_count(reply->overview);
-}
-
-static void topology_arrived(void *arg, int status, const struct frame *frame)
-{
-    struct overview *overview = arg;
-    const struct topology *topology = core_topology(overview->core);
-
-    if (status || !topology) {
-        overview_finish(overview, status ? status : ERR_UNAVAILABLE, NULL);
+    /* If a node has a newer topology, the core is fetching it, and the old one would hide moves. A
+     * round that ends with a failure is not repeated, because it may have taken long. */
+    if (frame && overview->missing == 1 && ++overview->rounds < ROUNDS_MAX &&
+        overview->core->heard_epoch > core_topology(overview->core)->epoch) {
+        free_round(overview);
+        ask_nodes(overview);
         return;
     }
+    reply->status = frame ? status_node_json(frame->message, &reply->text) : status;
+    overview_count(overview);
+}
+
+static void ask_nodes(struct overview *overview)
+{
+    const struct topology *topology = core_topology(overview->core);
+
     overview->topology = topology_ref((struct topology *)(uintptr_t)topology);
     overview->nodes = mem_zalloc(topology->node_count * sizeof *overview->nodes);
     overview->missing = topology->node_count + 1;
@@ -95,6 +104,17 @@ static void topology_arrived(void *arg, int status, const struct frame *frame)
         overview->missing -= reply->status != 0;
     }
     overview_count(overview);
+}
+
+static void topology_arrived(void *arg, int status, const struct frame *frame)
+{
+    struct overview *overview = arg;
+
+    if (status || !core_topology(overview->core)) {
+        overview_finish(overview, status ? status : ERR_UNAVAILABLE, NULL);
+    } else {
+        ask_nodes(overview);
+    }
 }
 
 int overview_begin(struct core *core, uint32_t timeout_ms, uint64_t now_us,
