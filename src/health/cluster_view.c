@@ -233,6 +233,12 @@ size_t cluster_count_unseen(const json_t *cluster)
     return count;
 }
 
+bool cluster_is_lost(const json_t *cluster, const json_t *partition)
+{
+    return !json_is_string(json_object_get(partition, "primary")) &&
+           !is_unseen(cluster, partition) && !cluster_has_majority(cluster, partition);
+}
+
 size_t cluster_count_orphans(const json_t *cluster, size_t *lost)
 {
     size_t i, count = 0;
@@ -243,7 +249,7 @@ size_t cluster_count_orphans(const json_t *cluster, size_t *lost)
         if (i > 0 && !json_is_string(json_object_get(partition, "primary")) &&
             !is_unseen(cluster, partition)) {
             count++;
-            *lost += !cluster_has_majority(cluster, partition);
+            *lost += cluster_is_lost(cluster, partition);
         }
     }
     return count;
@@ -341,6 +347,17 @@ size_t cluster_count_state(const json_t *cluster, enum partition_state state)
     json_array_foreach(json_object_get(cluster, "partitions"), i, partition)
     {
         count += i > 0 && cluster_state_of(cluster, partition) == state;
+    }
+    return count;
+}
+
+size_t cluster_count_unfinished(const json_t *cluster)
+{
+    size_t i, count = 0;
+    json_t *group;
+    json_array_foreach(json_object_get(cluster, "partitions"), i, group)
+    {
+        count += !json_is_false(json_object_get(group, "moving"));
     }
     return count;
 }

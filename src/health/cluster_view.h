@@ -39,9 +39,14 @@ size_t cluster_count_unseen(const json_t *cluster);
 /* Counts the other partitions without a primary. *lost is how many of them also have no
  * majority. */
 size_t cluster_count_orphans(const json_t *cluster, size_t *lost);
+/* Whether this partition, or the control group, is lost in that sense. */
+bool cluster_is_lost(const json_t *cluster, const json_t *partition);
 enum partition_state cluster_state_of(const json_t *cluster, const json_t *partition);
 size_t cluster_count_state(const json_t *cluster, enum partition_state state);
 size_t cluster_count_moving(const json_t *cluster);
+/* Counts the groups, including the control group, that are not known to have exactly their planned
+ * members. Only a primary that has answered reports the members. */
+size_t cluster_count_unfinished(const json_t *cluster);
 /* Counts the keys of the partitions whose primaries have answered. */
 long long cluster_count_keys(const json_t *cluster);
 int cluster_count_primaries(const json_t *cluster, const char *name);

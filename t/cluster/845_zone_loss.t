@@ -53,6 +53,9 @@ becomes(\&health, qr/\A1 degraded.*\nthe control group has no majority: no backu
     'health names it, and claims nothing else');
 becomes(sub { ($cluster->cairn('status'))[1] }, qr/^n1 .*control group lost/m, 'and so does status');
 is(($cluster->cairn(qw(put key value)))[0], 0, 'keys are served');
+like(join(' ', ($cluster->cairn(qw(--timeout 2s backup), $cluster->folder . '/saved'))[0, 2]),
+    qr/\A5 .*no majority for the control group: no answer from n3, n4/s, 'a backup gives up, and says why');
+like(($cluster->cairn(qw(partition list)))[1], qr/^ +0 .*members are unknown/m, 'a plan is not shown as the members');
 becomes(sub { page('readyz')->{content} }, qr/\Aok\n.*^warning: the control group/ms, 'so the node is ready');
 is(metric($_), 'none', "$_ is omitted") for qw(backup_age_seconds backups_silent snapshot_schedules_late);
 

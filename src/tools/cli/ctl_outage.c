@@ -73,8 +73,12 @@ static void describe_lost_majority(const json_t *cluster, size_t lost, char text
             buf_printf(&names, "%s%s", names.size ? ", " : "", name);
         }
     }
-    snprintf(text, OUTAGE_TEXT_BYTES, "no majority for %zu partition%s: no answer from %.*s", lost,
-             lost == 1 ? "" : "s", (int)names.size, names.size ? (const char *)names.data : "");
+    char groups[40] = "the control group";
+    if (lost > 0) {
+        snprintf(groups, sizeof groups, "%zu partition%s", lost, lost == 1 ? "" : "s");
+    }
+    snprintf(text, OUTAGE_TEXT_BYTES, "no majority for %s: no answer from %.*s", groups,
+             (int)names.size, names.size ? (const char *)names.data : "");
     buf_fini(&names);
 }
 
@@ -101,15 +105,18 @@ bool outage_find(struct ctl *ctl, int status, char text[OUTAGE_TEXT_BYTES])
 {
     size_t lost = 0;
     json_t *cluster = cairn_error(status)->is_retryable ? ask(ctl) : NULL;
-    if (cluster) {
-        cluster_settle(cluster);
-        cluster_count_orphans(cluster, &lost);
+    if (!cluster) {
+        return false;
     }
-    if (lost > 0) {
+    cluster_settle(cluster);
+    cluster_count_orphans(cluster, &lost);
+    const json_t *control = json_array_get(json_object_get(cluster, "partitions"), 0);
+    bool is_found = lost > 0 || cluster_is_lost(cluster, control);
+    if (is_found) {
         describe(ctl, cluster, lost, text);
     }
     json_decref(cluster);
-    return lost > 0;
+    return is_found;
 }
 
 int outage_fail(struct ctl *ctl, int status)

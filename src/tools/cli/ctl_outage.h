@@ -13,7 +13,7 @@
 enum { OUTAGE_TEXT_BYTES = 256 };
 
 /* Call this after a request has failed with `status`. If the error is retryable, it asks all nodes
- * for their status and waits up to one second. Returns true if some partition has no majority that
+ * for their status and waits up to one second. Returns true if some Raft group has no majority that
  * answers this client. `text` then names the missing nodes, or says that the nodes are all
  * unreachable or refuse the client. Returns false otherwise, or if the topology is unknown. */
 bool outage_find(struct ctl *ctl, int status, char text[OUTAGE_TEXT_BYTES]);

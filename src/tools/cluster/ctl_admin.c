@@ -288,7 +288,9 @@ static void print_partitions(const json_t *status)
                 printf(" %s(going)", json_string_value(replica));
             }
         }
-        putchar('\n');
+        bool has_primary = json_is_string(json_object_get(partition, "primary"));
+        bool may_differ = !has_primary && json_is_true(json_object_get(status, "members_changed"));
+        puts(may_differ ? " (planned; the members are unknown)" : "");
     }
 }
 

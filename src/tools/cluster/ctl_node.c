@@ -144,13 +144,11 @@ static int wait_for_moves(struct ctl *ctl, const char *name, bool leaves)
     json_t *status;
     for (long long before = -1; (exit_code = cluster_poll(ctl, &status)) == 0; usleep(POLL_US)) {
         bool is_up;
-        size_t lost, moving = cluster_count_moving(status);
         long long held = count_replicas(status, name, &is_up);
         bool is_empty = is_up ? held == 0 : is_unused(status, name);
-        bool is_done = name[0] ? held < 0 || (is_empty && !leaves)
-                               : moving == 0 && cluster_count_orphans(status, &lost) == 0 &&
-                                     cluster_count_unseen(status) == 0;
-        long long left = is_up ? held : (long long)moving;
+        bool is_done =
+            name[0] ? held < 0 || (is_empty && !leaves) : cluster_count_unfinished(status) == 0;
+        long long left = is_up ? held : (long long)cluster_count_moving(status);
         if (!is_done) {
             cluster_report_blockers(status, name, &blockers);
         }
@@ -166,9 +164,10 @@ static int wait_for_moves(struct ctl *ctl, const char *name, bool leaves)
             break;
         }
         if (left != before && is_up) {
-            fprintf(stderr, "%s holds %lld replicas\n", name, left);
+            fprintf(stderr, "%s holds %lld replica%s\n", name, left, left == 1 ? "" : "s");
         } else if (left != before && left > 0) {
-            fprintf(stderr, "%lld partitions still have to move\n", left);
+            fprintf(stderr, "%lld %s to move\n", left,
+                    left == 1 ? "partition still has" : "partitions still have");
         }
         before = left;
     }

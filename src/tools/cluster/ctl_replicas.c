@@ -25,19 +25,6 @@ static int check_room(struct ctl *ctl)
     return exit_code;
 }
 
-/* Counts the groups, including the control group, that are not known to have exactly their planned
- * members. Only a primary that has answered reports the members. */
-static size_t count_unfinished(const json_t *status)
-{
-    size_t i, count = 0;
-    json_t *group;
-    json_array_foreach(json_object_get(status, "partitions"), i, group)
-    {
-        count += !json_is_false(json_object_get(group, "moving"));
-    }
-    return count;
-}
-
 static void print_result(const json_t *status)
 {
     json_t *survival = survival_describe(status);
@@ -57,7 +44,7 @@ static int wait_for_replicas(struct ctl *ctl, size_t wanted)
     for (size_t before = 0; (exit_code = cluster_poll(ctl, &status)) == 0; usleep(POLL_US)) {
         const json_t *first = json_array_get(json_object_get(status, "partitions"), 1);
         size_t planned = json_array_size(json_object_get(first, "replicas"));
-        size_t left = count_unfinished(status);
+        size_t left = cluster_count_unfinished(status);
         /* The node that supplied the topology may not have heard of the change yet. */
         bool is_heard = (size_t)cluster_number(status, "replicas") >= wanted;
         if (is_heard && planned < wanted) {
