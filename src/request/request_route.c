@@ -92,9 +92,14 @@ struct peer_link *request_link_to(struct request *request, uint32_t group, int *
         *status = ERR_NOT_PRIMARY;
         return NULL;
     }
+    bool is_member = takes_part(host, group);
+    /* A replica that comes or goes may miss an election, so the latest hint counts instead. */
+    if (!is_member && leader != 0 && group < host->groups->count &&
+        host->groups->leaders[group] != 0) {
+        leader = host->groups->leaders[group];
+    }
     struct peer_link *link =
         leader != 0 && leader != host->node_id ? peer_links_find(host->links, leader) : NULL;
-    bool is_member = takes_part(host, group);
     /* Do not forward to a silent primary. A write sent there would have an unknown outcome, whereas
      * one that waits here is known not to be applied. */
     if (link && link->peer.conn && (is_member ? is_heard(host, link) : !is_silent(host, link))) {
