@@ -872,11 +872,14 @@ bool replica_will_hand_over(const struct replica *replica)
 bool replica_prefer(struct replica *replica, uint64_t now_ms)
 {
     struct raft *raft = &replica->raft;
-    if (raft->role != RAFT_LEADER || raft->transfer_to != 0 ||
-        replica->applied < raft->noop_index) {
+    if (raft->role != RAFT_LEADER || raft->transfer_to != 0) {
         return false;
     }
+    /* An unfit node does not wait to apply its log, because that may need a flush that hangs. */
     bool is_unfit = replica->host->is_unfit(replica->host->ctx, replica->self_node_id);
+    if ((is_unfit ? raft->commit : replica->applied) < raft->noop_index) {
+        return false;
+    }
     if (!is_unfit && replica->target.replicas[0].node_id == replica->self_node_id) {
         return false; /* this is the preferred primary */
     }
