@@ -93,16 +93,15 @@ uint64_t node_flush_us(const struct node *node)
 }
 
 /* A small node's overlay is full long before its log. */
-static bool lacks_memory(const struct node *node, unsigned percent)
+static bool lacks_memory(const struct node *node)
 {
-    return memory_is_small(node->env) && !node->is_tight &&
-           store_overlay_exceeds(node->store, percent);
+    return memory_is_small(node->env) && !node->is_tight && store_overlay_exceeds(node->store, 100);
 }
 
 bool node_flush_is_felt(const struct node *node)
 {
     return node->flush_began_us != 0 &&
-           (node_log_is_full(node) || lacks_memory(node, OVERLAY_FELT_PERCENT));
+           (node_log_is_full(node) || store_overlay_exceeds(node->store, OVERLAY_FELT_PERCENT));
 }
 
 /* Replicas are compared at a mark once all have flushed it: where little is written, that would take
@@ -349,7 +348,7 @@ void node_look_at_budget(struct node *node)
         .flush_looks = flush_ticks_left(node),
         .room = log_room(node->log),
         .segment_bytes = node_log_segment_bytes(node),
-        .lacks_memory = lacks_memory(node, 100),
+        .lacks_memory = lacks_memory(node),
     };
     bool was_refusing = node->is_refusing;
     log_budget_look(&node->budget, &view);

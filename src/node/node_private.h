@@ -235,7 +235,7 @@ void node_flush_continue(struct node *node);
 void node_flush_ended(struct node *node);
 /* What a flush takes here: the last one, or the one under way if that takes longer already; µs, 0: not known. */
 uint64_t node_flush_us(const struct node *node);
-/* Whether writes are slowed because the log waits for the flush under way. */
+/* Whether writes are slowed because the log or the overlay waits for the flush under way. */
 bool node_flush_is_felt(const struct node *node);
 /* Flushes, cuts and gives memory back where it is time to. */
 void node_flush_tick(struct node *node);

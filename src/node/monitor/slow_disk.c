@@ -13,7 +13,7 @@
  *
  * The log is far at over 10 times the median and 6 ms above it, and near at under 4 times or under
  * 4 ms above. Flushes are far at over 4 times the median and 2 s above it, and hold up writes while
- * the log exceeds twice its budget, or a small node's overlay is nearly full.
+ * the log exceeds twice its budget, or the overlay is nearly full.
  *
  * Each node times its own disk. Timing the followers' acknowledgements instead would also measure
  * the network and the load. */

@@ -1,8 +1,8 @@
 /* The nodes' disks compared: is this node's the slow one (src/node/README.md)?
  *
  * Each node measures how long its log's batches and its store's flushes take, and tells the others with every frame. A node whose
- * log is much slower than that of a majority, for a while, is slow; so is one whose flushes are, once its log is full for
- * that. Its primaries are handed to others, and it gets none back until it has been well for longer.
+ * log is much slower than that of a majority, for a while, is slow; so is one whose flushes are, once they hold up
+ * writes. Its primaries are handed to others, and it gets none back until it has been well for longer.
  *
  * A node without room for writes hands its primaries over in the same way. That needs no
  * comparison: a primary stays where no majority of other replicas is fit (replica_prefer).
@@ -40,7 +40,7 @@ struct slow_disk {
 
 /* The measure: what a batch of the log takes (log_latency_us). */
 bool slow_disk_look_log(struct slow_disk *disks, uint64_t now_us, uint64_t own_us, const uint64_t *others_us, size_t count);
-/* The measure: what a flush takes, the one that is under way counted in. is_felt: the log is so full that writes are slowed (log_budget.h),
+/* The measure: what a flush takes, the one that is under way counted in. is_felt: the log or the overlay is nearly full,
  * and a flush is under way: nobody is slow whose flush holds up nothing. */
 bool slow_disk_look_flush(struct slow_disk *disks, uint64_t now_us, uint64_t own_us, bool is_felt, const uint64_t *others_us, size_t count);
 
