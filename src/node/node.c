@@ -473,6 +473,12 @@ static void look_at_room(struct node *node, uint64_t now_us)
     }
 }
 
+bool node_is_exhausted(const struct node *node)
+{
+    return (node->disks.room.is_full && log_admit_vital(node->log, 0) == ERR_DISK_FULL) ||
+           (node->disks.flush.is_slow && node_flush_is_felt(node));
+}
+
 /* What other nodes say of their disks is compared with the own one, and they are told of it. */
 static void look_at_disks(struct node *node)
 {

@@ -180,11 +180,8 @@ static inline bool node_is_unfit(const struct node *node)
            address_check_is_wrong(node->addresses);
 }
 
-/* Whether this node is so full that it refuses even deletes. It is then unfit too. */
-static inline bool node_is_exhausted(const struct node *node)
-{
-    return node->disks.room.is_full && log_admit_vital(node->log, 0) == ERR_DISK_FULL;
-}
+/* Whether even a slow node would lead better than this one, which is then unfit too. */
+bool node_is_exhausted(const struct node *node);
 
 static inline void node_wake(struct node *node)
 {

@@ -93,7 +93,7 @@ struct peer {
     struct peer_disk {
         uint32_t log_us, flush_us; /* 0: not known */
         bool is_slow;
-        bool is_exhausted; /* it refuses even deletes; is_slow is then set too */
+        bool is_exhausted; /* see node_is_exhausted; is_slow is then set too */
     } disk, own_disk; /* what the other node said of its disk on this connection; what it is told of the own one */
 };
 

@@ -795,7 +795,7 @@ void replica_turn(struct replica *replica)
 }
 
 /* Whether the member replied recently, accepts entries, and is on a node that is fit to lead. For
- * an exhausted primary, it is enough that the member has room for deletes. */
+ * an exhausted primary, it is enough that the member is not exhausted. */
 static bool is_healthy(const struct replica *replica, const struct topology_replica *member,
                        uint64_t now_ms)
 {

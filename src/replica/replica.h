@@ -114,7 +114,7 @@ struct replica_host {
     /* The node should not lead: its disk is slow or full, its clock is wrong, or it is not
      * connected. Its primaries hand over, and no primary hands over to it. */
     bool (*is_unfit)(void *ctx, uint64_t node_id);
-    /* The node has no room even for deletes, or is not connected. An exhausted primary also hands
+    /* The node is exhausted (src/node/README.md) or not connected. An exhausted primary also hands
      * over to an unfit node, and an exhausted replica lets that one campaign first. */
     bool (*is_exhausted)(void *ctx, uint64_t node_id);
     /* A write of this size did not fit on the disk or in the store. The node is unfit from now. */
