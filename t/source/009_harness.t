@@ -8,6 +8,7 @@ use warnings;
 use Test::More;
 use File::Temp qw(tempdir);
 use Cairn::Cluster qw(run_command);
+use Cairn::Failures qw(summarize);
 use Cairn::Pages qw(read_page);
 use Cairn::Queue;
 
@@ -40,6 +41,9 @@ for my $jobs (1, 3) {
     unlike($summary, qr/good|noise/, 'but nothing that went well');
     cmp_ok($summary =~ tr/\n//, '<=', 16, 'and it is short');
 }
+
+is(summarize('croak.t' => "noise\nexit 6: no answer\n at croak.t line 3.\n"),
+    "FAILED croak.t\nexit 6: no answer at croak.t line 3.\n", 'a message that ends with a newline is kept');
 
 my ($failed, undef, $progress) = run_command(
     [ $^X, qw(-It/lib -S prove --harness Cairn::Harness -It/lib --QUIET), map {"$directory/$_"} sort keys %samples ]);

@@ -9,12 +9,13 @@ use List::Util qw(first head max);
 our @EXPORT_OK = qw(summarize);
 
 my $LINES_MAX   = 16;    # for all tests together; CI keeps about 20
-my $COLUMNS_MAX = 300;
+my $COLUMNS_MAX = 500;
 
 # Returns the first failed check, the message of a die, and then the rest. Logs that a test dumps at
 # its end thus come last.
 sub by_relevance {
-    my @lines = grep {/[^#\s]/} split /\n/, $_[0];
+    my @lines = grep {/[^#\s]/} split /\n(?! at \S+ line \d)/, $_[0];
+    tr/\n//d for @lines;    # croak puts the place on a new line if its message ends with one
     my $start = first { $lines[$_] =~ /^\s*#\s+Failed test|^not ok/ } 0 .. $#lines;
     my $death = first { $lines[$_] =~ /^\s*[^#\s].* line \d+/ } reverse 0 .. $#lines;
     my @rest  = grep { $_ != ($death // -1) } ($start // $death // 0) .. $#lines;
