@@ -42,23 +42,24 @@ enum {
     /* Also CONDITION_UNNUMBERED, VERB_GENERATION, holes in backups, and fewer than 16
      * partitions. */
     LEVEL_0_4 = 15, /* release 0.4.0: chunk files (FORMAT_IDENTITY), CONDITION_PATCH */
-    LEVEL_0_5 = 16, /* release 0.5.0: the numbers below */
-    LEVEL_KNOWN = LEVEL_0_5 + FORMAT_STEP,
+    /* Also failed backup attempts, and the dates of a recovery. */
+    LEVEL_0_5 = 16, /* release 0.5.0: owned SQL tables (format 2 of a definition) */
+    LEVEL_0_6 = 17, /* release 0.6.0: the numbers below */
+    LEVEL_KNOWN = LEVEL_0_6 + FORMAT_STEP,
 };
 
-/* The numbers that are reserved for release 0.5.0. No earlier release uses them, and nothing stores
- * them below LEVEL_0_5.
+/* The numbers that are reserved for release 0.6.0. No earlier release uses them, and nothing stores
+ * them below LEVEL_0_6. Until a verb is in its table, a node refuses it like any unknown number.
  *
- *   a failed backup attempt   field 70 of HistoryRequest           proto/history.proto
- *                             fields 10 and 11 of BackupRecord     proto/history.proto
- *   the dates of a recovery   field 67 of HistoryCatalog           proto/history.proto
- *                             fields 64 and 65 of Topology         proto/control.proto
- *   owned SQL tables          format 2 of a definition             pgext/publish/definition.h
+ *   holds on the chunks of open files   verb 70                tbl/verbs.def
+ *   samples of requested keys           verb 71                tbl/verbs.def
+ *   reports of mounts                   verb 72                tbl/verbs.def
+ *   gathered primaries                  field 70 of Topology   proto/control.proto
  *
  * Add each new format to the table of t/upgrade/046_going_back.t. */
 
 /* Returns the format number (base/format.h) to write at `level`: `first` at level 1, and `format`
- * from LEVEL_STATE on. A format of LEVEL_0_5 needs a further step here, because the lower levels
+ * from LEVEL_STATE on. A format of LEVEL_0_6 needs a further step here, because the lower levels
  * must keep their numbers. */
 static inline uint32_t level_format(uint32_t level, uint32_t first, uint32_t format)
 {

@@ -263,7 +263,7 @@ is(sql("SELECT cairn_snapshot_remove('first')", "SELECT cairn_history_stop('user
 
 my $FUNCTIONS = "SELECT string_agg(oid::regprocedure::text, ' ' ORDER BY oid::regprocedure::text) FROM pg_proc WHERE proname LIKE 'cairn%'";
 my $fresh = sql($FUNCTIONS);
-for my $version (qw(1.0 1.1 1.2 1.3 1.4 1.5)) {
+for my $version (qw(1.0 1.1 1.2 1.3 1.4 1.5 1.6)) {
     is(sql('DROP EXTENSION cairn_fdw CASCADE', "CREATE EXTENSION cairn_fdw VERSION '$version'", 'ALTER EXTENSION cairn_fdw UPDATE', $FUNCTIONS),
         $fresh, "an update from $version gives the functions of a new installation");
 }

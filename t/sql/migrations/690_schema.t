@@ -268,7 +268,7 @@ subtest 'an importer with rights only on the rows' => sub {
 };
 
 subtest 'older versions of the extension' => sub {
-    for my $version (qw(1.0 1.1 1.2 1.3 1.4 1.5)) {
+    for my $version (qw(1.0 1.1 1.2 1.3 1.4 1.5 1.6)) {
         is(far_sql('DROP EXTENSION cairn_fdw CASCADE', "CREATE EXTENSION cairn_fdw VERSION '$version'",
             "CREATE SERVER cairn FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '${\ $cluster->endpoints}')",
             table('t', 'v int'), 'ALTER TABLE t ADD a int NOT NULL DEFAULT 1', 'TABLE t LIMIT 1',
