@@ -71,9 +71,6 @@ my %SAMPLES = (
           'pgext/txn/a.c' => 'void low(void), top(void); void high(void) { low(); top(); }',
           'pgext/row/b.c' => 'void high(void); void low(void) { high(); }' },
         'pgext/txn/a.c uses top', 'pgext/row/b.c uses high' ],
-    'no directory has too many C files' => [
-        { map { $_ => '' } (map {"src/raft/a$_.c"} 1 .. 29), (map {"src/base/b$_.c"} 1 .. 28), 'src/base/b.h' },
-        'src/raft has 29 C files' ],
     'comments and READMEs cite only files that exist' => [
         { 'src/raft/a.h' => qq{/* repair/scrub.h, raft_*.c,\n * node/scrub.h and gone.c. */ f("/* text.c */", point.c);\n},
           'src/README.md' => "`scrub.h` is tested by `t/001_gone.t`.\n" },

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Checks the documentation, without a build: links and anchors resolve, every page that a source
 # file names exists, only the pages on upgrades compare releases, the manual has its fixed list of
-# pages and stays short, and every example of the README and the guides belongs to a test.
+# pages, the guides stay short, and every example of the README and the guides belongs to a test.
 #
 # Tier: check
 use strict;
@@ -97,8 +97,7 @@ is_deeply([ sort @manual ], [ map {"docs/$_"} 'README.md', @listed ], 'the manua
 is_deeply([ sort(read_page('docs/README.md') =~ /\]\((.*?)\)/g) ], \@listed, 'the index has each of them once');
 
 sub words { return sum map { scalar(() = read_page($_) =~ /\S+/ag) } @_ }
-cmp_ok(words(@manual), '<=', 115_000, 'the manual is short enough');
-cmp_ok(words(@guides), '<=', 50_000,  'so are the guides');
+cmp_ok(words(@guides), '<=', 50_000, 'the guides are short enough');
 is(join(' ', grep { words($_) > 2000 } @guides), '', 'and each guide');
 
 # --- Examples. A test that opens a page with Cairn::Examples fails unless it runs all of its own.

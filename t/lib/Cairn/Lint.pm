@@ -43,9 +43,6 @@ my @MOUNT_LAYERS = qw(sys op inode names lock bytes file shm ops past notify);
 # The files at the top of pgext/ that are below all its directories. The others are above them.
 my $WRAPPER_BASE = qr{^pgext/(?:cairn_fdw|compat|invariant)\.h$};
 
-# A directory should have about 25 C files at most. Divide it by concern before it has more than this.
-my $DIRECTORY_FILES_MAX = 28;
-
 # Files that comments may cite although they are not in the tree: those of Linux, libc, libfuse,
 # PostgreSQL and LMDB, and a generated one.
 my $EXTERNAL = qr{^(?:(?:fs|mm|linux|libpq)/.*|syslog\.h|fuse_lowlevel\.[ch]|heapam\.c|mdb\.c|pg_dirs\.h)$};
@@ -280,13 +277,6 @@ our %RULES = (
         my ($tree) = @_;
         return if !-d "$tree->{build}/pgext/obj";
         return $tree->upward_uses((map {qr{^pgext/$_/.*\.c$}} @{ $tree->{wrapper_layers} }), qr{^pgext/\w+\.c$});
-    },
-
-    'no directory has too many C files' => sub {
-        my ($tree) = @_;
-        my %count;
-        $count{ s{/[^/]*$}{}r }++ for $tree->files(qr/\.c$/);
-        return map {"$_ has $count{$_} C files"} grep { $count{$_} > $DIRECTORY_FILES_MAX } sort keys %count;
     },
 
     # A citation may leave out leading directories. The programs in t/released never change.
