@@ -26,6 +26,8 @@ my @tests = grep { !m{^t/matrix/} } glob 't/*/*.t t/*/*/*.t';
 my %tier  = map { $_ => scalar tier(read_page($_)) } @tests;
 cmp_ok(scalar @tests, '>', 250, 'the tests are found');
 is(join(' ', grep { !$tier{$_} } @tests), '', 'each names its tier');
+my %numbers;
+is(join(' ', grep { !m{/(\d+)_\w+\.t$} || $numbers{$1}++ } @tests), '', 'and has a number of its own');
 
 sub run_by {
     my (undef, $recipe) = run_command([ 'env', (map { ('-u', $_) } qw(BUILD MAKEFLAGS MFLAGS MAKELEVEL)),
