@@ -8,7 +8,7 @@ numbered = $(foreach number,$(1),$(wildcard t/*/$(number)_*.t t/*/*/$(number)_*.
 marked = $(shell grep -lE '^. Tier:.* $(1)(,|$$)' $(SYSTEM_TESTS) /dev/null)
 
 CHECK_TESTS = $(call marked,check) $(UNIT_TESTS)
-REST_TESTS  = $(call marked,gate)
+REST_TESTS  = $(call marked,short) $(call marked,slow)
 # The main tests of transactions, the mount, SQL, history and backup, on clusters with a past.
 ORIGIN_JOBS = $(foreach origin,recovered restored promoted,$(addsuffix @$(origin),$(call numbered,290 150 500 600 331)))
 

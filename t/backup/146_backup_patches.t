@@ -3,7 +3,7 @@
 # and a standby get every byte, also after the value has shrunk, grown or changed its form, and
 # after a merge.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # their metadata, a later backup stores only the changes, and every flipped bit is detected. Runs
 # may be killed or overlap. A version obtained before a restore never matches afterwards.
 #
-# Tier: gate, sanitized
+# Tier: short, sanitized
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows backups of a cluster that serves: while others transfer money between accounts, moment after moment is
 # taken; each, restored into five nodes with twice the partitions, has the exact sum, and matches no version from before.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that `cairn export` and `cairn import` copy keys to text files and back. Files as people and
 # spreadsheets save them are either read, or refused with the line number.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that a backup continues where it was when a node dies, and that the next run resumes an
 # interrupted one. Each value is fetched only once.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

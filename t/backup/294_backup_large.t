@@ -2,7 +2,7 @@
 # Shows that large values survive backup, restore, export and import intact, like other values. A
 # backup stores them again only if they have changed.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

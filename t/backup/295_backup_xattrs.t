@@ -3,7 +3,7 @@
 # mput, and are deleted with their key. Locks are not restored. Values that make very long lines
 # survive a round trip.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

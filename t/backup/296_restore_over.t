@@ -2,7 +2,7 @@
 # Shows that restoring or importing over existing keys gives exactly what was saved, even if a key
 # has since become a symbolic link or a hard link to another file, or has a different mode.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

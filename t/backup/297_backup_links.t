@@ -3,7 +3,7 @@
 # restored as one file with all its links. It is restored into another cluster, over existing keys,
 # and in part. No key is missing at any time while existing files are replaced.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

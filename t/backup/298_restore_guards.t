@@ -2,7 +2,7 @@
 # Shows that a restore does not weaken what protects a cluster's keys. Fences are backed up and
 # never lowered, locks still work afterwards, and removed users stay out unless --users is given.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # changes one that is open. Each reports a conflict, and leaves the database as it is. An import fails
 # in those cases.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # changes go through a mount and the command line while the backup runs and is killed. A rule with an
 # exclusion covers some keys. ROUNDS=N sets the number of layers that are compared.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

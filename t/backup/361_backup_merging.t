@@ -3,7 +3,7 @@
 # is named and never restored, the backup outlasts its cluster's downtime, and its snapshot expires.
 # t/unit/tools/test_backup_tiers.c runs the default tiers for a simulated month.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows what returns from a continuous backup that a backup user took: users, fences, hard links,
 # history rules and schedules. Also shows `restore --into`, and the snapshot of a single backup.
 #
-# Tier: gate
+# Tier: check
 use strict;
 use warnings;
 use Test::More;

@@ -8,7 +8,7 @@
 #
 # The full sizes are KEYS=300000 LOG_MIB=1016, which leaves the log room to grow below 1 GiB.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that backup, --keep, --follow and export notice a failed close of each file that they write,
 # and that no backup is removed or replaced before its replacement has been read back.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

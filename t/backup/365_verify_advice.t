@@ -3,7 +3,7 @@
 # `restore --skip-damaged` works. `backup` does not remove what may be the only copy of some data:
 # values that have lost their keys file, or the backups of another cluster.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

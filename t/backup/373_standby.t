@@ -2,7 +2,7 @@
 # Shows the life of a standby, with the layers of plain backups: it equals the source after each
 # layer, refuses writers, passes over damage, reports its lag, and is promoted with everything.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

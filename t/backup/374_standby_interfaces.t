@@ -2,7 +2,7 @@
 # Shows a standby through the mount, SQL, HTTP and gRPC: each reads the newest layer and is refused
 # a write. After the promotion the same clients write, with the source's sequences and tables.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

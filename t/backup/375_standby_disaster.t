@@ -11,7 +11,7 @@
 # By default it runs one short round. STANDBY_ROUNDS=20 runs 20 rounds with 20 restores each. With
 # STANDBY_CALM=60, both commands run undisturbed for the last minute, at the default interval.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows a standby whose directory changes under it: its own layer is merged away while it is stopped,
 # a layer is only partly copied, and at last the whole directory is lost.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

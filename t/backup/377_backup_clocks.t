@@ -2,7 +2,7 @@
 # Shows that a single backup from a host with a wrong clock does no harm to a standby, or to the
 # continuous backup in the same directory.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows what `cairn backup` and its relatives do after an operator's mistake.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that no named snapshot of a standby has part of a large layer. Clients create snapshots
 # through all nodes while layers are loaded in parts. ROUNDS=N sets the number of layers.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows the age of the last backup, a silent backup and a standby's lag in `cairn health`, the metrics
 # and the web page. CAIRN_PICTURES=DIR saves screenshots.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

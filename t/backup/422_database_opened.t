@@ -2,7 +2,7 @@
 # Shows that an undo, a restore and an import notice an SQLite database that is opened while they
 # run, and that they take no other file for one. A command is stopped just before it sends a value.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that an import fails if a program opens, changes and closes an SQLite database after the import
 # has stored one of the database and its log, and before it stores the other.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that an export keeps the permissions of the file that it replaces, and that no message gets
 # into the file if standard error is closed. An empty export does not replace rows silently.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that an export fails if it loses its read snapshot, and that one of a named snapshot does not
 # depend on any node's memory. Neither may succeed with half a transaction.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that backups keep the definitions of indexes: in a restore of all keys, of a prefix and into
 # another prefix, and on a standby.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

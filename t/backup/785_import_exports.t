@@ -3,7 +3,7 @@
 # the samples), however the file was saved again. What it cannot store is named, and nothing stores
 # base64 in place of a value without saying so.
 #
-# Tier: gate, sanitized
+# Tier: short, sanitized
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # import was cut and repeated, or made by a user with a grant on one prefix. What does not fit is
 # listed beforehand and named again by the import, and a dropped ACL gives nobody more access.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # middle of a large file, and while it stores extended attributes. On a slow network, it does not wait
 # for each hard link in turn.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

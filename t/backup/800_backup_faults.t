@@ -3,7 +3,7 @@
 # reported must restore exactly, also after the next run.
 # t/lib/Cairn/BackupCheck.pm lists the options.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Cairn::BackupCheck qw(check_backups);

@@ -3,7 +3,7 @@
 # the data is exact, and a second run must finish the work of one that has failed.
 # t/lib/Cairn/BackupCheck.pm lists the options.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Cairn::BackupCheck qw(check_backups);

@@ -4,7 +4,7 @@
 # report the damage and heal it.
 # t/lib/Cairn/BackupCheck.pm lists the options.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Cairn::BackupCheck qw(check_backups);

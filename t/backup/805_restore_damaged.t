@@ -3,7 +3,7 @@
 # names the same. t/unit/tools/test_backup_damage.c damages every block; this test checks the
 # commands, and what refers to other keys: hard links and extended attributes.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # backup directory is then damaged, emptied, lost and started again while the jobs go on, and last
 # week's data is still restored from the remote.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

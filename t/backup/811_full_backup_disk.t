@@ -3,7 +3,7 @@
 # byte, although a second copy of the data never fits. The backups go on, the newest one is exact,
 # and health reports the merge that fails until there is room. The disk is a tmpfs.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that `backup --keep` changes no finished file and waits for readers, and that each release
 # either restores the merged directory or says that a newer version wrote it.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

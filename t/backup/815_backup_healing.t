@@ -3,7 +3,7 @@
 # a damaged chain by itself. A directory named keys.part blocks new layers, so that the test can see
 # the state between the damage and its repair. One named merge.part blocks merges.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows a backup directory while its cluster is replaced by a restored one, a directory that has
 # lost backups, and backups that cannot see all keys or would be lost with the cluster.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that a backup by root leaves the directory usable for its service, and that the cluster goes
 # on watching that service.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use File::Temp qw(tempdir);

@@ -3,7 +3,7 @@
 # and must be ok again after its advice. 800_backup_faults.t does the same for each file call, and
 # t/deploy/907_protect.t for the services.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

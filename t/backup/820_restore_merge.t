@@ -3,7 +3,7 @@
 # ids and hard links, restores parents, and refuses to make a name both a file and a directory. Also
 # shows --dry-run, --key and --missing, and that an import keeps ids.
 #
-# Tier: gate, sanitized
+# Tier: short, sanitized
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # duplicates fail the command and make their index invalid. A copy under another prefix gets its own
 # table definitions, and expired keys. An unfinished restore shows in `cairn health`.
 #
-# Tier: gate, sanitized
+# Tier: short, sanitized
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that a merge, an import and an undo fail only for the duplicates of keys that they have
 # written, or that an interrupted run has. Other duplicates get a warning, and the index stays valid.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

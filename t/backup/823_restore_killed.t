@@ -2,7 +2,7 @@
 # Shows that `cairn health` reports a restore that is killed just before it creates the first users,
 # which leaves the cluster open to everybody. The report ends when the users exist.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

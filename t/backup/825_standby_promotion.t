@@ -2,7 +2,7 @@
 # Shows which backup a standby is promoted with: its own, a chosen one, or the newest that it can
 # hold whole. A standby with part of a layer returns to a whole backup, or says that it has none.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that a standby which has lost partitions compares all keys after `cairnd recover`. Each of
 # its two nodes is recovered alone, so one has the standby's mark and the other has lost it.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that a certificate which the source has revoked is refused by its standby and by a restored
 # cluster. A cluster that cannot have a revocation says so, and still gets the keys.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

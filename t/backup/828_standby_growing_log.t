@@ -2,7 +2,7 @@
 # Shows a large log that grows on a standby: a reader of the mount keeps following it, whether a
 # layer has a patch or the whole value, and a watch shows only the log's own key.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

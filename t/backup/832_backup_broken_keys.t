@@ -5,7 +5,7 @@
 #
 # The node is recovered without any loss. The test then deletes an inode, as a lost partition would.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that `cairn restore --exact` gives a prefix the state of a backup, what it spares and what it
 # refuses, and that the command which it prints takes it back. Also shows what a merge reports.
 #
-# Tier: gate, sanitized
+# Tier: slow, sanitized
 use strict;
 use warnings;
 use Test::More;

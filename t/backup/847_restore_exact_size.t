@@ -5,7 +5,7 @@
 # EXACT_KEYS=1000000 compares that many keys with a tenth as many. The default size only fills the
 # command's buffers, so it is held to a fixed bound.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

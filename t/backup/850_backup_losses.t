@@ -2,7 +2,7 @@
 # Shows losses that leave every remaining backup intact: the newest backup, the keys file at the end
 # of an old chain, and the users of a damaged backup. Also shows a lost backup on a node of 0.3.0.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

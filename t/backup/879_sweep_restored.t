@@ -2,7 +2,7 @@
 # Shows what the sweep leaves alone: the attributes of an unfinished restore, those of a standby, those
 # that have survived a recovery, and the numbers for which users may have tickets.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -1,7 +1,7 @@
 # `cairn dev`: a cluster by its folder alone. up, status, kill, start, pause, resume, down and up again with the data, destroy; taken ports move
 # on; a reused pid is never signalled; all nodes in one process; wrong use is told with exit 2.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

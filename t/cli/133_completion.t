@@ -2,7 +2,7 @@
 # Shows which candidates `cairn __complete` gives to the shells; 796_shells.t runs the shells. Also
 # checks the command table in JSON.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -4,7 +4,7 @@
 # CAIRN_PAUSE=30 makes the pause outlast the 20 seconds after which a node drops a native connection
 # whose window is closed.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that `cairn mput` and `cairn import` leave the last value of a repeated key. A paused node
 # makes the client retry some puts, which then arrive in any order.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that an argument which matches nothing by mistake gets a warning with the remedy, and that an
 # ordinary empty result gets none. The exit code is 0 in both cases.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # The result is compared with a model: in both orders, with limits, in the past, for a user with
 # few grants, on a mount, and from nodes of 0.2.0, which send every key.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that a command fails if it would cover only a part of the keys that it was given.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # Otherwise a page would look like the last one. Deleting only the linked inode leaves the state
 # that the listing then meets.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

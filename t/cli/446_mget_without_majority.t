@@ -2,7 +2,7 @@
 # Shows that `mget --snapshot` reports the outage when its reads time out. It does not go on to wait
 # for a read snapshot, which needs the same partitions.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows `cairn index`: its arguments, its search for duplicates, who may do what, and that every node
 # gets and keeps the definitions. Of the four nodes, one has no replica of the control group.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

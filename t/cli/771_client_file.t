@@ -3,7 +3,7 @@
 # sources, and that the file's credentials go only to its own endpoints. A listener of this test
 # plays the other endpoint.
 #
-# Tier: gate, sanitized
+# Tier: slow, sanitized
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Presses Tab in interactive bash, zsh and fish, and checks the words that the command would get. A
 # key must arrive unchanged, whatever a shell would make of its characters.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Cwd qw(abs_path);

@@ -3,7 +3,7 @@
 # as an upload, etcd's commands, and `dev up` with a mount that fails. Scripts keep their output and exit
 # codes.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Cwd qw(abs_path);

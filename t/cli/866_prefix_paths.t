@@ -3,7 +3,7 @@
 # grants keys needs an answer. A prefix that only looks like a path stays what it is, above all in a
 # script that was written for 0.3.0.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Cwd qw(abs_path);

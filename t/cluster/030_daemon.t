@@ -1,7 +1,7 @@
 # cairnd as a process: wrong options, --check-config, the three sources of options, one folder for one process, readiness told to a service
 # manager, signals, three nodes configured by the environment alone.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,7 +2,7 @@
 # data directory belongs to another node or cluster, an option applies only to a new cluster, an
 # environment variable is unknown, or few file descriptors are available.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

@@ -1,7 +1,7 @@
 # Shows that a node can start with an outdated bootstrap list, which names a former node and lacks a
 # current one. The node reports this and finds all nodes through the topology.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,7 +2,7 @@
 # Shows that nodes give back what a load made them take: 200,000 keys of 256 bytes make each node's overlay, caches and LMDB's page
 # lists grow beyond 64 MiB of anonymous memory; once all is flushed and nothing more is written, each is below that again.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use List::Util qw(max);

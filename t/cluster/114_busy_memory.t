@@ -2,7 +2,7 @@
 # Shows that a node returns freed memory although it is never idle. Large values fill the overlay
 # until it is flushed, while a light load keeps writing.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # flush that hangs, with large values, and through a repair and restarts. The kernel kills a node
 # that needs more.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # headers, oversized lengths, wrong checksums, unknown verbs and types, requests before hello, truncated frames, and random bytes;
 # after each the daemon still answers.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -4,7 +4,7 @@
 # too many, a copy of a node's data runs beside the original, the majority is lost, and a node
 # returns at a different address.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that two members that have both changed their addresses find each other through a third
 # node, although the control group has no primary until they do and so cannot record the addresses.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

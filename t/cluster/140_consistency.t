@@ -3,7 +3,7 @@
 # primary that slept (SIGSTOP) answers nothing old by lease when it wakes, a replica without a majority answers stale reads and says how
 # stale, and no further than allowed; --ack all waits for a replica that is slow, not for one that is gone.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Cairn::Json qw(decode_json);

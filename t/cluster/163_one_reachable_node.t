@@ -3,7 +3,7 @@
 # advertises a wrong address: some refuse connections, and some accept them and never answer. The
 # reachable node has no replica of many partitions.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

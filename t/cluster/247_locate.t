@@ -2,7 +2,7 @@
 # Shows that `cairn locate` names the real primary, also through a node that has no replica of the
 # key and so can only guess.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that a first node which loses its data and keeps --standalone accepts no write before the
 # other members have had time to call it, if other machines can reach its address.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

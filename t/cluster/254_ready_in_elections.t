@@ -2,7 +2,7 @@
 # Shows that /readyz stays 200 while a partition briefly has no primary, as in an election, a
 # handover or a raise of the replicas. A load balancer would otherwise drop all nodes at once.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that a crash of all nodes does not lift a quota, even while the control group has no
 # majority and no store has the list of quotas.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # pause, a crash, a clean stop and the replacement of a node. Each problem has one warning that names
 # the node and the cause, and one line when it ends. No line is about a single partition.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # address that does not lead to the node is refused. A restart keeps the zone and the host unless
 # they are cleared. A weight applies when the option changes, and undoes no admin request.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

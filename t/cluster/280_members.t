@@ -4,7 +4,7 @@
 # one lost its folder and joins again.
 # Concurrent clients see no failed write while nothing dies, and their history is linearizable.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

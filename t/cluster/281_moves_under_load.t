@@ -4,7 +4,7 @@
 # administrators can move partitions, and a joining node loads the users before it admits any
 # client.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

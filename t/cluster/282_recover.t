@@ -5,7 +5,7 @@
 # The command asks for confirmation, and refuses data directories that are in use or belong to
 # another cluster. The lost nodes cannot rejoin.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -4,7 +4,7 @@
 # partition is moved manually. Zones keep replicas apart. An impossible request is refused with the
 # reason.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

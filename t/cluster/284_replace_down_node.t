@@ -3,7 +3,7 @@
 # that it gets its share back when it returns. Nothing moves if there are too few other nodes, or
 # while the topology is paused. `cairn health` reports each of these states.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that no admin request leaves partitions with too few replicas unless it is forced, and that
 # `cairn health` and `cairn status` report partitions that have too few.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

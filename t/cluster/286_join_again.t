@@ -3,7 +3,7 @@
 # address. The other nodes still look for it at its old address, and it was given the address of
 # only one of them.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that a node can join even if the control group's primary changes its address after the new
 # node has learned it. Only that primary can admit a node.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

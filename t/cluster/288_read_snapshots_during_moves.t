@@ -3,7 +3,7 @@
 # its partitions move because nodes join, are drained and are removed. Neither an abandoned snapshot
 # nor a paused node delays a removal.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

@@ -4,7 +4,7 @@
 # pause`. A lagging node is named, and so are the partitions that depend on it. Also shows that a
 # cluster that grew from --standalone can restart with that option.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that the commands which wait for moves end: with a node's own certificate, after losing
 # their credentials, and for a node that is down.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

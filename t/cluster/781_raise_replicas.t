@@ -3,7 +3,7 @@
 # that keys, the control group and backups then survive the loss of two nodes. A restart with the
 # old option, a new node, a recovery and a restore work afterwards.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

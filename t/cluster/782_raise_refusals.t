@@ -2,7 +2,7 @@
 # Shows when a raise of the number of replicas is refused, and that a refusal changes nothing. Also
 # shows what the command, health, status and the metric say while a forced raise cannot finish.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use JSON::PP ();

@@ -6,7 +6,7 @@
 # One of three nodes with one replica is lost. The cluster has users but no TLS, so the checking
 # node has credentials only for itself.
 #
-# Tier: gate, sanitized
+# Tier: slow, sanitized
 use strict;
 use warnings;
 use Test::More;

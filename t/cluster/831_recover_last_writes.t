@@ -10,7 +10,7 @@
 # There is one replica, and n1 continues from an older copy of its data directory. The cluster uses
 # TLS, so the checking node authenticates with its certificate.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that a recovered node checks its keys although it has users, no TLS, and no loopback address.
 # No client may send a token to such a node. The node runs in a network namespace of its own.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

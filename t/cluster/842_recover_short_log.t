@@ -3,7 +3,7 @@
 # a stale survivor, and below one with later writes. The recovered cluster takes writes, restarts,
 # and has all keys on each node, even on one whose directory is older than its last start.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use File::Path qw(remove_tree);

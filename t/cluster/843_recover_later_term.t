@@ -3,7 +3,7 @@
 # the chosen one, so that its node gets a new replica. A second recovery never leaves two only
 # members: it chooses the same one again, or refuses.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

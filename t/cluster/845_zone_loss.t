@@ -3,7 +3,7 @@
 # it costs the control group: health, /readyz and the metrics then say what works and what does not.
 # From level 15 the control group survives it. Also shows how paused moves are reported.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that a node reports lost partitions of which it has no replica, and that a node without
 # replicas is ready only while it can forward requests.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that the status reports a change of members only once it is committed. Until then a failure
 # can undo it, so `cairn health` must not count on it. Slow disks prolong each step of a move.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that nine nodes on three hosts, set up as the sizing guide says, survive the loss of a host
 # during writes, and that the host can return.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that a node frees the space of its removed replicas even if it is killed right after a
 # drain: before its log has recorded their end, or before its store has deleted them.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

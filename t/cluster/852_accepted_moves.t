@@ -3,7 +3,7 @@
 # acknowledged, `partition move --wait` also waits for the control group, and a client that was idle
 # reports the newest topology.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

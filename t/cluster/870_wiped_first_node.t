@@ -2,7 +2,7 @@
 # Shows that a first node which loses its data and keeps --standalone does not answer for its
 # cluster. It stops when a member calls it, and a client that reaches both clusters refuses them.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

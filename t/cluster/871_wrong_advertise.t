@@ -2,7 +2,7 @@
 # Shows that a member with a wrong --advertise hands over its primaries and is not ready, also
 # after a second start, until it can be reached at that address.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # active host is cut off from the node, but not from its clients. Its server must be gone before the
 # other starts, and no commit may be lost, also when the service moves back.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use File::Temp qw(tempdir);

@@ -3,7 +3,7 @@
 # down, even if the command has closed its descriptors and the signal goes to the whole group, as
 # systemd's does. The script works the same on any file system, so this needs no mount.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # refusal must name its cause, and must leave the directories and the cluster as they were.
 # 906_three_machines.t tests the same commands with the packages' service.
 #
-# Tier: gate, sanitized
+# Tier: slow, sanitized
 use strict;
 use warnings;
 use Test::More;

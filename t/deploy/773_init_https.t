@@ -3,7 +3,7 @@
 # node, and no node was edited or restarted. The test then follows the advice of the refusals that
 # an operator meets later: at a renewal, at a new address, and on a rebuilt first machine.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

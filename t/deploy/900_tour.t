@@ -3,7 +3,7 @@
 # It runs the tour twice in a scratch directory, compares its commands and output with the guide, and
 # checks that `make stop` leaves nothing running.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

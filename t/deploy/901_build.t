@@ -3,7 +3,7 @@
 # and errors but not every step, installs missing packages, and installs the node where the mount or
 # the extension cannot be built. Small stand-ins take the place of the sources, apt and sudo.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -4,7 +4,7 @@
 # If systemd is installed, it loads the units, without running them.
 # t/deploy/906_three_machines.t and `make deb-check` install the packages.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

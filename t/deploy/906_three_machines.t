@@ -6,7 +6,7 @@
 #
 # A command in the running text of a procedure must also be in a block of some guide.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

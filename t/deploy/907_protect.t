@@ -3,7 +3,7 @@
 # restores it on a new machine from the off-site copy, as docs/guides/backup.md says. The remote is
 # rclone's WebDAV server on loopback. It also tries the refusals and failures of `cairn protect`.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # with the settings of deploy/compose.yaml, in namespaces (t/lib/Cairn/Containers.pm). This file
 # stands in for `docker compose`; no container engine is involved.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -5,7 +5,7 @@
 # (t/lib/Cairn/Containers.pm). This file stands in for kubectl, the StatefulSet controller, the
 # kubelet and DNS; no Kubernetes is involved. The pod with the mount as a sidecar is tested here too.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -4,7 +4,7 @@
 # the configuration from the manual: every query of the dashboard and every metric of the rules must
 # return data.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

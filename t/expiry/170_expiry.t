@@ -3,7 +3,7 @@
 # holds with wrong wall clocks, while primaries are killed, and after all nodes restart. A library
 # that is preloaded into the daemons (t/lib/shim.c) shifts their clocks.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # corrupt a whole 4 KiB block, including its earlier contents. The node loses at most what was being
 # written. Corruption anywhere else is reported as damage.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

@@ -3,7 +3,7 @@
 # for the election timeout, and that only a lease read makes a primary ask for a lease: SQL, watches
 # and stale reads do not. t/faults/260_failover.t measures the time.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

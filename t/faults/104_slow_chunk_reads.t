@@ -2,7 +2,7 @@
 # Shows that a node serves other requests while its disk hangs in the read of a chunk file
 # (src/store/fetch/store_fetch.h), and that the reader only waits.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # chunks are stored in the log's segments and in LMDB. Without space, a write is refused, and a
 # delete makes room again without a compaction. Nothing acknowledged is lost, also in a crash.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Digest::MD5 qw(md5_hex);

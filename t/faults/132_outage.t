@@ -3,7 +3,7 @@
 # down, and a write that could not be applied says so. The test kills two of three nodes, and fills
 # a store. t/sim/scenarios/outage_test.c shows that a node's refusal always comes in time.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

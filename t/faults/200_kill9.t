@@ -3,7 +3,7 @@
 # while nodes are killed and started again, twenty times; then every acknowledged write is read back. Then all three nodes are killed at
 # once under load and started again: the same.
 #
-# Tier: gate, sanitized
+# Tier: short, sanitized
 use strict;
 use warnings;
 use Test::More;

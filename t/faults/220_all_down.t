@@ -2,7 +2,7 @@
 # Shows what each door says when all nodes are gone: its documented error, within its timeout, never a hang; also when the nodes are
 # there but answer nothing. When they are back, mount and SQL sessions work again by themselves.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

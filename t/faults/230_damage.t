@@ -3,7 +3,7 @@
 # stops the node at its start with one line that says where, and nothing on disk is changed by the attempt; a torn tail is cut; a damaged
 # value is an error to its reader only.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -4,7 +4,7 @@
 # partition comes back. What is read meanwhile and afterwards is right, also from the repaired node. A node without others says that
 # nothing can repair it, and goes on with the rest.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

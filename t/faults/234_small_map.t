@@ -4,7 +4,7 @@
 # fit, gives up others on the way, counts that (images_without_room), and flushes what is written meanwhile. With the usual map it
 # gets all that is missing.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

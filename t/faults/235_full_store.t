@@ -3,7 +3,7 @@
 # without a restart. The store is overfilled in one burst, in which many writes are admitted before
 # the first is applied.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that one full node of three refuses no write: it hands its primaries over, gets none back
 # while it is full, not even after a restart, and leads again when keys have been deleted.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

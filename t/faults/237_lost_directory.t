@@ -2,7 +2,7 @@
 # Shows that a node whose data directory, or an essential file in it, disappears stops acknowledging
 # writes, reports that, and still serves reads and backups.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use File::Path qw(remove_tree);

@@ -2,7 +2,7 @@
 # Shows that a store whose space is fragmented, or held by replaced values, stays usable and that
 # `cairn health` explains it; and that --map-bytes follows the size of the disk.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # acknowledged is lost, also over a crash; deletes go on and make room, in a full store and on a full disk; both work again as soon as
 # there is room, without a restart. The disk is a tmpfs of 220 MB that the node fills, and then something else.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # `cairnd recover`, and that the other nodes refill a store that the operator moves aside. A flipped
 # bit in the version of one meta page is damage, which the node repairs by itself.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

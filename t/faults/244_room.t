@@ -3,7 +3,7 @@
 # and adds one. Then one disk is nearly full: a removal is refused, and a forced one waits for
 # room. No write fails during the moves, and every acknowledged value is read back.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use File::Temp qw(tempdir);

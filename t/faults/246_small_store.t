@@ -2,7 +2,7 @@
 # Shows that a new node whose store is too small for its share stops short of the store's limit, and
 # that the advice of `cairn health` ends the wait.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

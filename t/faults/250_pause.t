@@ -3,7 +3,7 @@
 # and that it answers nothing stale when it wakes: what was written meanwhile is read through it. Beside that, concurrent clients, some
 # of them through the sleeper, record a history over all pauses and wakings, which must be linearizable.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -4,7 +4,7 @@
 # election takes. With four nodes, not every node has a replica of each partition, so some learn of
 # a new primary only by asking.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

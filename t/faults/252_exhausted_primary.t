@@ -2,7 +2,7 @@
 # Shows that deletes go on when all nodes are full and one has no disk space at all: that node hands
 # its primaries to the others, although they are full too.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

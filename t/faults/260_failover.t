@@ -5,7 +5,7 @@
 #
 # KILLS=300 (make kills) measures properly; the short run here shows that nothing is far off: its bound is for the median (make check-timing).
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

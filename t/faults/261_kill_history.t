@@ -2,7 +2,7 @@
 # Shows that what concurrent clients see is linearizable while nodes are killed with kill -9, one after the other and all at once:
 # eight clients on five keys (t/lib/history.c), their history judged by the simulator's checker. FAULTS_SECONDS makes it longer (make faults).
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

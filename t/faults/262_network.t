@@ -4,7 +4,7 @@
 # still reach it (it must not serve what is stale), hears but isn't heard, is heard but doesn't hear, two nodes that see each other only
 # through the third, a link that flaps. FAULTS_SECONDS makes it longer (make faults).
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

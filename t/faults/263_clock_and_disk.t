@@ -3,7 +3,7 @@
 # while a disk takes long for every write and sync. Both by a library preloaded into the daemons (t/lib/shim.c says what it models).
 # FAULTS_SECONDS makes it longer (make faults).
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # while it is slow, and gets them back when it has been well for a while, though nobody writes any more. The disk is slowed by a library
 # preloaded into the daemon (t/lib/shim.c).
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

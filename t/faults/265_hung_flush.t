@@ -3,7 +3,7 @@
 # keys can be written meanwhile, and that it gets its primaries back when its disk is well again. A library preloaded into the daemon
 # lets the store's syncs hang (t/lib/shim.c). The log is full at twice its least budget, 640 MiB: so values are large.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -4,7 +4,7 @@
 # right again. Whatever the clocks showed earlier, later writes get the correct time. A library that
 # is preloaded into the daemons (t/lib/shim.c) shifts their clocks.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -6,7 +6,7 @@
 #
 # For a longer run, set KILLS=100 or FAULTS_SECONDS (as `make faults` does).
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

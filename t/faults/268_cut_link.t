@@ -3,7 +3,7 @@
 # majority, and name the nodes. Each node runs in its own network namespace, and the test drops
 # packets between them.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

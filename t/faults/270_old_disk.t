@@ -2,7 +2,7 @@
 # A node whose data folder is put back to an earlier state, as from a snapshot: it is told what it has forgotten, makes itself whole
 # without an operator, says so, and no write that was acknowledged meanwhile is lost, whoever is gone afterwards.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

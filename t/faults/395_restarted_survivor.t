@@ -2,7 +2,7 @@
 # Shows that a trickle of writes is flushed, so that a node which restarts without a majority has
 # them, and that its stale reads warn of their unknown age.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

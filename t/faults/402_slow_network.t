@@ -2,7 +2,7 @@
 # Shows on real processes that reads of several keys succeed while one of six nodes is 150 ms away,
 # that `cairn health` names that node, and that it hands over its primaries until it is near again.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

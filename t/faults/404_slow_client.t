@@ -3,7 +3,7 @@
 # a mount keeps its lock and saves small files meanwhile. At a user's share of connections, the
 # connection for bulk data is done without, and makes room for another client.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -4,7 +4,7 @@
 # nothing and leaves no file behind. CAIRN_COMPACT_MIB sets the size before the deletes; 5120 needs
 # 25 GiB of disk.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that a node compacts by itself, also in a cluster of one, but not while the other nodes are
 # no majority; and that a compaction can be cancelled and keeps the data directory's owner.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

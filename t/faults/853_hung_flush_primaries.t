@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that a node whose flush hangs keeps no primary while the other two can serve.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # and that clients and nodes say why they fail if both are. The test has its own network and mount
 # namespaces, in which /etc/resolv.conf names two mock servers on loopback.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # transactions on to the majority, instead of holding them until their timeout. The clients still
 # reach that node, and try it first. Their timeout is far longer than the test waits.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

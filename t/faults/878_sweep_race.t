@@ -2,7 +2,7 @@
 # Runs passes of the sweep beside a client that renames, deletes, locks and rewrites at random
 # (t/lib/sweep_race.c): with all lists in one window, and with a window that must move.
 #
-# Tier: gate, sanitized
+# Tier: short, sanitized
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Runs each fuzz target on its samples, without libFuzzer. It shows that the targets still work, that
 # the valid samples get through their parsers, and that past faults stay fixed.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # version exactly: through a hard link, a rename, a snapshot, a backup, a restart and an undo.
 # test_store_history_patches.c tests the store itself.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that appends take linear space in history, that an old large value keeps its chunks wherever
 # it was renamed to, that all space comes back, and that a node's start does not read history.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

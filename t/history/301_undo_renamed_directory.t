@@ -2,7 +2,7 @@
 # Shows that the undo of an author or a transaction puts no file back under the old name of a
 # directory that others have renamed. It reports a conflict instead.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows reads of the past, the log of changes and diffs through the library (t/lib/past_reads.c): on
 # three nodes, with files, with users, and against a cluster of 0.1.0.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

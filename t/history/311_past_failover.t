@@ -3,7 +3,7 @@
 # some are settled by recovery. Afterwards every transfer has one commit in the log, the sum is exact
 # at every commit time, and the history is the same without a node and after a restart of all.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use POSIX ();

@@ -2,7 +2,7 @@
 # Shows what a user gets from the past of files with hard links and extended attributes that have
 # moved out of the user's reach: their old state, through a snapshot or an undo, and nothing later.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that the requests for the newest entries of a log do not grow with the length of history.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

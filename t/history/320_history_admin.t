@@ -2,7 +2,7 @@
 # Shows the administration of history on a healthy cluster: rules, named snapshots, the forms of a
 # point in the past, purges, limits and rights.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

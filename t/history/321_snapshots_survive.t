@@ -3,7 +3,7 @@
 # survive restarts, moves, a repair by replica snapshots and the loss of a minority. After `cairnd
 # recover`, a snapshot that the survivor has stays readable, and times that it may have missed fail.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

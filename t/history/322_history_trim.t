@@ -2,7 +2,7 @@
 # Shows that history is trimmed by age and by size, that named snapshots never are, that a
 # cluster with nothing to trim proposes nothing, and that a wrong clock trims nothing.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

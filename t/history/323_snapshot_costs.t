@@ -3,7 +3,7 @@
 # other snapshots, that a stalled node does not keep writes paused, and that the limit on snapshots
 # holds. With CAIRN_TIMING it uses 1,000,000 keys and bounds the times.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

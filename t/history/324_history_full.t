@@ -2,7 +2,7 @@
 # Shows that a full store or a full disk trims history first and never a named snapshot, and that
 # deletes and the administration of snapshots go on. The disk is a tmpfs.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that rules do not evict each other on a full store, that a rule which has become too short is
 # reported, and that `history stop` asks on a terminal.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows a rule's exclusions and its limit on versions: what reads of the past and undo make of them,
 # also beside other rules and named snapshots, after changes of the rule, and for 0.2.0's undo.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

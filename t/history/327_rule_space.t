@@ -2,7 +2,7 @@
 # Shows what `history list` says about a rule's space, and that the old values of hard-linked files
 # and extended attributes are kept only for the rules and snapshots that have their names.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

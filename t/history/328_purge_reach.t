@@ -2,7 +2,7 @@
 # Shows that a purge reaches watches on every node, that only a snapshot with a name of a hard-linked
 # file keeps its value, and that commands name the purged key on which they fail.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows the commands that manage and read history: rules, snapshots, log, diff, --at and purge.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -4,7 +4,7 @@
 #
 # UNDO_PARTS=1 also undoes more than one transaction can hold.
 #
-# Tier: gate
+# Tier: check
 use strict;
 use warnings;
 use Test::More;

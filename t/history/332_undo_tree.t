@@ -4,7 +4,7 @@
 #
 # UNDO_LARGE_MIB=100 sets the size of the large file.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows `cairn backup --at`: a backup from a named snapshot has that state, and can be restored. It
 # does not count as the newest backup. A restore says if a backup of 0.2.0 has no history rules.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -5,7 +5,7 @@
 #
 # SEED and ROUNDS choose the run. With an odd seed, all keys are kept and undone by an administrator.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

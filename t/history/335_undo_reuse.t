@@ -2,7 +2,7 @@
 # Shows that an administrator's undo never restores a file into a linked inode or an attribute list
 # whose number another user has taken, with a named snapshot alone and with a rule.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

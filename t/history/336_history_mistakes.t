@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that the history commands catch common mistakes, and say when a result is incomplete.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

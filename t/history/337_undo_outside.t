@@ -3,7 +3,7 @@
 # inside, and that an undo of the undo reverses it. Each story renames files between in/ and out/.
 # It runs twice: once with history only for in/, and once for out/ too.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that each interface can label its writes, that log and undo select by label, and that the
 # programs of 0.2.0 see the claims of labelled writes unchanged.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

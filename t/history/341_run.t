@@ -2,7 +2,7 @@
 # Shows what `cairn run` labels and reports, how it treats its command's processes, and when it
 # refuses to start. 342_run_tree.t undoes a whole script, and 343_run_terminal.t uses a terminal.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

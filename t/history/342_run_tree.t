@@ -6,7 +6,7 @@
 #
 # RUN_TREE_FILES=10000 sets the number of files.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows `cairn run` on a terminal, under an interactive shell: its question if no rule keeps history,
 # the keyboard, Ctrl-Z and `fg`, and the report after Ctrl-C.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

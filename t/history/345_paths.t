@@ -2,7 +2,7 @@
 # The history commands take paths on a mount, also deleted ones. An argument that names a key keeps
 # naming it, and a path on a mount of another cluster is refused.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Cwd qw(abs_path);

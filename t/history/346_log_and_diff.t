@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # `log -p`, `log --follow`, renames in `diff`, and `diff --exit-code`.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

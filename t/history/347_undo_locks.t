@@ -3,7 +3,7 @@
 # leave a held lock in place, also when they remove extended attributes, and a reader's lock is
 # neither a difference nor a conflict.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -12,7 +12,7 @@
 # The past is kept by a rule, or only by snapshots. Every tenth seed loses two of three nodes, and
 # some writes, in the middle of its history. The seeds are SEED and the ROUNDS - 1 after it.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

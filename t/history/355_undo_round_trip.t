@@ -9,7 +9,7 @@
 #
 # SEED and ROUNDS choose the run. With an odd seed, a user without administrator rights undoes.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

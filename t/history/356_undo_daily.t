@@ -2,7 +2,7 @@
 # Shows --last, the undo of several transactions, names that would be both a file and a directory,
 # the owners and times of plain keys, and an undo that writes only keys without history.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -4,7 +4,7 @@
 #
 # UNDO_FILES=10000 sets the number of files.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

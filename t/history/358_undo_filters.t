@@ -3,7 +3,7 @@
 # under `cairn run` on a mount, and is undone in several ways. An excluded key changes only if a
 # rename is reversed, no only copy is lost, and the undo of the undo must bring everything back.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows the snapshot that `cairn undo --to` and `cairn restore --exact` take where no rule keeps the
 # keys: when it is taken and removed, and what happens if it is refused.
 #
-# Tier: gate, sanitized
+# Tier: short, sanitized
 use strict;
 use warnings;
 use Test::More;

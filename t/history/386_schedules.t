@@ -2,7 +2,7 @@
 # Shows snapshot schedules and expiring snapshots on the command line: names, thinning, refused
 # changes, downtime, rights, a mount, and a full catalog or store. t/sim/391_calendar.t has the faults.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

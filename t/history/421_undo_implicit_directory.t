@@ -2,7 +2,7 @@
 # Shows what 301_undo_renamed_directory.t shows, for directories that exist only because of the keys
 # below them: a key does not return under the old name of one that others have renamed.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that an undo moves a directory back to where it came from, also if it had no marker and too
 # many keys for a forwarding note each.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

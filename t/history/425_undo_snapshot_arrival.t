@@ -2,7 +2,7 @@
 # Shows what an undo to a named snapshot, without a rule, does with a file that was moved in from
 # outside the prefix and then renamed again.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -9,7 +9,7 @@
 # TIMES=1000 sets the number of random times, ROUNDS the number of faults of each kind, and SEED
 # the random choices.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

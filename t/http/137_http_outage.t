@@ -2,7 +2,7 @@
 # Shows what an HTTP client gets while nodes end: a put finds the next primary, a node stops although
 # a connection is open, and without a majority the response says whether to try again.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that a node which waits for its cluster serves no gauge that it has not measured.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use HTTP::Tiny;

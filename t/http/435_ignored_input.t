@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that a request is refused if the node would ignore its condition or one of its parameters.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

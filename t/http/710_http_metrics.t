@@ -3,7 +3,7 @@
 # histograms advance. /healthz and /readyz are also checked on a node that is waiting for others,
 # and on one whose event loop is stalled.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that files larger than 8 MiB can be transferred over HTTP, whole and by ranges, while the
 # node holds only a few MiB of them in memory.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

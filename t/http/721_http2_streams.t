@@ -3,7 +3,7 @@
 # calls and watches run side by side while others are cancelled, refused or stalled. At the end two
 # of three nodes die, and the watches must say so. The client is t/lib/http2_streams.py.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -4,7 +4,7 @@
 # no writes. The client is t/lib/grpc_stuck.py.
 # With CAIRN_TIMING (make check-timing), t/lib/grpc_stuck.py also bounds elapsed time.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -4,7 +4,7 @@
 # phone's screen width, and a killed node, which must show within two seconds. CAIRN_PICTURES=DIR
 # saves screenshots.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use utf8;

@@ -3,7 +3,7 @@
 # HTTP and gRPC, at any node and within each user's rights. Every HTTP exchange is also checked against the
 # OpenAPI description. The checks are in t/lib/api_client.py.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # snapshot read, while nodes are killed, and that each transfer is applied exactly as reported. The
 # clients are in t/lib/api_bank.py. CAIRN_BANK_SECONDS sets the duration (8).
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

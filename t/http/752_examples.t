@@ -2,7 +2,7 @@
 # Runs the programs of examples/: compare-and-set, a transfer and a lock, and a watch that misses and
 # repeats nothing when its node is killed.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # difference that a change made, deleted keys, and data that looks like markup. CAIRN_PICTURES=DIR
 # saves screenshots.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # items go to every verb of the native port. Then, without credentials in a cluster with users, they
 # go to every HTTP route and every gRPC method. The client is t/lib/request_memory.py.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

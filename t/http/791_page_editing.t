@@ -4,7 +4,7 @@
 # text, and a page of another origin cannot write with her credentials. CAIRN_PICTURES=DIR saves
 # screenshots.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use utf8;

@@ -3,7 +3,7 @@
 # characters, the mode, the owner and the TTL stay. Binary and long values cannot be edited, and
 # uploads store every byte. Internal keys are hidden, but the preview of an undo names a hard link.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use utf8;

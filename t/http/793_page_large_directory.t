@@ -3,7 +3,7 @@
 # filtering by a prefix take one request each, a search inside names reaches the last key, and the
 # document never holds more than 100 entries.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

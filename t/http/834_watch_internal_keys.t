@@ -2,7 +2,7 @@
 # Shows that a watch of all keys over HTTP leaves out the temporary key of a transaction's large
 # value, and that a watch of the internal keys has it. gRPC watches share that code.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

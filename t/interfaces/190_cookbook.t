@@ -2,7 +2,7 @@
 # Runs the recipes of docs/guides/cookbook.md in one shell, beside a cluster from `cairn dev up`.
 # It adds what the page only describes: clients during the migration, and the death of a server.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use File::Temp qw(tempdir);

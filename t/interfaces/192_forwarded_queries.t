@@ -2,7 +2,7 @@
 # Shows that a query uses indexes if a node forwards it, by the rows that the nodes examine, and that
 # its results are right. Every node advertises a wrong address, so clients reach only the first.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

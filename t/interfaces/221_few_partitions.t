@@ -3,7 +3,7 @@
 # primary are no trouble, the limits are the totals of 16 partitions, and backups and standbys go
 # from one number of partitions to another. `make check-few` runs many more tests with one partition.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that every interface reads times and durations alike, in a time zone that is not UTC, and
 # warns of spellings that are easily misread. t/unit/base/test_point.c has the forms themselves.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # on a mount, by a transaction, by undo and restore, and after expiry and restarts. Each answer is
 # compared with the records that a plain scan returns, and the nodes must have used the index.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use JSON::PP qw(encode_json);

@@ -9,7 +9,7 @@
 #
 # SEED=n repeats the same operations, and FAULTS_SECONDS=n sets the duration of each part.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -6,7 +6,7 @@
 #
 # SEED=n repeats the same choices, and FAULTS_SECONDS=n sets the least duration.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -5,7 +5,7 @@
 # file may see an error or a partial balance. In the end, all interfaces must show the same
 # balances. FAULTS_SECONDS=n sets the duration.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

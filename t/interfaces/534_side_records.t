@@ -2,7 +2,7 @@
 # Shows that every interface removes a file's extended attributes and dead locks with its last name,
 # and never earlier: for an administrator, for a plain user, and while a node dies.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Fcntl qw(:flock);

@@ -4,7 +4,7 @@
 # nothing. `cairnd recover` keeps the partitions of such a node. `cairn health` also names a node
 # that cannot open a file.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Digest::MD5 qw(md5_hex);

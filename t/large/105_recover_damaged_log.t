@@ -4,7 +4,7 @@
 # its partition's log, and the report says so. Lost record headers are refused, and so is a majority
 # that lacks an entry. Also shows the date of the last surviving write.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Digest::MD5 qw(md5_hex);

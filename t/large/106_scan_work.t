@@ -2,7 +2,7 @@
 # Shows that a scan of large values in many partitions verifies a bounded amount in each turn of the
 # event loop, and that its whole work grows with the data and not with the number of partitions.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that a scan which pauses between turns returns every key once and in order, while the keys
 # are overwritten and a node is killed.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

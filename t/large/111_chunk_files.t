@@ -5,7 +5,7 @@
 #
 # The bytes are counted by the kernel, as all that a node's threads for files pass to write calls.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Digest::MD5 qw(md5_hex);

@@ -11,7 +11,7 @@
 # HUGE_NODES=1 leaves out the repair and the restore. Then HUGE_MIB='1024 20480' needs 46 GiB.
 # Up to 4 GiB of that are the mount's copies of chunks, in TMPDIR or /var/tmp.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Fcntl qw(SEEK_SET);

@@ -2,7 +2,7 @@
 # Shows that a file may have 256 GiB by default, and that each interface which would hold it in
 # memory refuses it instead. The files are sparse, so they cost little.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use File::Temp qw(tempdir);

@@ -3,7 +3,7 @@
 # for another host, hard links, holes, history, quotas, backups and the clients of all releases.
 # The mount's simulator adds crashes and races (t/sim/mount/counter.c).
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Fcntl qw(SEEK_SET);

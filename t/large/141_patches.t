@@ -3,7 +3,7 @@
 # links, TTLs, fences, deadlines, quotas and grants, while the log holds only its ranges. Below
 # feature level 15 the client refuses it. t/lib/large/patches.c sends the patches.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

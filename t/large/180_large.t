@@ -3,7 +3,7 @@
 # including ranges and appends. The size limit is enforced. Replaced, deleted and half-written
 # values free their space. Nodes may be killed during a transfer.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Digest::SHA qw(sha256_hex);

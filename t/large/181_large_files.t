@@ -3,7 +3,7 @@
 # middle, truncated, extended and renamed, alone and with their directory. Two hosts that append to
 # one file lose nothing, and the mount's memory stays small.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Fcntl qw(:DEFAULT SEEK_SET);

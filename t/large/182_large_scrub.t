@@ -2,7 +2,7 @@
 # Shows that the scrub finds a corrupt chunk of a large value that no client reads, and replaces it
 # with another node's copy. Readers get the correct value before and after the repair.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Digest::SHA qw(sha256_hex);

@@ -3,7 +3,7 @@
 # it is written. A node that was down meanwhile needs no replica snapshot, although the value has
 # chunks in all partitions.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

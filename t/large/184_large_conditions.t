@@ -3,7 +3,7 @@
 # (t/lib/large/large_conditions.c), and with `cairn txn` and `cairn cas`. It needs the right to read.
 # The program also shows that a staged transaction cannot write the keys of a moved value twice.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

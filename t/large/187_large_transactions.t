@@ -2,7 +2,7 @@
 # Shows that a transaction of a plain user writes values over 8 MiB beside others, atomically, in
 # one frame or staged, and while a node dies. A failed, cancelled or killed one leaves nothing.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Digest::MD5 qw(md5_hex);

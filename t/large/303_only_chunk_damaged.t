@@ -3,7 +3,7 @@
 # the chunk up, `cairn check` and `restore --missing` name the key, the restore repairs it, and new
 # nodes get replicas of its partition. The restore also repairs such a key without a recovery.
 #
-# Tier: gate, sanitized
+# Tier: short, sanitized
 use strict;
 use warnings;
 use Test::More;

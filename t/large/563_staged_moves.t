@@ -3,7 +3,7 @@
 # transaction, but cannot copy a reference, take one without the right, or exceed a quota that way.
 # t/lib/staged_moves.c has the cases.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

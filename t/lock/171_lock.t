@@ -7,7 +7,7 @@
 # No lock has less than the default TTL of 10 seconds. It is renewed after a third of that, and the
 # rest outlasts a stall and an election.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # keyboard, Ctrl-Z suspends it and `fg` resumes it. Ctrl-C ends the same processes as it would
 # without `cairn lock`.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # 12 seconds without a heartbeat, and that time in which the node is stopped does not count. The
 # rival is a user without any grant on the session. t/sim/scenarios/verdict_test.c has more cases.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that `cairn lock` fences a mount whose top directory its user cannot open. The command leaves
 # a daemon behind, `cairn lock` is paused until the lock has passed on, and the daemon then writes.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use File::Temp qw(tempdir);

@@ -2,7 +2,7 @@
 # Shows that a forked child shares no locks, leases or write numbers with its parent, and that both
 # can go on using a handle. forks.c has the checks.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More tests => 11;

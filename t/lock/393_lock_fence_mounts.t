@@ -2,7 +2,7 @@
 # Shows that `cairn lock --fence-mounts` starts its command only if all mounts of its cluster fence
 # it, that a mount which is made later is fenced too, and what a refused fence says.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use File::Temp qw(tempdir);

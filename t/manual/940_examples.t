@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that Cairn::Examples fails a test whose example is wrong, unchecked or forgotten.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use File::Temp ();

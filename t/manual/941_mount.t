@@ -3,7 +3,7 @@
 # plays another host. Shell functions stand in for systemd and for the installed mount helper;
 # t/deploy/905_packages.t gives the same line of fstab to systemd itself.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Runs the examples of docs/guides/history.md and docs/guides/undo.md on one node with a mount. No
 # history is ten minutes old here, so a transaction's id stands in for the age "10m".
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

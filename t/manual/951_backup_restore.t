@@ -2,7 +2,7 @@
 # Runs the examples of docs/guides/backup.md and docs/guides/restore.md that need neither the
 # packages (906_three_machines.t) nor rclone (907_protect.t).
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Runs the examples of docs/guides/standby.md with single nodes: a drill, a planned switch, and the
 # promotion of a second standby that was stopped before a mistake.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

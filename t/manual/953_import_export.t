@@ -2,7 +2,7 @@
 # Runs the examples of docs/guides/import-export.md. In place of Consul and etcd, it uses the exports
 # that t/backup/exports/record has taken from them.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Runs those examples of the guides for operators that need no packages, on the cluster of the
 # installation guide's `cairn init --dir`. t/deploy/906_three_machines.t runs the others.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

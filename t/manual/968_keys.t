@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Runs the examples of the guides concepts, command-line, coordination and data-loss.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

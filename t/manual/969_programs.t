@@ -2,7 +2,7 @@
 # Runs the examples of docs/guides/programs.md: first on a node without users, and then on one from
 # `cairn init`, whose HTTP port they open.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Cwd qw(abs_path);

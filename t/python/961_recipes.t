@@ -2,7 +2,7 @@
 # Runs the Python recipes of docs/guides/programs.md, while nodes and programs are killed and paused.
 # The cluster's history shows how often each job was finished. JOBS sets their number.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use File::Temp qw(tempdir);

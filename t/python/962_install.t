@@ -2,7 +2,7 @@
 # Installs the Python package in each supported way, and uses it outside the checkout. pip uses no
 # index. The Debian packages are only unpacked here; `make deb-check` installs them.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use File::Temp qw(tempdir);

@@ -2,7 +2,7 @@
 # Shows three nodes with TLS while things change: 300 clients connect at once, certificates are
 # replaced without a restart, and a killed node returns.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that an export whose certificate is revoked midway names that cause, not a lost majority.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # mount, SQL, HTTP and gRPC. Keys outside a grant are refused and left out of listings. Changes take
 # effect on every node at once, even for connected clients. No user is locked out by accident.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

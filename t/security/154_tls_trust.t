@@ -3,7 +3,7 @@
 # ends: by revocation, by the removal of a node, by expiry, and by a reload without the CA. It uses
 # real nodes on loopback addresses.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that access to hard links, extended attributes and locks depends on the grants for the
 # file's name. No user here needs a grant on .cairn-, and such a grant adds nothing to listings.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that a crash does not bring back a grant or a user, even while the control group has no
 # majority and the node's store has an older list of users. Neither does a recovery.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

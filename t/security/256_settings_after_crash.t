@@ -2,7 +2,7 @@
 # Shows that a revocation and a raised number of replicas survive a crash of all nodes and a
 # recovery, although replicas were still being copied.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that `cairn user` loses no token that it should save, and that it does not report a change
 # as refused if the cluster may have applied it.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

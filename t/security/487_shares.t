@@ -4,7 +4,7 @@
 # Also shows that a non-administrator learns nothing about the others. The shares are
 # made small with --shares.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -7,7 +7,7 @@
 # Shares limit what alice gets, not how long bob waits, so these have no bound. That takes about a
 # minute. SHARES=writes=16 tries another value of --shares.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

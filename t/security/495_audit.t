@@ -3,7 +3,7 @@
 # whichever node and interface it arrives and at any log level. The lines hold no token, and a key
 # cannot forge one.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # check of its token. A cancelled write has no effect, other requests that wait for the same check
 # get their responses, and none stays in the node. The clients are in t/lib/leaving_clients.py.
 #
-# Tier: gate, sanitized
+# Tier: slow, sanitized
 use strict;
 use warnings;
 use Test::More;

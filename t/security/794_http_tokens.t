@@ -3,7 +3,7 @@
 # with that user's grants. Others get 401 on every route but the probes, also while the cluster has
 # no users or lets `anonymous` do everything.
 #
-# Tier: gate, sanitized
+# Tier: short, sanitized
 use strict;
 use warnings;
 use Test::More;

@@ -6,7 +6,7 @@
 # With CAIRN_TIMING=1 she also reads in each way alone. There must then be no election, and bob's
 # median latencies must stay within three times the idle ones. That takes about two minutes.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

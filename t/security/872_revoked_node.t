@@ -2,7 +2,7 @@
 # Shows that clients refuse a node whose key is revoked, although that node does not know it and
 # is their first endpoint. The key of a single node therefore cannot be revoked while it is in use.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

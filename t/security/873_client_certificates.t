@@ -2,7 +2,7 @@
 # Shows that a client certificate which expires soon is a note in `cairn health`, and shows in
 # `cairn clients`, a metric and the log. `cairn clients` also has each client's version.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that a removed user loses its row locks although its client stays connected and idle, and
 # that other users keep theirs. So does a user who may no longer read the locked keys.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that alice's HTTP and gRPC reads of large values take a bounded part of a node's memory, also
 # if she does not read the responses, and that bob is served from the buffer's reserve meanwhile.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Runs the simulator on the seeds that follow those of 058_sim_recorded.t, on all cores: SIM_SEEDS of
 # them (276), or as many as fit into SIM_SECONDS (40). No seed may end in a violation.
 #
-# Tier: gate, alone
+# Tier: slow, alone
 use strict;
 use warnings;
 use Test::More;

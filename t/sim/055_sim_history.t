@@ -3,7 +3,7 @@
 # committed changes, under faults and wrong clocks. It also shows that the runs check every kind of
 # answer, so that the workload cannot pass by failing to get any.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that two holders of a row lock never both commit, and that a refused commit applies nothing,
 # while nodes are killed, paused and cut off (workloads/workload_row_locks.c).
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

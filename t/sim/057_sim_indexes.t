@@ -2,7 +2,7 @@
 # Shows that queries give the same results with indexes as scans do, while nodes crash, replicas move
 # and stores are damaged (workloads/workload_indexes.c, world/world_indexes.c).
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that the cluster's simulator finds no violation in the seeds that once found bugs
 # (seeds.txt), or in the fixed seeds between those of 050_sim.t and 053_sim_seeds.t.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

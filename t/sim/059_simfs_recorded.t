@@ -3,7 +3,7 @@
 # found bugs (mount/seeds.txt), in each special kind of run, and in SIMFS_SEEDS (18) fixed seeds
 # that follow those of 054_simfs.t.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # finds a stale result for each. Each bug costs one compiled file and a link, in a copy of the build.
 # It also shows how `make mutants` judges survivors.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use File::Copy qw(copy);

@@ -2,7 +2,7 @@
 # Shows that a recorded seed is read with all its options, and that a line which cannot be parsed
 # is an error.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use File::Temp;

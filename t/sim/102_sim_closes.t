@@ -2,7 +2,7 @@
 # Shows that reads stay linearizable, and the caches of mounts current, while connections to live
 # primaries are closed and refused, so that followers replace them without a timeout.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that chunk files survive crashes and power losses at every step, damage, and disks without
 # space, inodes or hard links, and that none is left behind (checkers/checker_files.h).
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

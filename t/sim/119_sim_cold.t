@@ -2,7 +2,7 @@
 # Shows that a read which misses the page cache is only delayed, and is never taken for damage, an
 # absent key or a lost snapshot (world/world_cold.c).
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that patches are linearizable and applied exactly once, while nodes crash, messages are lost
 # and replicas move (workloads/workload_register.c).
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

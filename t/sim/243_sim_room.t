@@ -2,7 +2,7 @@
 # Shows that moves stop no writes on small disks, that redundancy returns if the data fits, and that
 # the advice of `cairn health` works. world/world_room.c has the rules.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

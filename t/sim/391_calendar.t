@@ -2,7 +2,7 @@
 # Runs snapshot schedules, expiring snapshots and a backup's reports for simulated days, under faults
 # (t/sim/scenarios/calendar.c). CALENDAR_DAYS=35 also fills the weekly schedule.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

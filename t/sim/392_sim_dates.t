@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Reads by date after clocks were wrong and have been corrected (t/sim/scenarios/dates.c).
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

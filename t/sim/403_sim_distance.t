@@ -3,7 +3,7 @@
 # become slow or distant among other faults. It also shows that the runs reach both verdicts of a
 # validation, have reads that need none, and make nodes hand over their primaries.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

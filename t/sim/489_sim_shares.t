@@ -2,7 +2,7 @@
 # Shows that no request is lost, reordered or left hanging while the clients' writes, scans and
 # watches wait for their turn among faults, and that the runs do make them wait.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that the number of replicas can be raised during faults, that health and the metrics are
 # right meanwhile, and that the cluster then survives the loss of more nodes.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

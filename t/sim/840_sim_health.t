@@ -3,7 +3,7 @@
 # layouts of zones and hosts, and that the cluster survives what `health` says it does. It also
 # shows that the alerts on which the simulator relies are shipped as critical ones.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

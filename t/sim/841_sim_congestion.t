@@ -2,7 +2,7 @@
 # Shows that no key or lock expires early, no cached read is stale, and no clock is called wrong,
 # while the links of one node have too little bandwidth or a growing queue.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

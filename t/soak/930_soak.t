@@ -8,7 +8,7 @@
 # By default this runs three pairs of faults. MINUTES=n goes on for that long (`make soak`). A failed
 # run keeps its logs, records and data. t/soak/README.md describes the rules and those files.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/soak';

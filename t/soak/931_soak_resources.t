@@ -2,7 +2,7 @@
 # Shows that the soak's rule for resources tells growth from noise. The short form of the soak ends
 # before that rule applies, so this gives it series of 40 minutes.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/soak';

@@ -13,13 +13,13 @@ sub tier {
     my ($head) = $_[0] =~ /\A((?:#.*\n)*)/;
     my @lines = $_[0] =~ /^(# Tier:.*\n)/mg;
     return if @lines != 1 || index($head, $lines[0]) < 0;
-    return ($lines[0] =~ /^# Tier: (check|gate)(?:, (?:alone|sanitized))*$/)[0];
+    return ($lines[0] =~ /^# Tier: (check|short|slow)(?:, (?:alone|sanitized))*$/)[0];
 }
 
-is(scalar tier("# A test.\n# Tier: gate, alone, sanitized\nuse strict;\n"), 'gate', 'a tier is read');
+is(scalar tier("# A test.\n# Tier: slow, alone, sanitized\nuse strict;\n"), 'slow', 'a tier is read');
 ok(!tier($_), 'not accepted: ' . s/\n/|/gr)
-    for "# A test.\n", "# Tier: nightly\n", "# Tier: gate, lnog\n", "use strict;\n# Tier: gate\n",
-    "# Tier: gate\n# Tier: check\n";
+    for "# A test.\n", "# Tier: nightly\n", "# Tier: slow, lnog\n", "use strict;\n# Tier: slow\n",
+    "# Tier: slow\n# Tier: check\n";
 
 # t/matrix needs builds for two architectures.
 my @tests = grep { !m{^t/matrix/} } glob 't/*/*.t t/*/*/*.t';
@@ -38,7 +38,7 @@ sub run_by {
 sub of_tier { my ($name) = @_; return [ sort grep { ($tier{$_} // '') eq $name } @tests ] }
 
 is_deeply(run_by('check'),      of_tier('check'), 'make check runs its tier');
-is_deeply(run_by('check-rest'), of_tier('gate'),  'make check-rest runs the others');
+is_deeply(run_by('check-rest'), [ sort map { @{ of_tier($_) } } qw(short slow) ], 'make check-rest runs the others');
 is_deeply(run_by('check-full'), [ sort @tests ],  'make check-full runs both');
 like(read_page('.ci/run'), qr/^make check QUEUE=gate /m, 'the gate runs one queue');
 my @variants = map { @{ run_by($_) } } qw(check-origins check-sanitized);

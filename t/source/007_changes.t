@@ -2,7 +2,7 @@
 # Shows which tests and C files `make check-changed` chooses. The planted bugs that name a test are
 # the proof that it leaves out no test that matters: a change of their file must choose that test.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

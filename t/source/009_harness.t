@@ -2,7 +2,7 @@
 # Shows that a run of the tests ends with the reasons for its failures, that its jobs do not wait for
 # each other, and that the tests' random numbers depend only on SEED.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that no hot path (put, get, replicate, apply, …) takes over 10 % more instructions than bench/hotpath.tsv says, and that the
 # comparison notices if one does. Counts once under callgrind, then judges the same counts by altered tables.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

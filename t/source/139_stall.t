@@ -2,7 +2,7 @@
 # Shows that t/lib/stall stops and continues the processes of its command, leaves a process stopped
 # that the command has stopped, and returns the command's status.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

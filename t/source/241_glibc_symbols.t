@@ -6,7 +6,7 @@
 # glibc 2.38, for example, turns strtol into __isoc23_strtol, and has a new version of fmod. So the
 # test takes the name that the source uses, and looks up its oldest version in this system's glibc.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

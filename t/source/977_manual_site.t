@@ -3,7 +3,7 @@
 # ones. The real manual's site must have every file and anchor that it refers to, and load nothing
 # from other hosts.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Cwd qw(abs_path);

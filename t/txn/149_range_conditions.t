@@ -2,7 +2,7 @@
 # Shows range conditions through cairn.h (t/lib/ranges.c): which changes fail a transaction, the
 # limits, the grants that a range needs, and that a cluster with a 0.1.0 node refuses them.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

@@ -3,7 +3,7 @@
 # branch, and outcomes. Then several processes transfer money while each node in turn is killed.
 # Every atomic read of all accounts must find the same sum, and no lock may be left behind.
 #
-# Tier: gate, sanitized
+# Tier: short, sanitized
 use strict;
 use warnings;
 use lib 't/lib';

@@ -3,7 +3,7 @@
 # other clients transfer money between them, primaries are killed, and a node that takes snapshots
 # is paused.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

@@ -4,7 +4,7 @@
 # except in LMDB's lock.mdb. It does not mistake the newer data for damage: the future build still
 # finds all of it.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

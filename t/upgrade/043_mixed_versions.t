@@ -9,7 +9,7 @@
 # After the upgrade, the released client still works. If the feature level has risen, the released
 # node refuses to start; otherwise the cluster can go back to it.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

@@ -3,7 +3,7 @@
 # founded the cluster, joined it or was recovered. The level rises when the last cap is removed.
 # After that, a capped node and a released one refuse to run. 046_going_back.t checks the data.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

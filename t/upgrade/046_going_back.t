@@ -7,7 +7,7 @@
 # write every stored format themselves. A new format needs an entry in @formats. If it belongs to a
 # higher level, its `write` must still succeed or be refused cleanly at levels 14 and 15.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

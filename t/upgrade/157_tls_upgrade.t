@@ -3,7 +3,7 @@
 # extensions, and n2 and n3 share one with a subject alternative name. All three remain accepted as
 # nodes, but other plain certificates are not.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # neither found such a cluster nor join it. Nor can a node with --feature-level-max 14. Clients
 # before 0.4.0 do not know the limit on a transaction's keys, so the nodes enforce it.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # killed, not stopped, so parts stay prepared while builds change and the feature level rises. All
 # are settled whole, and history works for the transactions that follow.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use List::Util qw(sum);

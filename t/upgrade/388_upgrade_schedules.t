@@ -2,7 +2,7 @@
 # Shows that schedules, expiring snapshots and backup users are refused while a node runs 0.2.0, and
 # that the command line of 0.2.0 reads and keeps them after the upgrade.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

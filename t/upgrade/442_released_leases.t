@@ -2,7 +2,7 @@
 # Shows that released and current mounts share a directory coherently, on released nodes and on
 # current ones. There are enough current mounts for some to take name leases where nodes have them.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -5,7 +5,7 @@
 # does the same at level 15, without the cases of a waiter's line.
 # t/mount/basics/551_mount_released.t covers older releases, renames and appends.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

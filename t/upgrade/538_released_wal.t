@@ -3,7 +3,7 @@
 # that neither can write while the other has it open. A mount of 0.4.0 and a current one respect
 # each other's ownership.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

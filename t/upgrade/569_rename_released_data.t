@@ -7,7 +7,7 @@
 #
 #   RENAME_MIB=2048 RENAME_FILES=5000 prove -vIt/lib t/upgrade/569_rename_released_data.t
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

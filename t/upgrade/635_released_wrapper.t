@@ -2,7 +2,7 @@
 # Shows that the PostgreSQL extension of 0.2.0, which knows only local row locks, loses no update
 # beside the current one. Both run against a node of 0.2.0 first, and then against a current one.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

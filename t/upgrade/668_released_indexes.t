@@ -2,7 +2,7 @@
 # Shows that the extension of 0.3.0 cannot write under a unique index that it would misread, and
 # that it keeps enforcing the others. Nor does this extension give such an index to a node of 0.3.0.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

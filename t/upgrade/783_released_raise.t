@@ -3,7 +3,7 @@
 # down, and that it can after the upgrade. The clients of all releases then work without two nodes,
 # and a watch that each began before the raise continues.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # before it writes a key, and that this build restores theirs past damage. Holes take no space, also
 # in patches and merged layers, and stay holes. 911_released_files.t restores recorded backups.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # release shows the same files and history, is repaired, survives a restart and can be undone. Its
 # backups are restored, and its continuous backup is continued.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use FindBin;

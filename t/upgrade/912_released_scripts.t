@@ -3,7 +3,7 @@
 # results today, on that release's data. From 0.2.0 on, they also run with the release's own command
 # line, mount and extension against the current nodes. t/released/README.md describes these files.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use FindBin;

@@ -3,7 +3,7 @@
 # no expiry, so their tests are left out. It has no transactions, which a notice says, and no read
 # snapshots, which would cost a round trip. Against a node of 0.4.0, the whole suite passes.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

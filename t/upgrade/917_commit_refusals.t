@@ -2,7 +2,7 @@
 # Shows that a SQL commit finds the remedy for each cause of a failed lock check, both on a node of
 # 0.3.0, which does not name the cause, and on a current one.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,7 +2,7 @@
 # Shows that SELECT and UPDATE by key take no more round trips than with the wrappers of 0.3.0 and
 # 0.4.0: on a plain table, on a published one, and on an imported copy.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,7 +2,7 @@
 # Shows that `cairn du` agrees with a full scan, respects grants, and attributes history and replaced
 # values to their directories, also after a restart. DU_KEYS=1000000 adds that many keys.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

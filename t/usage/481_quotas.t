@@ -2,7 +2,7 @@
 # Shows what an exceeded quota refuses and what it still allows, on every interface, and that it is
 # reported, audited, backed up and restored. The simulator's quota_test.c has the failures of nodes.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # of hard-linked files, or with those of failed transactions. The nodes free them early, except
 # what history and snapshots need. What cannot be freed causes a refusal, whose cause the operator sees.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

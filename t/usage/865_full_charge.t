@@ -3,7 +3,7 @@
 # Once one node of three is 80% full, all refuse what adds to a prefix whose full charge exceeds its
 # quota. Deletes and other prefixes are not affected.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

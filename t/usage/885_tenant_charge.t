@@ -3,7 +3,7 @@
 # the node is 80% full, it refuses her attributes and hard-linked files even from a mount of 0.3.0.
 # When it is full all the same, it trims her rule first, although his is larger.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # missing or repeated, while nodes are killed, paused and restarted. Tokens resume a watch unless
 # they are too old. Many watchers can run at once, and a paused one does not affect the others.
 #
-# Tier: gate, sanitized
+# Tier: short, sanitized
 use strict;
 use warnings;
 use Test::More;

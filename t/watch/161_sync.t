@@ -4,7 +4,7 @@
 # symbolic links that point outside, hard links, outages, a killed process, and programs that use
 # inotify.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

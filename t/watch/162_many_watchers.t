@@ -6,7 +6,7 @@
 # For the full measurement, set WATCHERS=1000 WATCHERS_PUTS=500 WATCHERS_SECONDS=30. The default is
 # a smaller run of the same test.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

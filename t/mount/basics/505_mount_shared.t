@@ -3,7 +3,7 @@
 # one cluster stand for the two hosts. Every result must be one that a local disk could give, or a
 # safer one.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that every key has its path and every path its key, through a real mount: awkward keys made by the command line are files of the
 # documented names, files of such names are those keys, and names that are no key's are refused.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # followed, renamed and replaced. The test also checks how the command line, SQL and `cairn sync`
 # show them, and what happens when another host replaces a file that is being written with a link.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

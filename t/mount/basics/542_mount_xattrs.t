@@ -3,7 +3,7 @@
 # file is renamed, copied or rewritten, and are deleted with it. The test also covers two hosts that
 # set attributes concurrently, the limits, and attributes that cannot be set.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

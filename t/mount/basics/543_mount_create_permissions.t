@@ -4,7 +4,7 @@
 # The same check applies to descriptors that would continue in a file that has replaced theirs.
 # Also shows that another user's change clears a file's set-user-ID and set-group-ID bits.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -4,7 +4,7 @@
 # lies in the future, however many renames and links there are. Also shows that two large files can
 # be exchanged atomically.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Cwd qw(abs_path);

@@ -2,7 +2,7 @@
 # Shows that a released mount and a current one share files safely: their locks exclude
 # each other, also after a rename, and neither loses the other's appends.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

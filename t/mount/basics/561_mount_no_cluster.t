@@ -2,7 +2,7 @@
 # Shows a mount with a directory of 3,000 files, and then without its cluster: calls that wait can be
 # interrupted, they fail after the timeout, and the mount works again when the cluster is back.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that a bind mount of a single file, as a container has it, follows the file's name however
 # the file is replaced, and what two mounts on the same place report.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

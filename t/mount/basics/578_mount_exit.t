@@ -4,7 +4,7 @@
 # connection open. The daemon must abort the connection or, if no path leads to the mount any more,
 # fail the requests until the thread is free.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

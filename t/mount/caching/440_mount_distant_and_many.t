@@ -2,7 +2,7 @@
 # Shows that a mount with default options caches at a round trip of 20 ms, and stays coherent. Mounts
 # that each write in their own directory cause few recalls, and still see changes of that directory.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that listings are never old, although they are cached and read ahead for tree walks, and
 # that an open directory lists its own names when it is renamed.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # A key that was just stored or removed elsewhere is seen, even while nodes are killed and
 # restarted. Lookups keep working when a node is down.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

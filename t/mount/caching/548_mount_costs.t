@@ -6,7 +6,7 @@
 # a loaded machine, where a lease can lapse. Each run has a new mount, so that it does not inherit
 # the pause that follows a lapse.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # change by another client, whatever the kernel had cached. A repeated lookup costs no request to
 # the cluster. If a mount is paused, a writer waits for it only once, and briefly.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use List::Util qw(sum0);

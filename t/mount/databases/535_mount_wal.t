@@ -3,7 +3,7 @@
 # covers the requests that a read and a commit take, the ways in which a connection ends, and the
 # pragmas that change SQLite's locking. A host's death is shortened by deleting its session.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Fcntl qw(F_SETLK F_RDLCK F_WRLCK F_UNLCK);

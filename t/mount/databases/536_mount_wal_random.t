@@ -3,7 +3,7 @@
 # at random (t/lib/wal_random.py), and that each snapshot taken meanwhile is a sound database.
 # ROUNDS=100 makes it run longer.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use File::Basename qw(dirname);

@@ -3,7 +3,7 @@
 # and plain mappings (t/lib/mapped_stores.py). Mappings that are only read, or are synced or used
 # under locks, still work on several hosts.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Cwd qw(abs_path);

@@ -15,7 +15,7 @@
 # over that many clusters, which run at once with the seeds from SEED on (`make failovers`).
 # DATABASE_MIB sets the size of the database. A failed seed keeps its events, logs and copies.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

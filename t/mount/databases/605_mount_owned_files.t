@@ -3,7 +3,7 @@
 # one host owns: SQLite's, LMDB's and Berkeley DB's. That host's user has no grant on the internal
 # keys. The owner's end or death frees the files.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use File::Path qw(make_path);

@@ -3,7 +3,7 @@
 # has removed or replaced one of its files. `cairn` stands for HTTP, gRPC and SQL too, and
 # t/upgrade/538_released_wal.t has a released mount.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -4,7 +4,7 @@
 # saved, and the other host's stay. Otherwise the file becomes this host's. Of two hosts that create
 # and map a file at once, only one gets it.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

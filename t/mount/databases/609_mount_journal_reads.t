@@ -2,7 +2,7 @@
 # Shows that a read of an SQLite database with a rollback journal takes two cluster writes, and that
 # it leaves no lock behind. The other host runs the mount of 0.4.0, and has no busy timeout.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use List::Util qw(min);

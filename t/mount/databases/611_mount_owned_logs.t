@@ -2,7 +2,7 @@
 # Shows that another host cannot change SQLite's log or journal by another route than its name: a hard
 # link, a mapping, or a write under a lock of its own. The journal is owned during a transaction.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that a dead owner refuses nothing, although its last heartbeat is recent. Otherwise `rm -r` would
 # remove only some files of its database. The test ends the session to shorten the wait.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # but not the links that the owner uses. That also holds for a database that had links when it was
 # opened, for one in the root of a mount, and after the owner's host has renamed the directory.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # can then read the database, write the journal and roll back, and that the first host can commit
 # afterwards, as on a disk. That also holds if the files have hard links.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that a host which only reads a database in WAL mode cannot change it or its log without
 # becoming the owner. The changes come from a process that takes none of SQLite's locks.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # close waits for that copy, instead of succeeding with nothing stored. The wait ends after a second,
 # so a close that takes that long may leave the file to the child.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

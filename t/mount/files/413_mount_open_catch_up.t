@@ -2,7 +2,7 @@
 # Shows that open descriptors do not hide other hosts' writes where programs rely on seeing them: in
 # a new file to which this host has written nothing, and after making the lock directory NAME.lock.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

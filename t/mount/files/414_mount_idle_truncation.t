@@ -3,7 +3,7 @@
 # reached its draft just before the close. Only the time since the open can make the two calls count
 # as one truncation.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

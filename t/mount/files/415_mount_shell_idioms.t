@@ -4,7 +4,7 @@
 # except where an idiom reads an unfinished draft. Another host reads the files, so an idiom that
 # leaves a file open ends with `sync`.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use File::Find;

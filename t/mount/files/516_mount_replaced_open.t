@@ -5,7 +5,7 @@
 #
 # ROUNDS=n sets the least number of opens in the first part.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

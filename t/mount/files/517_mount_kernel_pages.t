@@ -3,7 +3,7 @@
 # read-write descriptors use that cache, and when the kernel is slow to drop pages. The mounts run
 # under t/lib/kernel_shim.c, which forces both.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

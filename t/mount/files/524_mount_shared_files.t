@@ -3,7 +3,7 @@
 # files, counters, logs and rewrites. It also covers working directories that another host moves,
 # and mapped hard links. The cases are in t/lib/shared_files.py; arguments select some of them.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

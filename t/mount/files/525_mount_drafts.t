@@ -3,7 +3,7 @@
 # processes it belongs, and which close finishes it. The cases are in t/lib/drafts.py. Those with a
 # second result also run with -o inplace.
 #
-# Tier: gate, sanitized
+# Tier: short, sanitized
 use strict;
 use warnings;
 use Test::More;

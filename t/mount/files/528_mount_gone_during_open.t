@@ -3,7 +3,7 @@
 # An O_PATH descriptor separates the two steps: it only looks the name up, and opening it through
 # /proc sends the OPEN.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Fcntl;

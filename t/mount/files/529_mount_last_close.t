@@ -2,7 +2,7 @@
 # Shows that closing a copy of a descriptor does not finish a draft, wherever its position is, and
 # whatever fcntl has made of its flags.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Fcntl;

@@ -3,7 +3,7 @@
 # renames or replaces, locked ranges and mappings. The cases are in t/lib/open_files.py. They run
 # at the same time, because some wait for the mount's five-second timer.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # or of its directory, an fsync through another descriptor, and the removal of a lock file first
 # store them, or fail. Each case runs with and without a second hard link.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

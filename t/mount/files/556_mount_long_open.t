@@ -3,7 +3,7 @@
 # another name without a false conflict. SQLite connections on two hosts can take turns by lock
 # directories instead of file locks.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

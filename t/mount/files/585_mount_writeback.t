@@ -4,7 +4,7 @@
 # A call that returns while the only node is paused has not waited for the cluster. A file is lost
 # when another host takes its name between its open and its close.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

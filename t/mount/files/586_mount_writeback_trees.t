@@ -2,7 +2,7 @@
 # Shows that tar and git work under -o writeback: a file costs one put, and a tree that is renamed
 # into place is complete although a node is killed meanwhile. The simulator tries more faults.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

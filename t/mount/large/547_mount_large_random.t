@@ -6,7 +6,7 @@
 #
 # SEED=n repeats a run, CALLS=n makes it longer.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use File::Temp qw(tempdir);

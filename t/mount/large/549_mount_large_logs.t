@@ -3,7 +3,7 @@
 # that stand for two hosts. Readers see them grow, writers and readers follow them when they are
 # rotated, and they keep their extended attributes.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

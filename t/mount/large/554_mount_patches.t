@@ -2,7 +2,7 @@
 # Shows that a write in place sends its bytes and not the file, however the file is written, and
 # what SQLite's commits send. The node's log holds what it was sent, in blocks of 4 KiB.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

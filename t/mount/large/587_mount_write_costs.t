@@ -2,7 +2,7 @@
 # Shows that an append sends only its bytes, and that a rename does not fetch what the mount has just
 # written. The node's log holds what it was sent, in blocks of 4 KiB.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -5,7 +5,7 @@
 #
 # ROUNDS=n sets the turns of each shell.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Fcntl qw(:DEFAULT :flock);

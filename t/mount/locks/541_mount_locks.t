@@ -3,7 +3,7 @@
 # the next holder reads, and when a lock is released. It also covers a killed mount, a mount that is
 # paused until its locks expire, programs that share a counter, and sqlite.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use IO::Handle ();

@@ -3,7 +3,7 @@
 # announce their waits, get the lock in the order of arrival, also from far away, and take a dead
 # host's lock at the first attempt. Released mounts are in t/upgrade/443_released_locks.t.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Fcntl qw(:DEFAULT :flock :seek);

@@ -3,7 +3,7 @@
 # locks on a mount whose link is cut, and one rival on another host ends that mount's session. A
 # second mount is paused, with `cairn lock` as the holder. Processes without a lock are not affected.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use File::Temp qw(tempdir);

@@ -3,7 +3,7 @@
 # name below feature level 15, and that a lock which its user may no longer remove ends although the
 # mount stays busy.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # on a removed file whose number the host has never seen, be it derived or random.
 # t/mount/locks/566_mount_reader_locks.t has the rules below feature level 15.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

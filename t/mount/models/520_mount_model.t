@@ -2,7 +2,7 @@
 # Shows that a mount behaves like a local folder: thousands of random operations done in both, with the same results, the same errors and
 # the same trees. SEED=n repeats a run, OPERATIONS=n makes it longer.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -15,7 +15,7 @@
 # concurrent case n times. CALLS='rename unlink' limits the concurrent part to these calls and skips
 # everything else.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

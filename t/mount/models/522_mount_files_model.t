@@ -3,7 +3,7 @@
 # model in t/sim/mount/files_model.c. The model is first compared with the local disk, with which it
 # must agree for one host and -o inplace. SEEDS and FIRST select more or other sequences.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

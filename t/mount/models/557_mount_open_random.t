@@ -5,7 +5,7 @@
 #
 # SEED=n repeats a run, ROUNDS=n makes it longer. SEED=n ROUNDS=1 repeats round n.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use File::Temp qw(tempdir);

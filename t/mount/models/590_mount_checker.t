@@ -7,7 +7,7 @@
 # SEEDS=n runs n seeds from SEED on, each in about 90 seconds. A failed seed keeps its events, the
 # mounts' logs and the saved files.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

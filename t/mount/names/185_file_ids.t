@@ -3,7 +3,7 @@
 # a restart of all of them, with users, and in the test double. A restore copies no ids, and
 # a cluster of 0.1.0 refuses them.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

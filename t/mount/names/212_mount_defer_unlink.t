@@ -4,7 +4,7 @@
 # The mount reaches the node over a link of its own. While that link is cut, an unlink that returns
 # has not waited for the cluster, and other clients can get ahead of its delete.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # stand for two hosts. It covers signals, races for a name, times, groups, links, extended
 # attributes, mount points and unmounting.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

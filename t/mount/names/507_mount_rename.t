@@ -3,7 +3,7 @@
 # their contents. Two mounts of one cluster stand for two hosts. Renames run in turn, concurrently,
 # and while nodes are killed.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

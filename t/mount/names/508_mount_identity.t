@@ -3,7 +3,7 @@
 # rename by another host, and never reach what took the name. Two mounts stand for two hosts. The
 # cases run with and without caching.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

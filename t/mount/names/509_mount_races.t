@@ -3,7 +3,7 @@
 # two hosts that rename one hard link and cannot see their callers in /proc, and an unmount that
 # overtakes a write.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that two hosts that race for one rename, mkdir or O_EXCL have one winner, however the program
 # makes the call: natively, with the 32-bit system call, or through io_uring (t/lib/claim_by.c).
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that a directory can be renamed while clients other than mounts keep writing in it, and that
 # none of their writes fails or is lost. The writers overwrite and create keys over HTTP.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

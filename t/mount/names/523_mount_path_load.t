@@ -3,7 +3,7 @@
 # replaces, removes and re-creates files and trees (t/lib/path_load.c). The same holds for a mount
 # in its own PID namespace. CALLS sets the number of calls on each mount; the full size is 1000000.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -4,7 +4,7 @@
 # host that is killed midway. In the end, each file's link count must match its names, and a file
 # without names must be gone.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

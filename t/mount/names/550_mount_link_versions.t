@@ -2,7 +2,7 @@
 # Shows that all interfaces report one version for a file with hard links, and accept it as a
 # condition. The mount's simulator covers links that replace a file of the same version.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # by a hash of the directory's number and the name, in which small numbers and short names must not
 # cancel out.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

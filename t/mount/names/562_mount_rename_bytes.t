@@ -3,7 +3,7 @@
 # and an exceeded quota. The files that are converted to chunks keep their metadata and their
 # unstored changes, released programs can use them, and an undo moves them back.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

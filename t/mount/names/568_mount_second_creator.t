@@ -2,7 +2,7 @@
 # Shows that a truncating open still replaces the file if it has found a new, empty local file, and
 # another host then stores that name first.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Cairn::Cluster;

@@ -8,7 +8,7 @@
 #
 # With FILE_BYTES=2000, the mount must first convert most of those files to chunks.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use File::Temp qw(tempdir);

@@ -2,7 +2,7 @@
 # Shows that a node frees unreachable extended attributes by itself, and none that a file, a lock,
 # a snapshot or a running program needs. The node's monotonic clock jumps, so that days pass at once.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # process keeps its working directory, and what it has mounted there. It comes first because the
 # test stops the child that raises events.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

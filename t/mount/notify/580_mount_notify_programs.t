@@ -3,7 +3,7 @@
 # host makes, and their first read after the event sees it. NOTIFY_CHANGES=1000 sets the number of
 # changes. A latency runs from the return of the writer's call to the end of the watcher's read.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

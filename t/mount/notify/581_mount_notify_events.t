@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # The events that -o notify raises for each kind of change, and those that it must not raise.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

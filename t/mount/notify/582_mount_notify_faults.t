@@ -2,7 +2,7 @@
 # -o notify after an outage and after its watch fell behind, under a flood, with its child process
 # stopped or killed, with the mount killed, and with another file system in the way.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,7 +2,7 @@
 # With -o notify, the calls that raise events race with programs that use the same files. Shows that
 # those programs still get the right sizes, and no ESTALE. NOTIFY_ROUNDS sets the number of rounds.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,7 +2,7 @@
 # Runs the manual's recipe for upload directories, with one sender and two receivers. A file that is
 # stored while it is still being written is taken only when it is complete, and only once.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,7 +2,7 @@
 # Shows that partitions without a majority cost a mount only their own keys. The other files stay
 # readable, and a lost partition never looks like a missing file or a complete listing.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

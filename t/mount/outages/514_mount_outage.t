@@ -2,7 +2,7 @@
 # Shows what a mount does without a majority. With -o stale it stays readable and refuses changes,
 # until the majority is back. df shows the cluster's space to any user, and never hangs.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that `open` and `stat` never report ESTALE for a file that another host deletes during the
 # call. The kernel repeats a call only once, and a rename just before can use up that retry.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -4,7 +4,7 @@
 # or as soon as the previous one is back. Every call must succeed and see the effects of the earlier
 # ones. FAULTS_SECONDS=n sets the duration.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Fcntl;

@@ -4,7 +4,7 @@
 # mount is then stopped until the other host has written. A put that has not landed is stored later,
 # even if another host has appended the same bytes.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -7,7 +7,7 @@
 # OUTAGE_SECONDS=120 lengthens each outage. The default exceeds the 12 seconds after which a silent
 # host loses its locks.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

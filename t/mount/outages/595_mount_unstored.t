@@ -3,7 +3,7 @@
 # and while a quota refuses it. A late store yields to other hosts, and what cannot be stored is
 # saved. Only the first host's link is cut, so that a second one can go on working.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

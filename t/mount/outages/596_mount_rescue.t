@@ -3,7 +3,7 @@
 # directories it refuses, what it does when the directory is full, and that the manual's commands put
 # a file back. A second mount causes the conflicts.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # chunks, when a quota refuses it, and when the mount ends in an outage. The node's monotonic clock
 # jumps, so that an hour passes at once.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that a mount keeps caching when one of three hosts is lost, each with three nodes: a repeated
 # stat asks no node, and still shows what other clients change.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # file is copied to a local directory, snapshotted and wrecked. Ordinary tools must then find the
 # snapshot equal to the copy.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

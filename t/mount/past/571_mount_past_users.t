@@ -3,7 +3,7 @@
 # write carries the uid of the process that caused it. Root reads every path first, so that the
 # kernel and the mount have cached what they can.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

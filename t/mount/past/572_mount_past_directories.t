@@ -2,7 +2,7 @@
 # Deleted directories in `.cairn-history`, who may remove a snapshot, what `mkdir .cairn-snap/NAME`
 # stores first, and `-o nohistory`.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Fcntl qw(:DEFAULT :flock);

@@ -2,7 +2,7 @@
 # Shows that each item under "Not supported" in docs/reference/sql.md fails, and that ctid is refused
 # wherever a user can write it. The wrapper's own ctid, and that of local tables, keep working.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Cairn::Cluster;

@@ -3,7 +3,7 @@
 # lastval and DISCARD with Cairn's sequences, DateStyle and the time zone with JSON values, and the
 # command ids from which SERIALIZABLE tells a writer from a reader.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Cairn::Cluster;

@@ -3,7 +3,7 @@
 # clients. That covers keys, values, JSON members and their names, prefixes, and the bounds of
 # scans. Text that an encoding cannot represent is reported, and does not hide other data.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

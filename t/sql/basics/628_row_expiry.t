@@ -2,7 +2,7 @@
 # Shows that an UPDATE that changes only the expiry of rows writes no values. So it works on rows of
 # any size, on many at once, and together with other writes.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

@@ -5,7 +5,7 @@
 #
 # CAIRN_PGBOUNCER=/usr/sbin/pgbouncer also tests upserts through a connection pool.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

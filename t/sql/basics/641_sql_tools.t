@@ -3,7 +3,7 @@
 # restore, `pgbench -i`, statement_timeout in a procedure, and IMPORT FOREIGN SCHEMA over files that
 # SQL cannot create (links, large values, internal keys).
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

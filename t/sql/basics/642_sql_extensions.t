@@ -3,7 +3,7 @@
 # pgaudit report an autocommit write once and correctly, whether they are loaded before or after it.
 # A logical replication worker can upsert if the wrapper is in shared_preload_libraries.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

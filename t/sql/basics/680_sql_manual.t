@@ -3,7 +3,7 @@
 # order, and have the effects that the text promises. The reference has every function, view and
 # setting of the extension, with the arguments and columns that PostgreSQL's catalog has.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use IO::Compress::Gzip qw(gzip);

@@ -2,7 +2,7 @@
 # The row-level security policies of a parent table check the rows that are written through it into a
 # Cairn table.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

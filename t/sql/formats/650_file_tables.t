@@ -3,7 +3,7 @@
 # happens to files as people save them and to invalid lines, and that such a table behaves like any
 # other in transactions, plans, ANALYZE, pg_dump and IMPORT FOREIGN SCHEMA.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

@@ -4,7 +4,7 @@
 # of some random records, so that it falls inside quotes, escapes, CRLF and characters. The last
 # round has a file of several chunks. Set SEED and ROUNDS for other and longer runs.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

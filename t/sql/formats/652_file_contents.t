@@ -3,7 +3,7 @@
 # so where a file is ambiguous: unfinished records, hidden files, headers, titles, gzip, encodings,
 # numbers and dates. Each case is read by a declared table or by the one that IMPORT guesses.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

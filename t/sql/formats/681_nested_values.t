@@ -2,7 +2,7 @@
 # A value reads back as it was written, however deep it is inside arrays and composites, and whatever
 # the settings of the reading session. It is stored as JSON wherever JSON can express it.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

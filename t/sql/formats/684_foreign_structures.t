@@ -2,7 +2,7 @@
 # Arrays and composites that another program has stored read as they do in jsonb_populate_record, which
 # 0.3.0 used. What that function refuses is refused too.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

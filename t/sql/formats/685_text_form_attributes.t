@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # A composite that is stored in text form has its attributes by position. ALTER TYPE must not move them.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,7 +2,7 @@
 # Another program can store a composite's text form at any depth of a JSON value. ALTER TYPE must
 # find it there, and must not mistake other strings for it.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

@@ -3,7 +3,7 @@
 # saves the next token in one transaction. No change is lost with two writers, a killed node, and
 # rounds that are rolled back. A token that is too old raises a distinct error.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

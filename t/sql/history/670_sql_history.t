@@ -2,7 +2,7 @@
 # History in SQL: cairn.as_of, the table option as_of, the functions that show and undo changes, and
 # the privileges that they need.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

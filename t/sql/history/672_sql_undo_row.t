@@ -2,7 +2,7 @@
 # The history functions take timestamps and intervals without casts, and cairn_undo_row undoes one
 # row. Calls that worked in version 1.3 of the extension resolve as before.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,7 +2,7 @@
 # Shows CREATE INDEX and DROP INDEX on Cairn tables, and the plans that an index allows, by the rows
 # that the nodes examine. Sessions do not preload the library, so a first statement misses the hook.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

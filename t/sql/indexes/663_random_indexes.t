@@ -6,7 +6,7 @@
 #
 #   SEED=n STATEMENTS=10000 prove -v t/sql/indexes/663_random_indexes.t
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

@@ -3,7 +3,7 @@
 # another server waits only where it must, and the indexes of a killed session disappear. It also
 # runs the recipes in the errors for partial and expression indexes, and watches the event triggers.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

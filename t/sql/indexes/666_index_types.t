@@ -4,7 +4,7 @@
 # same statements run in the schemas "here" (local) and "there" (Cairn). Lookups must also stay
 # cheap.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

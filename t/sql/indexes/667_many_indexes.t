@@ -2,7 +2,7 @@
 # Shows that a cluster holds 1,024 indexes, through a restart, a backup and a restore, and that a
 # session which uses one table receives no other table's definitions.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

@@ -3,7 +3,7 @@
 # run in the schemas "here" (local) and "there" (Cairn), and must give the same rows and errors.
 # STATEMENTS sets the number of random ones.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

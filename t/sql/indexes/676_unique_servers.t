@@ -3,7 +3,7 @@
 # it yet, while it is being created, and while nodes are killed. NAMES sets how many names each of
 # the eight clients inserts, and KILLS how many nodes are killed meanwhile.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

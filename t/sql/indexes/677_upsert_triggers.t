@@ -3,7 +3,7 @@
 # one: the same statements run in the schemas "here" (local) and "there" (Cairn). Then runs the
 # manual's recipe for foreign keys on two servers.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,7 +2,7 @@
 # Shows that a commit that is too large for one transaction leaves no duplicate under a unique index,
 # wherever it ends. A lock of another session stops it between its parts.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,7 +2,7 @@
 # Shows that a table without a column of a unique index cannot store a value that the indexed table
 # reads as a duplicate: through a default, a time zone, or the digits of a widened column.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

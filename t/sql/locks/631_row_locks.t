@@ -3,7 +3,7 @@
 # SQLAlchemy and a job queue. It also covers what local tables have no counterpart for: the bound on
 # a transaction's locks, and tables that share keys. t/sql/transactions/630_isolation.t compares the rest with local tables.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

@@ -3,7 +3,7 @@
 # locks, failures, and applications that run without retries. 633_isolation_two_servers.t compares
 # interleavings with local tables, as does 636_lock_waits.t. CAIRN_JOBS sets the length of the job queue.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

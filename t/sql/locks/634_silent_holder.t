@@ -3,7 +3,7 @@
 # the packets of one backend, in a network namespace of its own. CAIRN_IDLE_SECONDS makes the other
 # holder idle for longer.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

@@ -3,7 +3,7 @@
 # requests pass waiters, as on local tables. Each story runs on local tables, and then on Cairn tables
 # with its sessions on one or two servers. All runs must give the same waits, rows and errors.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

@@ -3,7 +3,7 @@
 # than the 12 seconds for which the next primary protects them by itself. CAIRN_IDLE_SECONDS makes
 # it idle for longer still.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,7 +2,7 @@
 # Shows that holders which run statements keep their row locks while all nodes are restarted in turn,
 # for longer than the 12 seconds for which a new primary protects the locks by itself.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

@@ -3,7 +3,7 @@
 # keys to its COMMIT. An UPDATE locks more rows than that, and a request beyond the limit of the node
 # fails.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,7 +2,7 @@
 # Shows that a planned stop of a node hands over more row locks than a connection's buffers hold.
 # CAIRN_LOCKS sets their number, up to 1,048,576.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

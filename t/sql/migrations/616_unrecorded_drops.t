@@ -2,7 +2,7 @@
 # A column that was dropped before the extension recorded members does not return with its values,
 # even in a table that was imported or restored from a dump. A new column shares no values.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

@@ -3,7 +3,7 @@
 # becomes outdated while the statement waits for an advisory lock, as if a deposed primary had
 # supplied it. 193_unconfirmed_reads.t shows that a majority is asked.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Sequences, ALTER TABLE, published definitions and plans without ANALYZE, on two PostgreSQL servers.
 # Each migration also runs on a local table, and must give the same rows or the same SQLSTATE.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

@@ -3,7 +3,7 @@
 # stored member, a second server can repeat it, and the planner trusts no constraint.
 # 690_schema.t has more comparisons of defaults and constraints.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,7 +2,7 @@
 # Owned tables: only databases that have joined reach the rows, each migration is published or fails,
 # and only cairn_drop deletes. The databases a and b share the directory shop/. Nothing is preloaded.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

@@ -10,7 +10,7 @@
 #   REPLAY=FILE           run a script that the checker has printed
 #   TRACE=1               print every step
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

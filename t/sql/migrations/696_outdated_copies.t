@@ -3,7 +3,7 @@
 # cairn_refresh brings it up to date. Server A migrates. Server B has one session that has used the
 # table before, so that only the nodes can tell it of the change.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

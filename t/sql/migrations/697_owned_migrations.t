@@ -5,7 +5,7 @@
 #
 # The variables are those of 695_random_migrations.t. OWNED=0 uses tables that are not owned.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

@@ -3,7 +3,7 @@
 # a staging copy. Neither the tests nor the copy may change a live key, even if they are pointed at
 # the live cluster.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

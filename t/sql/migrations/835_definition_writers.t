@@ -2,7 +2,7 @@
 # Once any interface has changed a published definition's key, no session commits or reads by the
 # old one. That also holds on a standby and in a restored cluster.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

@@ -3,7 +3,7 @@
 # right result or an error: one made by hand, one with an unpublished ALTER, and one whose types
 # differ. cairn_publish checks what other servers have written since the ALTER.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,7 +2,7 @@
 # Migrations whose statements each commit, and that never call cairn_publish, work on their own
 # server, and lose no write of another. An outdated copy does not miss a domain's rules.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,7 +2,7 @@
 # Shows that rows which a directory's rename has converted to chunks still work in SQL: in filters,
 # aggregates, indexes and unique indexes, and when they are updated, given another key or deleted.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Test::More;

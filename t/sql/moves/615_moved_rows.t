@@ -3,7 +3,7 @@
 # that row, it fails instead of skipping it. It skips a row that was deleted. TRUNCATE deletes the
 # row under its new key, and a new unique index makes its columns keys at once.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

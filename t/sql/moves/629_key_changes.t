@@ -3,7 +3,7 @@
 # test creates files with `cairn import` and inspects them with `cairn export`, which prints type,
 # mode, owner, time, extended attributes and hard links.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

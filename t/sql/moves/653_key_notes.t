@@ -3,7 +3,7 @@
 # Whatever else happens meanwhile, the statement fails instead of skipping a row that it wants. It
 # does not fail because of deletes, earlier key changes, or those of other tables.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,7 +2,7 @@
 # TRUNCATE deletes a row to which another server gives a new key meanwhile: in a table that is too
 # large to be locked in advance, and if the key changes after every scan.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

@@ -4,7 +4,7 @@
 # transaction's own writes, locks and grants. Writes to longer keys cost such a read no snapshot.
 # 622_random_where.t has random ranges.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

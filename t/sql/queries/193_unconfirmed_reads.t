@@ -3,7 +3,7 @@
 # could be deposed, and the row outdated. So only a statement whose outcome is a write, which COMMIT
 # checks, may return while the followers are stopped.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Test::More;

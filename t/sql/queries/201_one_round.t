@@ -3,7 +3,7 @@
 # counters. It takes one while its table is unchanged, and is validated after a write. A range of
 # integers is treated alike. Below feature level 15 every scan is validated.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

@@ -3,7 +3,7 @@
 # counters, and that their results are exact while rows move between partitions. It also covers users
 # with grants, and a node of 0.2.0.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

@@ -6,7 +6,7 @@
 #
 #   SEED=n ROUNDS=n prove -v t/sql/queries/622_random_where.t
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,7 +2,7 @@
 # Shows that the nodes compute count(*) correctly: over several responses, with directories and
 # unrelated keys among the rows, and with the transaction's own writes.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

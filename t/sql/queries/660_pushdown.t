@@ -3,7 +3,7 @@
 # exact on the command line and over HTTP. It covers large values, hard links, expiry, snapshots,
 # users' rights, a node that dies, and nodes of a release that ignores queries.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

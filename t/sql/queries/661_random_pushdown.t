@@ -6,7 +6,7 @@
 #
 #   SEED=n QUERIES=20000 prove -v t/sql/queries/661_random_pushdown.t
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

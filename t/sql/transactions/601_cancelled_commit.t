@@ -3,7 +3,7 @@
 # answer, and that a plain cancellation means that nothing is applied. A proxy in front of the node
 # forces each order: a backend that waits for the cluster has not necessarily sent its commit.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use Cairn::Cluster qw(free_ports wait_until);

@@ -2,7 +2,7 @@
 # Shows that a statement that fails among many pending reads uses no freed memory afterwards. The
 # server's allocator overwrites what is freed, so that such a use crashes at once.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use Cairn::Cluster;

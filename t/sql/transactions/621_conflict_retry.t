@@ -3,7 +3,7 @@
 # autocommit statement is rolled back and run again, and a block's only statement is computed again
 # if that is certain to be right. Everything else fails with 40001, and nothing is applied.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

@@ -4,7 +4,7 @@
 # cancelled while no node answers, large transactions, and a cluster of the released build, which
 # has no transactions.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

@@ -4,7 +4,7 @@
 # invisible before COMMIT and applied completely or not at all, whatever else the transaction did
 # with the rows.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

@@ -3,7 +3,7 @@
 # READ. It covers sums during money transfers, the checks of SERIALIZABLE at COMMIT, pg_dump, and a
 # load like TPC-B whose four sums must stay equal.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

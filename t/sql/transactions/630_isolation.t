@@ -5,7 +5,7 @@
 # To write that output for a new spec, run this with CAIRN_ISOLATION_OUTPUT=DIR and copy it from
 # DIR/native/results.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

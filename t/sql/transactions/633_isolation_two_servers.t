@@ -3,7 +3,7 @@
 # the rows, errors and waits that local tables give. PostgreSQL's own tester takes only one server.
 # Permutations that use a local table are left out, because the servers do not share it.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

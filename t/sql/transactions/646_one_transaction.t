@@ -4,7 +4,7 @@
 # one Cairn snapshot; and that SERIALIZABLE checks keys and ranges. Where a local table can show the
 # right result, the same statements run on one.
 #
-# Tier: gate
+# Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';

@@ -10,7 +10,7 @@
 #   SEED=n          the seed for the transactions (default 1); their interleaving is up to the system
 #   TRANSACTIONS=n  per session (default 30)
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # A statement's expressions cannot tell that the wrapper handles rows in batches.
 #
-# Tier: gate
+# Tier: short
 use strict;
 use warnings;
 use lib 't/lib';
