@@ -13,12 +13,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/check.h"
 #include "base/units.h"
 #include "tools/backup/backup_base.h"
 #include "tools/backup/backup_io.h"
 #include "tools/backup/backup_prune.h"
 #include "tools/backup/ctl_backup_follow.h"
 #include "tools/cli/ctl.h"
+#include "tools/cli/shell_word.h"
 #include "tools/history/ctl_filter.h"
 #include "tools/watch/ctl_follow.h"
 #include "tools/cli/ctl_outage.h"
@@ -264,9 +266,14 @@ static int choose_point(struct run *run)
         base_report_failure(&run->base, &run->source, &run->last.err, &run->merge);
     }
     if (exit_code == 0 && at.prefix[0]) {
+        char prefix[sizeof at.prefix];
+        memcpy(prefix, at.prefix, sizeof prefix);
+        long size = ctl_unescape(prefix, strlen(prefix));
+        CHECK(size > 0); /* ctl_escape has written it */
+        prefix[size] = '\0';
         return ctl_usage("a backup needs all keys, but the snapshot %s has only %s; use `cairn "
                          "export --at %s FILE %s`, or create a snapshot without a prefix",
-                         when, at.prefix, when, at.prefix);
+                         when, at.prefix, shell_word(when).text, shell_word(prefix).text);
     }
     run->source.past_time = at.time;
     run->source.past_us = at.date_us;

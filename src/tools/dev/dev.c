@@ -33,6 +33,7 @@
 
 #include "base/limits.h"
 #include "base/mem.h"
+#include "tools/cli/shell_word.h"
 #include "tools/dev/dev_pg.h"
 #include "tools/dev/dev_private.h"
 #include "tools/dev/dev_process.h"
@@ -223,9 +224,9 @@ static int up_parts(struct dev *dev, const struct dev_options *options, struct e
         status = status ? status : pg_status;
     }
     dev_status(dev, options, err);
-    printf("to use it, run:  . %s/env\n", options->dir);
+    printf("to use it, run:  . %s/env\n", shell_word(options->dir).text);
     if (status) {
-        printf("to stop it, run: cairn dev down --dir %s\n", options->dir);
+        printf("to stop it, run: cairn dev down --dir %s\n", shell_word(options->dir).text);
     }
     return status;
 }

@@ -1,7 +1,6 @@
 /* Points in the past, and output that the history commands share. See ctl_past.h. */
 #include "tools/history/ctl_past.h"
 
-#include <ctype.h>
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -9,6 +8,7 @@
 #include "base/units.h"
 #include "client/history/schedules.h"
 #include "cluster/backup_report.h"
+#include "tools/cli/shell_word.h"
 
 int past_resolve(struct ctl *ctl, const char *when, struct past_point *out)
 {
@@ -93,8 +93,10 @@ int past_fail(struct ctl *ctl, int status, const struct past_scope *scope)
                 "ID` or `cairn undo ID`\n",
                 shown);
     } else {
+        char key[CAIRN_KEY_BYTES_MAX + 1];
+        snprintf(key, sizeof key, "%.*s", (int)scope->key.size, (const char *)scope->key.data);
         fprintf(stderr, "cairn: %s was taken as one key; for a directory, write %s/\n", shown,
-                shown);
+                shell_word(key).text);
     }
     return exit_code;
 }
@@ -272,31 +274,6 @@ bool past_parse_period(const char *option, const char *text, uint64_t *period_us
 const char *past_prefix(const void *prefix, size_t size, char out[PAST_KEY_TEXT_BYTES])
 {
     return size == 0 ? "(all keys)" : ctl_escape(prefix, size, out, PAST_KEY_TEXT_BYTES);
-}
-
-void past_print_word(const char *text)
-{
-    past_write_word(stdout, text);
-}
-
-void past_write_word(FILE *file, const char *text)
-{
-    bool is_plain = text[0] != '\0';
-    for (const char *at = text; *at; at++) {
-        is_plain = is_plain && (isalnum((unsigned char)*at) || strchr("_./:@%+,=-", *at));
-    }
-    if (is_plain) {
-        fputs(text, file);
-        return;
-    }
-    char shown[PAST_KEY_TEXT_BYTES];
-    ctl_escape(text, strlen(text), shown, sizeof shown);
-    /* Within $'…', the shell understands the escapes of ctl_escape. */
-    fputs(strpbrk(shown, "\\'") ? "$'" : "'", file);
-    for (const char *at = shown; *at; at++) {
-        fprintf(file, "%s%c", *at == '\'' ? "\\" : "", *at);
-    }
-    fputc('\'', file);
 }
 
 void past_json_change(json_t *object, struct cairn_commit commit, const char *user,

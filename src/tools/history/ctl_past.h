@@ -63,9 +63,6 @@ json_t *past_json_date(uint64_t time_us);
 bool past_parse_period(const char *option, const char *text, uint64_t *period_us);
 /* Returns the escaped prefix, or "(all keys)". */
 const char *past_prefix(const void *prefix, size_t size, char out[PAST_KEY_TEXT_BYTES]);
-/* Prints text as one word of a shell command. */
-void past_print_word(const char *text);
-void past_write_word(FILE *file, const char *text);
 /* Adds the members "transaction", "user" and "claim". */
 void past_json_change(json_t *object, struct cairn_commit commit, const char *user,
                       const char *claim);

@@ -32,6 +32,7 @@
 #include "client/file_access.h"
 #include "tools/cli/ctl_typed.h"
 #include "tools/cli/mount_path.h"
+#include "tools/cli/shell_word.h"
 #include "tools/history/ctl_past.h"
 
 enum { HINT_MS = 2000 }; /* a hint is not worth a long wait during an outage */
@@ -319,8 +320,18 @@ static int use_mount_endpoints(struct translation *self)
     self->has_switched_cluster = true;
     fprintf(stderr,
             "cairn: using the mount's cluster; commands without a path need --endpoints %s\n",
-            shown);
+            shell_word(endpoints).text);
     return 0;
+}
+
+/* For a key that a sentence tells the user to pass. Even a plain one gets quotes, to set it apart. */
+static struct shell_word quote_key(const char *key)
+{
+    struct shell_word word = shell_word(key);
+    if (!key[0] || strcmp(word.text, key) == 0) {
+        snprintf(word.text, sizeof word.text, "\"%s\"", key);
+    }
+    return word;
 }
 
 /* A node must have answered before. A mount of 0.2.0 does not report its cluster's id. */
@@ -328,7 +339,6 @@ static int check_cluster(struct translation *self)
 {
     const struct mount_path *path = &self->path;
     char ours[FILE_ACCESS_CLUSTER_BYTES], its[FILE_ACCESS_CLUSTER_BYTES];
-    char shown[PAST_KEY_TEXT_BYTES], key[PAST_KEY_TEXT_BYTES];
     file_access_cluster(ctl_open(self->ctl), ours);
     bool has_id = mount_path_cluster(path->mount, its, sizeof its);
     if (has_id ? strcmp(ours, its) == 0
@@ -337,13 +347,12 @@ static int check_cluster(struct translation *self)
     }
     if (!path->endpoints[0]) {
         return ctl_usage("the mount of %s does not say which cluster it shows; if that is %s, pass "
-                         "the key \"%s\" instead of the path",
-                         self->shown, self->ctl->endpoints,
-                         ctl_escape(path->key, path->key_size, key, sizeof key));
+                         "the key %s instead of the path",
+                         self->shown, self->ctl->endpoints, quote_key(path->key).text);
     }
     return ctl_usage("%s is on a mount of %s cluster than %s; pass --endpoints %s", self->shown,
                      has_id ? "another" : "what may be another", self->ctl->endpoints,
-                     ctl_escape(path->endpoints, strlen(path->endpoints), shown, sizeof shown));
+                     shell_word(path->endpoints).text);
 }
 
 int path_use_endpoints(struct ctl *ctl, const struct mount_path *directory)
@@ -413,17 +422,17 @@ static int confirm_change(const struct translation *self, const char *prefix)
                          self->shown);
     }
     if (is_foreign || statvfs(mount->mountpoint, &about) != 0 || (about.f_flag & ST_RDONLY)) {
-        return ctl_usage("%s is on %s mount; to run `cairn %s` on its keys, pass the prefix \"%s\"",
+        return ctl_usage("%s is on %s mount; to run `cairn %s` on its keys, pass the prefix %s",
                          self->shown, is_foreign ? "another user's" : "a read-only", command,
-                         prefix);
+                         quote_key(self->key).text);
     }
     if (self->is_declared) {
         return 0;
     }
     if (!can_ask()) {
         return ctl_usage("%s is a path on a mount, and `cairn %s` does not guess; for the mount's "
-                         "files, pass --path or the prefix \"%s\"",
-                         self->shown, command, prefix);
+                         "files, pass --path or the prefix %s",
+                         self->shown, command, quote_key(self->key).text);
     }
     fprintf(stderr, "%s is on a Cairn mount, and stands for the prefix \"%s\"%s.\n", self->shown,
             prefix, prefix[0] ? "" : ", which is ALL keys");
@@ -450,7 +459,7 @@ static int confirm_read(struct translation *self, const char *prefix)
         return ctl_fail_last(self->ctl, self->status);
     }
     return ctl_usage("%s is a path on a mount, but there is no such directory; to use it anyway, "
-                     "pass --path or the prefix \"%s\"",
+                     "pass --path or the prefix %s",
                      self->shown, prefix);
 }
 
@@ -540,7 +549,8 @@ static void hint_at_path(struct translation *self, const struct mount_path_table
     if (exists_locally(self) || last_seen(self, key, !is_absent) != 0 ||
         (is_absent && self->takes_key && was_directory(self))) {
         ctl_warn("\"%s\" is taken as a key; for the path on the mount, write %s%s%s", self->shown,
-                 looks_like_path ? "" : "./", self->shown, self->is_literal ? " without --" : "");
+                 looks_like_path ? "" : "./", shell_word(self->typed).text,
+                 self->is_literal ? " without --" : "");
     }
 }
 

@@ -1,4 +1,5 @@
 /* See ctl_series.h. */
+#include "tools/cli/shell_word.h"
 #include "tools/history/ctl_series.h"
 
 /* A log without a limit searches the whole history for hard links before its first entry. */
@@ -82,17 +83,14 @@ void series_print_undo(const struct ctl *ctl, const struct past_scope *scope, co
         fputs(" --prefix", stdout);
     }
     if (!is_literal) {
-        putchar(' ');
-        past_print_word(argument);
+        printf(" %s", shell_word(argument).text);
     }
     printf(" --to %s~", id);
     if (by[0]) {
-        fputs(" --by ", stdout);
-        past_print_word(by);
+        printf(" --by %s", shell_word(by).text);
     }
     if (is_literal) {
-        fputs(" -- ", stdout);
-        past_print_word(argument);
+        printf(" -- %s", shell_word(argument).text);
     }
     putchar('\n');
 }

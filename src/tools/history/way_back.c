@@ -13,6 +13,7 @@
 #include "base/internal_key.h"
 #include "client/history/schedules.h"
 #include "client/undo_plan/undo_record.h"
+#include "tools/cli/shell_word.h"
 
 #define NAME_PATTERN "before-*-????????T??????.??????Z-????????"
 #define LIFE_US (24ULL * 3600 * 1000 * 1000)
@@ -196,8 +197,7 @@ static void print_undo(const struct way_back *way, FILE *file, const char *what,
                   way->is_large ? " --in-parts" : "",
                   prefix.size > 0 && prefix.data[prefix.size - 1] != '/' ? " --prefix" : "",
                   !path && strspn(keys, "-./~") > 0 ? " --" : "");
-    past_write_word(file, keys);
-    (void)fputc('\n', file);
+    (void)fprintf(file, "%s\n", shell_word(keys).text);
 }
 
 /* W4 */
@@ -211,8 +211,7 @@ static void print_wider_undo(const struct way_back *way, FILE *file, const char 
                       "  or, to undo the outside keys too, and all later changes under this wider "
                       "prefix: cairn undo --to %s%s -- ",
                       point, way->is_large ? " --in-parts" : "");
-        past_write_word(file, prefix);
-        (void)fputc('\n', file);
+        (void)fprintf(file, "%s\n", shell_word(prefix).text);
     }
 }
 

@@ -9,6 +9,7 @@
 #include "base/level.h"
 #include "tools/backup/backup_base.h"
 #include "tools/backup/backup_io.h"
+#include "tools/cli/shell_word.h"
 #include "tools/protect/protect.h"
 #include "tools/setup/setup.h"
 #include "tools/setup/setup_config.h"
@@ -25,7 +26,8 @@ static int check_machine(struct protect *protect)
         return ctl_fail(CAIRN_FAILED,
                         "the backup service needs %s; without it, keep this command running: "
                         "cairn backup %s --follow",
-                        missing ? missing : "the package cairn-client", protect->source.directory);
+                        missing ? missing : "the package cairn-client",
+                        shell_word(protect->source.directory).text);
     }
     protect->service = (struct account){ account->pw_uid, account->pw_gid };
     const char *sudo_uid = getenv("SUDO_UID");
@@ -53,7 +55,7 @@ static int check_cluster(struct protect *protect)
         return ctl_fail(CAIRN_UNSUPPORTED,
                         "this needs Cairn 0.5.0 on all nodes; until then, keep "
                         "this command running: cairn backup %s --follow",
-                        protect->source.directory);
+                        shell_word(protect->source.directory).text);
     }
     return is_standby ? ctl_fail(CAIRN_FAILED, "this cluster is a standby; protect its source") : 0;
 }

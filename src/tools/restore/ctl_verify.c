@@ -10,6 +10,7 @@
 #include "tools/backup/backup_verify.h"
 #include "tools/backup/ctl_losses.h"
 #include "tools/cli/ctl.h"
+#include "tools/cli/shell_word.h"
 #include "tools/watch/ctl_follow.h"
 #include "tools/cli/ctl_progress.h"
 
@@ -206,7 +207,7 @@ static void print_rescue(const struct backup_set *set, const bool *is_bad, size_
     if (json_array_size(numbers) > 0) {
         print_numbers("damaged backups whose intact values can be restored", numbers);
         printf("to restore one of them: cairn restore --skip-damaged --at NUMBER %s\n",
-               set->directory);
+               shell_word(set->directory).text);
     }
     json_decref(numbers);
 }
@@ -242,7 +243,7 @@ static void print_advice(const struct backup_set *set, const bool *is_bad, bool 
                 "may have the only copy of some data; keep them where they are");
     if (is_newest_bad) {
         printf("if the cluster still has its data, take a new backup: cairn backup --full %s\n",
-               directory);
+               shell_word(directory).text);
     }
 }
 

@@ -9,11 +9,13 @@
 #include "base/author.h"
 #include "base/check.h"
 #include "base/mem.h"
+#include "tools/cli/shell_word.h"
 #include "tools/history/ctl_filter.h"
 #include "tools/history/ctl_past.h"
 #include "tools/run/run.h"
 
 enum { CHANGES_SHOWN = 10, CONFLICTS_SHOWN = 10 };
+enum { OPTIONS_BYTES = CAIRN_COMMIT_ID_BYTES + CAIRN_LABEL_BYTES_MAX + 80 };
 
 struct part {
     char prefix[CAIRN_KEY_BYTES_MAX + 1];
@@ -51,9 +53,19 @@ static void print_cairn(const struct run *run, FILE *file)
 {
     fputs("cairn ", file);
     if (run->names_endpoints) {
-        fputs("--endpoints ", file);
-        past_write_word(file, run->ctl->endpoints);
-        fputc(' ', file);
+        fprintf(file, "--endpoints %s ", shell_word(run->ctl->endpoints).text);
+    }
+}
+
+/* A prefix that could be taken for an option or a path comes last, after "--". */
+static void print_command(const struct run *run, FILE *file, const char *command,
+                          const char *prefix, const char *options)
+{
+    print_cairn(run, file);
+    if (prefix[0] == '-' || prefix[strspn(prefix, ".")] == '/') {
+        fprintf(file, "%s %s -- %s", command, options, shell_word(prefix).text);
+    } else {
+        fprintf(file, "%s %s %s", command, shell_word(prefix).text, options);
     }
 }
 
@@ -150,10 +162,9 @@ bool run_check_history(const struct run *run, const struct cairn_history_report 
         }
     }
     fputs("cairn: to keep it, run this first: ", stderr);
-    print_cairn(run, stderr);
-    fputs("history keep ", stderr);
-    past_write_word(stderr, run->is_on_mount ? run->directory.key : "PREFIX");
-    fputs(" --for 7d\n", stderr);
+    print_command(run, stderr, "history keep", run->is_on_mount ? run->directory.key : "PREFIX",
+                  "--for 7d");
+    fputc('\n', stderr);
     return false;
 }
 
@@ -362,22 +373,13 @@ static void print_totals(const struct report *report)
 
 static void print_undo(const struct report *report, const struct part *part, FILE *file)
 {
-    char id[CAIRN_COMMIT_ID_BYTES];
+    char id[CAIRN_COMMIT_ID_BYTES], options[OPTIONS_BYTES];
     bool is_directory = part->prefix_size == 0 || part->prefix[part->prefix_size - 1] == '/';
-    bool is_like_option = part->prefix[0] == '-';
     cairn_commit_format(part->first, id);
-    print_cairn(report->run, file);
-    fputs("undo", file);
-    if (!is_like_option) {
-        fputc(' ', file);
-        past_write_word(file, part->prefix);
-    }
-    fprintf(file, "%s --to %s~ --by %s --skip-conflicts%s", is_directory ? "" : " --prefix", id,
-            report->by, part->needs_parts ? " --in-parts" : "");
-    if (is_like_option) {
-        fputs(" -- ", file);
-        past_write_word(file, part->prefix);
-    }
+    snprintf(options, sizeof options, "%s--to %s~ --by %s --skip-conflicts%s",
+             is_directory ? "" : "--prefix ", id, report->by,
+             part->needs_parts ? " --in-parts" : "");
+    print_command(report->run, file, "undo", part->prefix, options);
 }
 
 /* Returns the line that undoes all parts, which may be empty. Free it with free(3). */
@@ -405,10 +407,11 @@ static void print_text(const struct report *report, const char *undo)
     }
     if (report->is_incomplete) {
         fputs("to see its changes: ", stderr);
-        print_cairn(run, stderr);
-        fputs("log ", stderr);
-        past_write_word(stderr, run->is_on_mount ? run->directory.key : "PREFIX");
-        fprintf(stderr, " --by %s\n", report->by);
+        char options[OPTIONS_BYTES];
+        snprintf(options, sizeof options, "--by %s", report->by);
+        print_command(run, stderr, "log", run->is_on_mount ? run->directory.key : "PREFIX",
+                      options);
+        fputc('\n', stderr);
     }
 }
 

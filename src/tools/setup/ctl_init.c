@@ -17,6 +17,7 @@
 #include "client/users.h"
 #include "client/transport/client_file.h"
 #include "proto/control.pb-c.h"
+#include "tools/cli/shell_word.h"
 #include "tools/dev/dev_process.h"
 #include "tools/setup/setup.h"
 #include "tools/setup/setup_address.h"
@@ -104,9 +105,11 @@ static int find_authority(struct init *init)
                         "`cairn node remove %s`, and then `cairn invite %s --address %s | %s`. "
                         "Only to create a new, empty cluster, move that directory away, or only "
                         "its files client.* to use the same CA again",
-                        directory, setup->name, setup->name, setup->name, setup->address,
-                        setup->is_service ? "sudo cairn join"
-                                          : setup_text(files, "cairn join --dir %s", directory));
+                        directory, setup->name, setup->name, setup->name,
+                        shell_word(setup->address).text,
+                        setup->is_service
+                            ? "sudo cairn join"
+                            : setup_text(files, "cairn join --dir %s", shell_word(directory).text));
     }
     int exit_code = setup_read(files, cert_path, &authority->cert);
     exit_code = exit_code

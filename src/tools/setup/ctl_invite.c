@@ -11,6 +11,7 @@
 #include "cluster/rights.h"
 #include "client/transport/client_file.h"
 #include "health/cluster_view.h"
+#include "tools/cli/shell_word.h"
 #include "tools/setup/invitation.h"
 #include "tools/setup/setup.h"
 #include "tools/setup/setup_address.h"
@@ -94,7 +95,7 @@ static int load_cluster(struct invite *invite)
             "  cairn cert client admin --dir %s --renew\n"
             "Copy the new files over each node's node.crt and node.key, and over your client.crt "
             "and client.key.\n",
-            invite->directory, invite->directory);
+            shell_word(invite->directory).text, shell_word(invite->directory).text);
     return exit_code;
 }
 
@@ -132,7 +133,8 @@ static int check_member(struct invite *invite, const json_t *member)
                         "node.crt and node.key, set advertise and listen in its cairnd.conf, and "
                         "restart it. For a new node, choose another name, or run `cairn node "
                         "remove %s` first",
-                        invite->name, address, invite->name, host, invite->directory, invite->name);
+                        invite->name, address, invite->name, shell_word(host).text,
+                        shell_word(invite->directory).text, invite->name);
     }
     snprintf(invite->address, sizeof invite->address, "%s", address);
     fprintf(stderr, "%s is already a member, so this token can only renew its certificate.\n",

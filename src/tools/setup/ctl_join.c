@@ -18,6 +18,7 @@
 #include "client/trouble.h"
 #include "client/transport/client_file.h"
 #include "health/cluster_view.h"
+#include "tools/cli/shell_word.h"
 #include "tools/dev/dev_process.h"
 #include "tools/setup/invitation.h"
 #include "tools/setup/setup.h"
@@ -327,7 +328,7 @@ static int check_hosts(const struct join *join, struct setup *setup)
         files,
         "%s is valid for %s, but the token only for %s. To keep all names, run `cairn cert node %s "
         "%s --renew` in the CA's directory, and copy the two files over node.crt and node.key",
-        path, present, offered, setup->name, present);
+        path, present, offered, setup->name, shell_word(present).text);
     if (!setup->has_data) {
         ctl_warn("%s", text);
         return 0;

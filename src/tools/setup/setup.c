@@ -14,6 +14,7 @@
 #include "client/users.h"
 #include "client/transport/client_file.h"
 #include "health/cluster_view.h"
+#include "tools/cli/shell_word.h"
 #include "tools/dev/dev_process.h"
 #include "tools/setup/setup_address.h"
 #include "tools/setup/setup_config.h"
@@ -283,7 +284,7 @@ static int check_data_path(const struct setup *setup)
     if (setup->is_service && stat(setup->data, &found) == 0 && found.st_uid != setup->owner.uid) {
         return ctl_fail(CAIRN_FAILED,
                         "the data directory %s must belong to the user cairn (chown cairn: %s)",
-                        setup->data, setup->data);
+                        setup->data, shell_word(setup->data).text);
     }
     return 0;
 }
@@ -556,8 +557,8 @@ void setup_print_directory(struct setup *setup)
     if (!setup->is_service) {
         printf(
             "It runs in the background, and does not start at boot. %s has its log and its pid.\n"
-            "To use the cluster: export " CLIENT_FILE_VARIABLE "=\"%s/" CLIENT_FILE_NAME "\"\n",
-            setup->directory, setup->directory);
+            "To use the cluster: export " CLIENT_FILE_VARIABLE "=%s/" CLIENT_FILE_NAME "\n",
+            setup->directory, shell_word(setup->directory).text);
     }
 }
 
