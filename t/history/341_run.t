@@ -69,13 +69,13 @@ created   w/p/new
 deleted   w/p/deleted
 touched   w/p/mode
 END
-    like($err, qr{^to undo this run: cairn undo w/p/ --to \S+~ --by label:sh-[0-9a-f]{8} --skip-conflicts\n\z}m, 'and ends with the undo');
+    like($err, qr{^to undo this run: cairn undo w/p/ --to \S+~ --by label:sh-[0-9a-f]{8}\n\z}m, 'and ends with the undo');
     undo($err);
     is((shell('cat edited deleted mode link2; ls'))[1] =~ s/\n/ /gr, 'old old old old deleted edited link2 linked mode ', 'which works');
     is((shell('cairn run --label idle -- true'))[2], "cairn: run idle changed no file or key that has history\n", 'a run without changes');
     unlike((shell(q{cairn run -- sh -c 'touch brief; rm brief'}))[2], qr/to undo/, 'or without lasting ones, has no undo');
     like((shell(q{cairn -o json run --label j -- sh -c 'printf partial >&2; touch json' 2>&1 | tail -1; rm json}))[1],
-        qr{\A\{"label":"j","complete":true,"conflicts":0,.*"created":1,"undo":"cairn undo w/p/ --to [^"]*"\}\n\z}, 'the report in JSON');
+        qr{\A\{"label":"j","complete":true,"conflicts":0,.*"created":1,"undo_whole":"(cairn undo w/p/ --to \S+ --by label:j)","undo":"\1 --skip-conflicts"\}\n\z}, 'the report in JSON');
     like((shell('cd ..; cairn run -- true'))[2], qr{changes under w/p/ can be undone}, 'the warning names the rules further down');
     $err = (shell(q{unset CAIRN_ENDPOINTS; cairn run -- sh -c 'mkdir many; cd many; touch $(seq 30)'}))[2];
     like($err, qr/\A.*the mount's cluster.*\n(?:  created .*\n){10}  \.\.\.\ncairn: run \S+: 31 created\nto undo this run: cairn --endpoints \S+ undo /, "it is bounded, and names the mount's cluster if necessary");
@@ -120,8 +120,13 @@ subtest 'a write that has the changes of two writers' => sub {
     my $err = read_bytes("$temp/err");
     is(label_of('shared'), 'mixed,-', 'is labelled as such');
     like($err, qr{^  conflict  w/p/shared }m, 'the report names the file');
-    like(undo($err), qr{^conflict +w/p/shared}m, 'so does the undo');
+    like(join(' ', shell($err =~ /^to undo this run: (.*)/m)), qr{\A4 .*^conflict +w/p/shared.*discards the listed changes}ms, 'so does the undo');
     is(read_bytes("$ENV{P}/shared"), 'meit', "which leaves the other writer's bytes");
+};
+
+subtest 'history that begins during the run' => sub {
+    like((shell(q{cairn run -- sh -c 'cairn put late/a 1; cairn history keep late/ --for 1h; cairn put late/b 1'}))[2],
+        qr{^to undo this run partially: cairn undo late/ }m, 'gives a partial undo');
 };
 
 subtest 'signals' => sub {

@@ -87,7 +87,8 @@ my $shared = read_bytes("$ENV{P}/shared.log");
 is(scalar(() = $shared =~ /^script /mg), $files / 10, "the shared log has the script's lines");
 
 my ($command) = $report =~ /^to undo this run: (cairn undo [^&]*)\n\z/m or BAIL_OUT("no undo command: $report");
-my $undone = shell($command);
+is(shell("$command > /dev/null 2>&1 || echo \$?"), "4\n", 'the printed undo is refused');
+my $undone = shell("$command --skip-conflicts");
 is(join(' ', $undone =~ /^conflict +(\S+)/mg), 'proj/both proj/shared.log', 'the undo names the files that both changed') or diag $undone;
 write_bytes("$temp/expected/shared.log", $shared);
 is_deeply(describe($_->path('proj')), describe("$temp/expected"), "the tree has exactly the other writer's changes") for $mount, $second;

@@ -127,7 +127,7 @@ for my $story (
         my $changed = tree();
         like($said, qr{conflict +\S+/in/b +\(the only copy}, 'the run says so');
         like(try_shell("cairn undo . --to $point"), qr{^4 .*^conflict +\S+/in/b +the only copy}ms, 'it is a conflict');
-        $said = shell($said =~ /^to undo this run: (.*)/m);
+        $said = shell(($said =~ /^to undo this run: (.*)/m)[0] . ' --skip-conflicts');
         is(tree(), $undone, 'the rest is undone');
         shell($said =~ /^to undo this: (.*)/m);
         is(tree(), $changed, 'and taken back');
@@ -170,8 +170,8 @@ subtest 'a limit on versions' => sub {
     wait_until('the purge', sub { 2 == grep { (attempt('get', '--at', $point, "$top/in/$_"))[2] =~ /ERR_PURGED/ } qw(b c) });
     like(try_shell("cairn undo . --to $point"), qr/^[1-9].*--skip-conflicts undoes the other keys/s, 'a purged value fails an undo');
     is(tree(), 'a=1 b=3:600 c=3', 'which changes nothing');
-    like(shell($said =~ /^to undo this run: (.*)/m), qr{^conflict +\S+/b +its old value was purged\nconflict +\S+/c +its old}m,
-        'the printed undo names those keys');
+    like(shell(($said =~ /^to undo this run: (.*)/m)[0] . ' --skip-conflicts'), qr{^conflict +\S+/b +its old value was purged\nconflict +\S+/c +its old}m,
+        'with that option, the printed undo names those keys');
     is(tree(), 'a=A b=3:600 c=3', 'and restores the other');
 };
 

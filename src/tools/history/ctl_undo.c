@@ -395,6 +395,17 @@ static void print_text(struct ctl *ctl, int status, struct job *job,
     undo_files_free(files, report->item_count);
 }
 
+static bool has_conflict_of_git_index(const struct cairn_undo_report *report)
+{
+    for (size_t i = 0; i < report->item_count; i++) {
+        const char *path = strstr(report->items[i].key, ".git/");
+        if (report->items[i].is_conflict && path && strcmp(strrchr(path, '/'), "/index") == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static int fail(struct ctl *ctl, int status, const struct job *job,
                 const struct cairn_undo_report *report)
 {
@@ -420,9 +431,15 @@ static int fail(struct ctl *ctl, int status, const struct job *job,
               stderr);
     }
     if (status == CAIRN_CONDITION_FAILED && report) {
+        if (has_conflict_of_git_index(report)) {
+            fputs("cairn: even `git status` rewrites git's index; if nobody has staged or "
+                  "committed anything since, that conflict is safe to overwrite\n",
+                  stderr);
+        }
         return ctl_fail(status,
-                        "%zu key%s%s; use --skip-conflicts to undo only the other "
-                        "keys, or --overwrite-conflicts to undo all",
+                        "%zu key%s%s; --overwrite-conflicts undoes all keys and discards the "
+                        "listed changes; --skip-conflicts undoes only the other keys, which can "
+                        "leave related files inconsistent",
                         report->conflict_count,
                         report->conflict_count == 1 ? " has a conflict" : "s have conflicts",
                         has_committed ? "" : ", so nothing was undone");

@@ -37,6 +37,7 @@ struct report {
     uint64_t kinds[CAIRN_LOG_DELETE + 1]; /* by the action that undoes them */
     struct sample visible, hidden;        /* hidden files, such as those of .git, come last */
     bool is_incomplete;
+    bool is_partial; /* the undo may lack some of the run's changes */
 };
 
 static struct span prefix_of_rule(const struct cairn_history_rule *rule)
@@ -234,12 +235,13 @@ static bool find_part(struct report *report, struct span prefix, struct part *pa
     past_prefix(prefix.data, prefix.size, shown);
     if (status == CAIRN_NO_HISTORY) {
         ctl_warn("the history of %s does not reach back to the start of the run", shown);
-        report->is_incomplete = true;
+        report->is_incomplete = report->is_partial = true;
         status = read_part(report, prefix, 0, part);
     }
     if (status != 0) {
         ctl_warn("cannot read the history of %s: %s", shown, cairn_last_error(run->ctl->cairn));
         report->is_incomplete = true;
+        report->is_partial |= status != CAIRN_DENIED;
     }
     return status == 0 && part->first.time != 0;
 }
@@ -362,7 +364,7 @@ static void print_totals(const struct report *report)
         }
     }
     if (report->conflicts > 0) {
-        fprintf(stderr, "%s%llu conflict%s, which the undo leaves alone", separator,
+        fprintf(stderr, "%s%llu conflict%s, so the undo will be refused", separator,
                 (unsigned long long)report->conflicts, past_plural(report->conflicts));
     }
     fputs(report->is_incomplete                     ? "; this report is incomplete\n"
@@ -371,19 +373,21 @@ static void print_totals(const struct report *report)
           stderr);
 }
 
-static void print_undo(const struct report *report, const struct part *part, FILE *file)
+static void print_undo(const struct report *report, const struct part *part, bool skips_conflicts,
+                       FILE *file)
 {
     char id[CAIRN_COMMIT_ID_BYTES], options[OPTIONS_BYTES];
     bool is_directory = part->prefix_size == 0 || part->prefix[part->prefix_size - 1] == '/';
     cairn_commit_format(part->first, id);
-    snprintf(options, sizeof options, "%s--to %s~ --by %s --skip-conflicts%s",
-             is_directory ? "" : "--prefix ", id, report->by,
+    snprintf(options, sizeof options, "%s--to %s~ --by %s%s%s", is_directory ? "" : "--prefix ", id,
+             report->by, skips_conflicts ? " --skip-conflicts" : "",
              part->needs_parts ? " --in-parts" : "");
     print_command(report->run, file, "undo", part->prefix, options);
 }
 
 /* Returns the line that undoes all parts, which may be empty. Free it with free(3). */
-static char *format_undo(const struct report *report, const struct part *parts, size_t count)
+static char *format_undo(const struct report *report, const struct part *parts, size_t count,
+                         bool skips_conflicts)
 {
     char *text;
     size_t size;
@@ -391,19 +395,21 @@ static char *format_undo(const struct report *report, const struct part *parts, 
     CHECK(file);
     for (size_t i = 0; i < count; i++) {
         fputs(i == 0 ? "" : " && ", file);
-        print_undo(report, &parts[i], file);
+        print_undo(report, &parts[i], skips_conflicts, file);
     }
     int status = fclose(file);
     CHECK(status == 0);
     return text;
 }
 
+/* The command skips no conflict: files such as git's depend on each other, so whether a part of the
+ * undo makes sense is for the user to decide. */
 static void print_text(const struct report *report, const char *undo)
 {
     const struct run *run = report->run;
     print_totals(report);
     if (undo[0]) {
-        fprintf(stderr, "to undo this run: %s\n", undo);
+        fprintf(stderr, "to undo this run%s: %s\n", report->is_partial ? " partially" : "", undo);
     }
     if (report->is_incomplete) {
         fputs("to see its changes: ", stderr);
@@ -415,8 +421,17 @@ static void print_text(const struct report *report, const char *undo)
     }
 }
 
+static void add_command(json_t *object, const char *name, const char *command)
+{
+    if (command[0]) {
+        ctl_json_bytes(object, name, command, strlen(command));
+    } else {
+        json_object_set_new(object, name, json_null());
+    }
+}
+
 /* One line, so that a script finds it after whatever the command has written to standard error. */
-static void print_json(const struct report *report, const char *undo)
+static void print_json(const struct report *report, const char *whole, const char *skipping)
 {
     json_t *object = json_pack("{s:s,s:b,s:I}", "label", report->run->label, "complete",
                                !report->is_incomplete, "conflicts", (json_int_t)report->conflicts);
@@ -424,11 +439,8 @@ static void print_json(const struct report *report, const char *undo)
         json_object_set_new(object, done_names[action],
                             json_integer((json_int_t)report->kinds[action]));
     }
-    if (undo[0]) {
-        ctl_json_bytes(object, "undo", undo, strlen(undo));
-    } else {
-        json_object_set_new(object, "undo", json_null());
-    }
+    add_command(object, "undo_whole", whole);
+    add_command(object, "undo", skipping);
     fputc('\n', stderr);
     json_dumpf(object, stderr, JSON_COMPACT);
     fputc('\n', stderr);
@@ -453,9 +465,15 @@ void run_report(const struct run *run)
             count += print_part(&report, &parts[count]);
         }
     }
-    char *undo = format_undo(&report, parts, count);
-    (ctl_is_json(run->ctl) ? print_json : print_text)(&report, undo);
-    free(undo);
+    char *whole = format_undo(&report, parts, count, false);
+    if (ctl_is_json(run->ctl)) {
+        char *skipping = format_undo(&report, parts, count, true);
+        print_json(&report, whole, skipping);
+        free(skipping);
+    } else {
+        print_text(&report, whole);
+    }
+    free(whole);
     free(parts);
     free(catalog);
 }
