@@ -311,7 +311,8 @@ static void announce_kept(const struct cairn_undo_report *report)
             (errmsg("the undo keeps %s%s", keys.data,
                     report->kept_count > CONFLICTS_NAMED ? " and others" : ""),
              errdetail("A key that was renamed out of the undone keys is moved back only if "
-                       "it still has the value that the undo restores.")));
+                       "it still has the value that the undo restores. Git objects stay if "
+                       "others have changed their repository since.")));
 }
 
 static void put_items(FunctionCallInfo fcinfo, const struct cairn_undo_options *options,

@@ -250,6 +250,7 @@ static int note_entry(struct undo *undo, const struct cairn_log_entry *entry)
         return status ? status : note_internal(undo, record, entry);
     }
     if (!is_own) {
+        undo_git_note_other(&undo->plan, key);
         if (record && entry->kind == CAIRN_LOG_DELETE && entry->other_key_size > 0) {
             record->others.is_moved_out |=
                 !undo_is_in_scope(&undo->options, span_of(entry->other_key, entry->other_key_size));
@@ -269,7 +270,8 @@ static int note_entry(struct undo *undo, const struct cairn_log_entry *entry)
         set_origin(record, NULL, entry->commit.time);
         record->rename.arrival.time = entry->commit.time;
     }
-    return entry->other_key_size > 0 ? note_rename(undo, record, entry) : 0;
+    status = undo_git_note_selected(&undo->plan, key);
+    return status == 0 && entry->other_key_size > 0 ? note_rename(undo, record, entry) : status;
 }
 
 /* Notes in which of the undo's attempts the record has changed, if in any. */

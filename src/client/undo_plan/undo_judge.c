@@ -4,6 +4,7 @@
  *   no selected change, or the user may not read it    none
  *   it is a lock now; the past has no locks            none
  *   a sequence that has advanced (undo_compare.c)      none
+ *   a new git object that others may need (undo_git.c) none
  *   absent or expired then, and present now            delete
  *   absent now, or with another value                  put
  *   only its attributes differ                         setattr; a put where that cannot set them
@@ -162,6 +163,7 @@ void undo_judge(struct undo_plan *plan)
         record->plan->conflict.exists = record->others.has_changed && !record->value.is_left_again;
         record->plan->write = choose_write(plan, record);
     }
+    undo_git_keep(plan);
     undo_keep_outside(plan);
     undo_avoid_reused(plan);
     for (size_t i = 0; i < plan->count; i++) {

@@ -19,6 +19,7 @@ struct undo_plan {
     struct hashtab by_key;
     const struct undo_record **records;
     size_t count, capacity;
+    struct hashtab repositories; /* of undo_git.c */
 
     /* Set by the caller. */
     const struct cairn_undo_options *options;
@@ -118,6 +119,15 @@ void undo_preserve(const struct undo_record *record);
 void undo_keep_outside(struct undo_plan *plan);
 /* Returns the key to which the undo renames the record's file, if one of the two is outside. */
 const struct undo_record *undo_destination(const struct undo_record *record);
+
+/* --- undo_git.c */
+
+/* The caller passes the key of each change in the main log to one of these, oldest first. The first
+ * returns 0 or ERR_NO_MEMORY. */
+int undo_git_note_selected(struct undo_plan *plan, struct span key);
+void undo_git_note_other(struct undo_plan *plan, struct span key);
+/* Cancels the deletes that could damage a git repository that others have changed too. */
+void undo_git_keep(struct undo_plan *plan);
 
 /* --- undo_only_copy.c */
 

@@ -27,6 +27,7 @@ void undo_plan_fini(struct undo_plan *plan)
 {
     arena_fini(&plan->arena);
     hashtab_fini(&plan->by_key);
+    hashtab_fini(&plan->repositories);
     mem_free(plan->records);
     *plan = (struct undo_plan){ 0 };
 }

@@ -189,7 +189,7 @@ struct undo_decision {
 
     bool is_returned_to; /* the file of an outside key returns to it */
     bool is_discarded;   /* of an outside key: it is deleted because of its receipt */
-    bool is_kept;        /* of an outside key: undoing its rename would lose its present state */
+    bool is_kept;        /* its write is cancelled by undo_outside.c or undo_git.c */
     bool has_keys;       /* of a marker: keys remain below it */
     bool keeps_number;   /* its file keeps a number that its old state lacks; see undo_record.c */
     bool moves_lock;     /* its file stays or returns, but without its number */

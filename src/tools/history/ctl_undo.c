@@ -232,6 +232,9 @@ static void add_json(struct job *job, int status, const struct cairn_undo_report
     for (size_t i = 0; i < report->kept_count; i++) {
         json_t *object = json_object();
         ctl_json_bytes(object, "key", report->kept[i].key, report->kept[i].key_size);
+        if (!report->kept[i].is_outside) {
+            json_object_set_new(object, "cause", json_string("git"));
+        }
         json_array_append_new(json_object_get(job->json, "kept"), object);
     }
     for (size_t i = 0; i < report->commit_count; i++) {
@@ -315,13 +318,21 @@ static void print_changes(const struct cairn_undo_report *report, char *const *f
 
 static void print_kept(const struct cairn_undo_report *report, size_t most)
 {
-    for (size_t i = 0; i < report->kept_count && i < most; i++) {
-        printf("%-10s  ", "keep");
-        ctl_print_escaped(report->kept[i].key, report->kept[i].key_size);
-        puts("  (outside; moving it back would lose its present state)");
+    size_t outside = 0;
+    for (size_t i = 0; i < report->kept_count; i++) {
+        if (report->kept[i].is_outside && outside++ < most) {
+            printf("%-10s  ", "keep");
+            ctl_print_escaped(report->kept[i].key, report->kept[i].key_size);
+            puts("  (outside; moving it back would lose its present state)");
+        }
     }
-    if (report->kept_count > most) {
-        printf("... and %zu more to keep\n", report->kept_count - most);
+    if (outside > most) {
+        printf("... and %zu more to keep\n", outside - most);
+    }
+    size_t of_git = report->kept_count - outside;
+    if (of_git > 0) {
+        printf("%-10s  %zu key%s of git  (others' later changes may need these objects)\n", "keep",
+               of_git, past_plural(of_git));
     }
 }
 
