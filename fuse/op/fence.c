@@ -68,6 +68,7 @@ struct tenure {
     uid_t uid;
     struct tenure_limit limit;
     unsigned overdue_looks; /* in a row, a second apart */
+    bool has_written;
 };
 
 #define TENURE(link_) container_of(link_, struct tenure, link)
@@ -370,6 +371,11 @@ void tenure_renew(struct tenure *tenure, struct tenure_limit limit)
     review(tenure->mount);
 }
 
+bool tenure_has_written(const struct tenure *tenure)
+{
+    return tenure->has_written;
+}
+
 /* --- Changes */
 
 static void lower_deadline(uint64_t *deadline_us, struct tenure_limit limit)
@@ -392,6 +398,7 @@ enum write_verdict fence_judge(struct mount *mount, const pid_t *pids, size_t co
         if (!covers_with_heirs(tenure, pids, count)) {
             continue;
         }
+        tenure->has_written = true;
         if (tenure->state != TENURE_HELD) {
             return WRITE_REFUSE;
         }

@@ -31,6 +31,7 @@ struct fence {
     bool needs_sweep;          /* there may be unstored changes of a former holder */
     bool is_awaiting_stores;   /* for a `cairn lock` that ends (ops/ioctl.c) */
     uint64_t watched_us;       /* when it last looked for `cairn lock` processes that have exited */
+    uint64_t instance;         /* of lock_standing; 0 until it is asked for */
     struct ancestry_cache ancestries;
     fence_opener_test is_opener;
 };
@@ -64,6 +65,8 @@ struct tenure *tenure_begin_command(struct mount *mount, pid_t pid, uid_t uid);
 void tenure_renew(struct tenure *tenure, struct tenure_limit limit);
 void tenure_lose(struct tenure *tenure);
 bool tenure_is_lost(const struct tenure *tenure);
+/* Whether a change has been judged under it. */
+bool tenure_has_written(const struct tenure *tenure);
 /* Whether one of these processes holds the lock. */
 bool tenure_covers(const struct tenure *tenure, const pid_t *pids, size_t count);
 

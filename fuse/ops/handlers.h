@@ -47,7 +47,7 @@ void ops_statfs(fuse_req_t request, fuse_ino_t number);
 void ops_ioctl(fuse_req_t request, fuse_ino_t number, unsigned command, void *argument,
                struct fuse_file_info *file, unsigned flags, const void *in, size_t in_size,
                size_t out_size);
-/* Answers a GETXATTR that is a report of `cairn lock`. Returns false for any other. */
+/* Answers a GETXATTR that is a report or a question of `cairn lock`. Returns false for any other. */
 bool ioctl_take_xattr(fuse_req_t request, const char *name, size_t size);
 
 /* make.c */

@@ -9,6 +9,7 @@
 #include "fuse/file/former.h"
 #include "fuse/file/unlinks.h"
 #include "fuse/file/writeback.h"
+#include "fuse/sys/host.h"
 #include "fuse/sys/process.h"
 #include "handlers.h"
 
@@ -85,9 +86,28 @@ static int take_report(fuse_req_t request, const struct lock_report *report)
     return report->state == LOCK_IOCTL_ENDS ? end_command(mount, tenure) : 0;
 }
 
+static void reply_standing(fuse_req_t request)
+{
+    struct mount *mount = mount_of(request);
+    struct process process;
+    const struct tenure *tenure = process_inspect(fuse_req_ctx(request)->pid, &process)
+                                      ? tenure_find_command(mount, process.pid)
+                                      : NULL;
+    while (mount->fence.instance == 0) {
+        mount->fence.instance = host_random();
+    }
+    struct lock_standing standing = { mount->fence.instance,
+                                      tenure != NULL && tenure_has_written(tenure) };
+    fuse_reply_buf(request, (const char *)&standing, sizeof standing);
+}
+
 bool ioctl_take_xattr(fuse_req_t request, const char *name, size_t size)
 {
     struct lock_report report;
+    if (size == sizeof(struct lock_standing) && strcmp(name, LOCK_STANDING_XATTR) == 0) {
+        reply_standing(request);
+        return true;
+    }
     if (size != 0 || !lock_xattr_unpack(name, &report)) {
         return false;
     }

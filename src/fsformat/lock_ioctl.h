@@ -42,4 +42,11 @@ void lock_xattr_pack(const struct lock_report *report, char name[LOCK_XATTR_BYTE
 /* Returns false if the name is not that of a report. */
 bool lock_xattr_unpack(const char *name, struct lock_report *out);
 
+/* The value of this attribute is the caller's lock_standing. Mounts before 0.6.0 lack it. */
+#define LOCK_STANDING_XATTR "system.cairn.standing"
+struct lock_standing {
+    uint64_t instance;    /* random and not 0; a later mount can get the same device number */
+    uint64_t has_written; /* 1 if the caller's command has tried to change anything there */
+};
+
 #endif

@@ -535,7 +535,7 @@ const struct ctl_command ctl_commands[] = {
               "(default: 10s)" },
             { "fence-mounts", 0, NULL,
               "start the command only if the cluster is mounted, and all its mounts will refuse "
-              "the command's writes once the lock is lost" },
+              "the command's writes once the lock is lost; end the command if such a mount dies" },
         },
         .details =
             "Exits with the command's status, or with 125 if the lock cannot be acquired or is "

@@ -2,6 +2,7 @@
  * to the command when the lock is lost.
  *
  *   wait ──acquired──▶ run the command ──▶ release the lock ──▶ exit with the command's status
+ *    │                   ├─ mount lost: SIGTERM, SIGKILL, and let the lock expire ──▶ exit 125
  *    │                   └─ lock lost: SIGTERM, then SIGKILL when the lock expires ──▶ exit 125
  *    └─ a signal arrives, or the lock cannot be acquired ──▶ exit 125
  *
@@ -112,6 +113,22 @@ static bool finish_mounts(struct locking *locking)
     return true;
 }
 
+/* No mount fences the command's daemons once this process has exited, so the lock is renewed until
+ * they are gone. It is not released, because the lost mount's last writes may still be on their way. */
+static int give_up_lock(struct locking *locking, const char *loss)
+{
+    fprintf(stderr,
+            "cairn: giving up the lock %s, because %s; the command's last writes may be lost\n",
+            locking->ctl->argv[0], loss);
+    uint64_t end_ms = job_now_ms() + MOUNT_END_MS;
+    while (job_kill_daemons() && (job_signal() == 0 || job_now_ms() < end_ms)) {
+        lock_mounts_report(locking->mounts, locking->lock, LOCK_IOCTL_LOST);
+        cairn_run(ctl_open(locking->ctl), STEP_US);
+    }
+    locking->must_expire = true;
+    return OWN_FAILURE;
+}
+
 static int run_command(struct locking *locking, uint32_t ttl_ms)
 {
     struct ctl *ctl = locking->ctl;
@@ -144,6 +161,13 @@ static int run_command(struct locking *locking, uint32_t ttl_ms)
             job_end(reserve_ms);
             is_ended = true;
         }
+        const char *loss = lock_mounts_peek_loss(locking->mounts);
+        if (loss != NULL && !is_ended) {
+            fprintf(stderr, "cairn: %s; terminating the command\n", loss);
+            await_mounts(locking, LOCK_IOCTL_HELD, MOUNT_START_MS); /* a new mount must refuse it */
+            job_end(reserve_ms);
+            is_ended = true;
+        }
         cairn_run(ctl_open(ctl), STEP_US);
     } while (job_turn());
     /* The guard (job.h) may have killed the command because this process was paused. */
@@ -151,7 +175,12 @@ static int run_command(struct locking *locking, uint32_t ttl_ms)
     if (is_lost && !is_ended) {
         fprintf(stderr, "cairn: lost the lock %s before the command finished\n", ctl->argv[0]);
     }
-    return !finish_mounts(locking) || is_lost ? OWN_FAILURE : job_status();
+    bool is_stored = finish_mounts(locking);
+    const char *loss = lock_mounts_peek_loss(locking->mounts);
+    if (loss != NULL) {
+        return give_up_lock(locking, loss);
+    }
+    return !is_stored || is_lost ? OWN_FAILURE : job_status();
 }
 
 /* Prints why the lock could not be acquired. */

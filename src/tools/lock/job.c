@@ -15,6 +15,7 @@
 #include <stdatomic.h>
 #include <stddef.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
@@ -377,6 +378,26 @@ void job_end(uint64_t ms)
     job.is_paused = false;
     signal_group(SIGTERM);
     signal_group(SIGCONT);
+}
+
+/* The main thread has adopted them. A child keeps its process ID until it is reaped here. */
+bool job_kill_daemons(void)
+{
+    FILE *children = fopen("/proc/thread-self/children", "re");
+    for (char word[16]; children != NULL && fscanf(children, "%15s", word) == 1;) {
+        pid_t child = (pid_t)strtol(word, NULL, 10);
+        if (child > 0 &&
+            waitpid(child, NULL, WNOHANG) == 0) { /* /proc may be another namespace's */
+            kill(child, SIGKILL);
+        }
+    }
+    if (children != NULL) {
+        fclose(children);
+    }
+    pid_t reaped;
+    while ((reaped = waitpid(-1, NULL, WNOHANG)) > 0) {
+    }
+    return reaped == 0;
 }
 
 int job_status(void)

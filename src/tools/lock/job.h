@@ -7,7 +7,7 @@
  * job_keep in time.
  *
  * Processes that leave the group (setsid, daemons, the jobs of an interactive shell) or belong to
- * another user (sudo) cannot be signalled.
+ * another user (sudo) do not get the job's signals.
  *
  * A process can run only one job, because the signal handlers need global state.
  *
@@ -48,6 +48,9 @@ bool job_was_interrupted(void);
 void job_keep(uint64_t ms);
 /* Sends SIGTERM to the job, and SIGKILL to what remains after `ms` milliseconds. */
 void job_end(uint64_t ms);
+/* Once job_turn has returned false, sends SIGKILL to the descendants that have left the group.
+ * Returns whether any is left. Call it again then, because each call reaches one generation. */
+bool job_kill_daemons(void);
 /* Returns the command's exit status as a shell would: 128 plus the signal if it was killed. */
 int job_status(void);
 /* Call this last. If Ctrl-C ended the job or arrived before it started, this process now dies of

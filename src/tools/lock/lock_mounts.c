@@ -2,16 +2,26 @@
  * neither the others nor the lock's renewal. The thread opens the mount for each report: a
  * descriptor that stayed open would keep it from being unmounted.
  *
- * Each report goes to the mounts of that moment, so a new mount is fenced from the next renewal on.
+ * Each report goes to the mounts of that moment, so a new mount is fenced from the next report on.
  * A thread serves a device number, which the kernel gives to another mount after an unmount.
  *
  * A report that arrives late is harmless. It has absolute times, and the mount holds the command's
- * changes back until it has a limit that lies in the future. */
+ * changes back until it has a limit that lies in the future.
+ *
+ * With --fence-mounts, the answers also show whether the command has *lost* a mount:
+ *
+ * L1. A mount that was fencing the command is dead, or refuses its changes.
+ * L2. An original mount is gone or replaced, and the command has written there, or no other original
+ *     one is left. It may have died unnoticed, which looks the same as an orderly unmount. Other
+ *     mounts may come and go.
+ *
+ * A loss is final. From then on, only the remaining original mounts accept the command's changes. */
 #include "tools/lock/lock_mounts.h"
 
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <poll.h>
 #include <pthread.h>
 #include <signal.h>
@@ -29,7 +39,7 @@
 #include "tools/history/ctl_path.h"
 #include "tools/lock/job.h"
 
-enum { RETRY_MS = 50 };
+enum { RETRY_MS = 50, PROBE_MS = 1000 };
 
 struct courier {
     struct courier *next;
@@ -39,6 +49,9 @@ struct courier {
     uint64_t delivered; /* the number of the last report that the mount has taken */
     int error;          /* of the last attempt; ETIMEDOUT before the first has ended */
     bool is_given_up;   /* by lock_mounts_check, or because it was made later */
+    bool is_fencing;    /* the mount with this device number has taken a report */
+    bool is_original;   /* it has been fencing the command since the start */
+    struct lock_standing standing; /* with is_fencing; zero for a mount that does not tell it */
 };
 
 struct lock_mounts {
@@ -52,6 +65,10 @@ struct lock_mounts {
     bool is_shared;
     bool is_checked;        /* by lock_mounts_check */
     atomic_bool is_closing; /* the inherited files */
+    bool is_strict;
+    int table_fd; /* with is_strict: has POLLPRI when the mount table has changed */
+    uint64_t sent_ms;
+    char loss[PATH_MAX + 64]; /* written once */
 };
 
 /* Signals must interrupt the main thread, so the new one blocks them. */
@@ -71,12 +88,16 @@ static bool start_thread(void *(*run)(void *), void *arg)
 
 /* Returns 0 or an errno. A mount names its cluster even while it waits for it, which an open may
  * not. The ioctl comes before the report's attribute, because mounts of 0.4.0 know only that. */
-static int deliver_at(const char *path, const struct lock_report *report)
+static int deliver_at(const char *path, const struct lock_report *report,
+                      struct lock_standing *standing)
 {
     char cluster[sizeof report->cluster] = "";
     if (getxattr(path, MOUNT_CLUSTER_XATTR, cluster, sizeof cluster - 1) > 0 &&
         strcmp(cluster, report->cluster) != 0) {
         return EXDEV;
+    }
+    if (getxattr(path, LOCK_STANDING_XATTR, standing, sizeof *standing) != sizeof *standing) {
+        *standing = (struct lock_standing){ 0 };
     }
     int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0 && (errno == EACCES || errno == ENOTDIR)) {
@@ -93,7 +114,8 @@ static int deliver_at(const char *path, const struct lock_report *report)
 
 /* Tries the ways by which the command can reach the mount: its mount points, and the working
  * directory. Returns EACCES if none of them is open to this user. */
-static int deliver(const struct courier *self, const struct lock_report *report)
+static int deliver(const struct courier *self, const struct lock_report *report,
+                   struct lock_standing *standing)
 {
     struct mount_path_table table;
     dev_t device = self->device;
@@ -102,12 +124,12 @@ static int deliver(const struct courier *self, const struct lock_report *report)
     mount_path_table_init(&table);
     for (size_t i = 0; i < table.count && error == EACCES; i++) {
         if (table.entries[i].is_cairn && table.entries[i].device == device) {
-            error = deliver_at(table.entries[i].mountpoint, report);
+            error = deliver_at(table.entries[i].mountpoint, report, standing);
         }
     }
     mount_path_table_fini(&table);
     if (error == EACCES && stat(".", &here) == 0 && here.st_dev == device) {
-        error = deliver_at(".", report);
+        error = deliver_at(".", report, standing);
     }
     return error;
 }
@@ -116,6 +138,43 @@ static int deliver(const struct courier *self, const struct lock_report *report)
 static bool is_final(int error)
 {
     return error != 0 && error != EAGAIN && error != EIO && error != EINTR && error != ETIMEDOUT;
+}
+
+static bool has_original(const struct lock_mounts *all)
+{
+    const struct courier *at = all->couriers;
+    while (at != NULL && !at->is_original) {
+        at = at->next;
+    }
+    return at != NULL;
+}
+
+/* Applies L1 and L2 to the attempt that has just ended. The caller has the mutex. */
+static void judge_answer(struct courier *self, struct lock_standing standing)
+{
+    struct lock_mounts *all = self->all;
+    int error = self->error;
+    bool is_taken = error == 0 || error == EAGAIN, was_original = self->is_original;
+    bool is_dead = error == ENOTCONN || error == ECONNABORTED;
+    bool is_gone = error == EACCES || error == EXDEV ||
+                   (is_taken && standing.instance != self->standing.instance);
+    if (self->is_fencing && (is_dead || is_gone || error == ESTALE)) {
+        self->is_fencing = self->is_original = false;
+        bool was_needed = was_original && (self->standing.has_written || !has_original(all));
+        if (all->is_strict && all->loss[0] == '\0' && (!is_gone || was_needed)) {
+            snprintf(all->loss, sizeof all->loss, "%s %s",
+                     was_original ? self->mount->mountpoint : "a mount",
+                     is_dead   ? "has lost its cairn-fuse process"
+                     : is_gone ? "was unmounted or cannot be reached"
+                               : "refuses the command's writes");
+            all->number++;
+            pthread_cond_broadcast(&all->changed);
+        }
+    }
+    if (is_taken) {
+        self->is_fencing = true;
+        self->standing = standing;
+    }
 }
 
 static void *run_courier(void *arg)
@@ -130,11 +189,16 @@ static void *run_courier(void *arg)
         }
         struct lock_report report = all->report;
         uint64_t number = all->number;
+        if (all->loss[0] != '\0' && !self->is_original) {
+            report.state = LOCK_IOCTL_LOST;
+        }
         pthread_mutex_unlock(&all->mutex);
-        error = deliver(self, &report);
+        struct lock_standing standing = { 0 };
+        error = deliver(self, &report, &standing);
         pthread_mutex_lock(&all->mutex);
         self->error = error;
         self->delivered = error == 0 ? number : self->delivered;
+        judge_answer(self, standing);
         pthread_mutex_unlock(&all->mutex);
         if (error == 0 || is_final(error)) {
             settled = number;
@@ -245,17 +309,27 @@ bool lock_mounts_is_closing(struct lock_mounts *mounts)
     return atomic_load(&mounts->is_closing);
 }
 
+/* Renewals are too rare to notice a dead mount, or to fence the one that replaces it. */
+static bool is_probe_due(const struct lock_mounts *all)
+{
+    struct pollfd table = { .fd = all->table_fd, .events = POLLPRI };
+    return all->is_strict && all->report.state == LOCK_IOCTL_HELD &&
+           (poll(&table, 1, 0) > 0 || job_now_ms() >= all->sent_ms + PROBE_MS);
+}
+
 void lock_mounts_report(struct lock_mounts *mounts, const struct cairn_lock *lock,
                         enum lock_ioctl_state state)
 {
     struct lock_report *report = &mounts->report;
     pthread_mutex_lock(&mounts->mutex);
-    if (report->state != state || report->until_nodes_us != lock_nodes_until_us(lock)) {
+    if (report->state != state || report->until_nodes_us != lock_nodes_until_us(lock) ||
+        is_probe_due(mounts)) {
         uint64_t now_ms = job_now_ms(); /* first, so that a pause makes the limit earlier */
         report->until_boot_us = (now_ms + cairn_lock_left_ms(lock)) * 1000;
         report->until_nodes_us = lock_nodes_until_us(lock);
         report->state = state;
         mounts->number++;
+        mounts->sent_ms = now_ms;
         if (mounts->is_checked && state != LOCK_IOCTL_ENDS) {
             struct mount_path_table table;
             add_couriers(mounts, &table);
@@ -292,6 +366,14 @@ bool lock_mounts_have_refused(struct lock_mounts *mounts)
     }
     pthread_mutex_unlock(&mounts->mutex);
     return has_refused;
+}
+
+const char *lock_mounts_peek_loss(struct lock_mounts *mounts)
+{
+    pthread_mutex_lock(&mounts->mutex);
+    bool is_lost = mounts->loss[0] != '\0';
+    pthread_mutex_unlock(&mounts->mutex);
+    return is_lost ? mounts->loss : NULL;
 }
 
 /* Returns NULL if the command cannot write there anyway, or if the mount shows another cluster. */
@@ -334,9 +416,12 @@ bool lock_mounts_check(struct lock_mounts *mounts, bool is_strict)
     bool has_fence = false, has_gap = false;
     pthread_mutex_lock(&mounts->mutex);
     mounts->is_checked = true;
+    mounts->is_strict = is_strict;
+    mounts->table_fd = is_strict ? open("/proc/self/mountinfo", O_RDONLY | O_CLOEXEC) : -1;
     for (struct courier *at = mounts->couriers; at != NULL; at = at->next) {
         at->is_given_up = at->delivered == 0;
-        has_fence |= !at->is_given_up;
+        at->is_original = at->is_fencing;
+        has_fence |= at->is_original;
         const char *reason = at->is_given_up ? explain(at) : NULL;
         if (reason != NULL && is_strict) { /* other endpoints may still be of this cluster */
             has_gap = true;

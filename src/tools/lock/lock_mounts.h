@@ -12,7 +12,8 @@ struct lock_mounts;
  * shared lock is reported to no mount. */
 struct lock_mounts *lock_mounts_start(struct ctl *ctl, bool is_shared);
 
-/* Sends the state and the lock's present limit to all mounts, unless they have both already. */
+/* Sends the state and the lock's present limit to all mounts, unless they have both already.
+ * After a strict lock_mounts_check, it also repeats them now and then, to find lost mounts. */
 void lock_mounts_report(struct lock_mounts *mounts, const struct cairn_lock *lock,
                         enum lock_ioctl_state state);
 
@@ -30,6 +31,9 @@ enum lock_mounts_status {
 enum lock_mounts_status lock_mounts_status(struct lock_mounts *mounts);
 /* Whether a mount got no report in time, and has refused the command's changes since. */
 bool lock_mounts_have_refused(struct lock_mounts *mounts);
+/* Returns a sentence on the mount that the command has lost since a strict lock_mounts_check, or
+ * NULL. The text stays valid. */
+const char *lock_mounts_peek_loss(struct lock_mounts *mounts);
 
 /* Warns of the mounts of this cluster that have taken no report. They no longer count for
  * lock_mounts_status, unless they take one later. Call it once; it returns whether the command may
