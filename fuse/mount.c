@@ -711,8 +711,25 @@ static void warn_of_old_kernel(bool is_background)
     }
 }
 
+/* The death of this process takes the files from all programs that use the mount, so the OOM killer
+ * should choose it last. With -1000, not even a leak could end it. A negative score needs
+ * CAP_SYS_RESOURCE, and one that is already set is the administrator's choice. */
+static void lower_oom_score(void)
+{
+    int fd = open("/proc/self/oom_score_adj", O_RDWR | O_CLOEXEC);
+    char first;
+    if (fd < 0) {
+        return;
+    }
+    if (read(fd, &first, 1) == 1 && first != '-' && write(fd, "-900", 4) < 0) {
+        (void)!write(fd, "0", 1);
+    }
+    close(fd);
+}
+
 static int serve(struct daemon *daemon)
 {
+    lower_oom_score();
     int code = start(daemon);
     bool is_background = daemon->parent_fd >= 0;
     if (code == 0) {
