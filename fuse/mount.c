@@ -20,12 +20,14 @@
 #include <sys/prctl.h>
 #include <sys/signalfd.h>
 #include <sys/stat.h>
+#include <sys/xattr.h>
 #include <syslog.h>
 #include <unistd.h>
 
 #include "base/point.h"
 #include "base/version.h"
 #include "client/file_access.h"
+#include "fsformat/mount_source.h"
 #include "fuse/file/unlinks.h"
 #include "fuse/file/writeback.h"
 #include "fuse/sys/host.h"
@@ -316,8 +318,11 @@ static bool find_mountpoint(struct daemon *daemon)
     const char *given = daemon->options.mountpoint;
     struct stat found;
     daemon->mountpoint = realpath(given, NULL);
-    if (daemon->mountpoint == NULL || stat(daemon->mountpoint, &found) != 0) {
-        const char *advice = errno == ENOTCONN ? " (stale mount: umount it first)"
+    /* The kernel may still have a dead mount's attributes, but it caches no extended ones. */
+    if (daemon->mountpoint == NULL || stat(daemon->mountpoint, &found) != 0 ||
+        (getxattr(daemon->mountpoint, MOUNT_CLUSTER_XATTR, NULL, 0) < 0 && errno == ENOTCONN)) {
+        const char *advice = errno == ENOTCONN ? " (stale mount: stop the programs that use it, "
+                                                 "then umount it)"
                              : errno == ENOENT ? " (create the directory first)"
                                                : "";
         fprintf(stderr, "cairn-fuse: %s: %s%s\n", given, strerror(errno), advice);
@@ -330,8 +335,8 @@ static bool find_mountpoint(struct daemon *daemon)
     bool is_mounted = proc_is_cairn_mount(daemon->mountpoint);
     if (is_mounted && isatty(STDIN_FILENO) && isatty(STDERR_FILENO)) {
         fprintf(stderr,
-                "cairn-fuse: not mounted: %s is already a Cairn mount (to replace it, umount it "
-                "first)\n",
+                "cairn-fuse: not mounted: %s is already a Cairn mount (to replace it, stop the "
+                "programs that use it, then umount it)\n",
                 given);
         return false;
     }

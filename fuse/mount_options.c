@@ -253,7 +253,7 @@ static const char *refusal(const char *option)
     static const struct {
         const char *names[6], *reason;
     } refused[] = {
-        { { "remount" }, "unmount, then mount again" },
+        { { "remount" }, "stop the mount's programs, unmount, then mount again" },
         { { "acl", "posixacl" }, "access control lists are not supported" },
         { { "quota", "usrquota", "grpquota" }, "quotas are not supported" },
         { { "writeback_cache" }, "not supported, because it would hide writes from other hosts" },

@@ -56,7 +56,8 @@ spec:
         - { name: spill, mountPath: /var/tmp }
         - { name: tls, mountPath: /etc/cairn/tls, readOnly: true }
   containers:
-    # Replace the image and the command with your own.
+    # Replace the image and the command with your own. If it locks files or renames finished ones,
+    # it must stop when the sidecar dies: see "If the sidecar is killed" in the guide.
     - name: app
       image: debian:13-slim
       command:

@@ -9,7 +9,8 @@ int data_errno(int code)
 {
     if (code == CAIRN_CLUSTER_MISMATCH) { /* applications see only EPROTO, so the log says why */
         host_log_once(LOG_ERR, "another cluster answers at the addresses of the mounted one "
-                               "error=ERR_CLUSTER_MISMATCH advice=\"unmount and mount again\"");
+                               "error=ERR_CLUSTER_MISMATCH advice=\"stop the programs that use the "
+                               "mount, unmount, and mount again\"");
     }
     switch (code) {
     case 0:

@@ -387,10 +387,10 @@ static const char *explain(const struct courier *courier)
         return courier->mount->owner == geteuid() ? strerror(EACCES) : NULL;
     case ENOTTY:
     case ENOSYS:
-        return "its cairn-fuse is older than 0.4.0; upgrade it and mount again";
+        return "its cairn-fuse is older than 0.4.0; upgrade it, stop its programs, and mount again";
     case EOPNOTSUPP:
         return "this user cannot read its top directory, and its cairn-fuse is older than 0.5.0; "
-               "upgrade it and mount again";
+               "upgrade it, stop its programs, and mount again";
     case ESRCH:
         return "its cairn-fuse cannot see this process; run both in the same PID namespace, or "
                "cairn-fuse in an outer one";

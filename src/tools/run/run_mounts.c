@@ -62,7 +62,7 @@ static const char *explain(int error)
     switch (error) {
     case ENOTTY:
     case ENOSYS:
-        return "its cairn-fuse is older than 0.3.0; upgrade it and mount again";
+        return "its cairn-fuse is older than 0.3.0; upgrade it, stop its programs, and mount again";
     case EPROTONOSUPPORT:
         return "it has not yet seen that all nodes run 0.3.0; write a file there, and try again";
     case ESRCH:

@@ -118,7 +118,7 @@ static void test_wrong_ones_are_named(void **state)
         { "cairn-fuse h:1x /mnt", "HOST:PORT" },
         { "cairn-fuse /mnt -o", "-o needs a value" },
         { "cairn-fuse /mnt -o nonsense", "unknown option -o nonsense" },
-        { "cairn-fuse /mnt -o remount,ro", "-o remount: unmount" },
+        { "cairn-fuse /mnt -o remount,ro", "-o remount: stop" },
         { "cairn-fuse /mnt -o acl", "-o acl: access control lists are not supported" },
         { "cairn-fuse /mnt -o fsname=", "fsname= needs a value" },
         { "cairn-fuse /mnt -o autox", "unknown option -o autox" },
