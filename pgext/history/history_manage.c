@@ -373,7 +373,8 @@ static void check_migration(struct connection *connection, const struct table *t
                         table->name),
                  errdetail("The old rows may lack its columns or break its constraints."),
                  errhint("To repair some rows, copy their values from cairn_history(). To take the "
-                         "whole table back, run \"cairn undo --to\" for key %s, then %s, and then "
+                         "whole table back, which discards all later writes, stop the writers on "
+                         "all servers first. Run \"cairn undo --to\" for key %s, then %s, and then "
                          "cairn_undo() for all rows.",
                          key_quote(key, (int)strlen(key)), owned_join_sql(table->server_id))));
     } else if (is_changed) {

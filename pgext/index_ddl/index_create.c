@@ -46,7 +46,8 @@ static void check_clauses(const struct table *table, const IndexStmt *statement)
 {
     if (table->file_options != NULL) {
         refuse(table, "The rows of a file table are not stored as separate keys.",
-               "Copy them into a table with format 'json'.");
+               "Copy them into a table with format 'json'. The copy will lack later changes of the "
+               "files.");
     }
     if (GetDatabaseEncoding() != PG_UTF8) {
         refuse(table, "Only a database with the encoding UTF8 can use Cairn's indexes.",

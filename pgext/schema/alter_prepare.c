@@ -55,8 +55,10 @@ static bool is_plain_cast(const AlterTableCmd *command, Oid type)
 
 static void refuse_using(Oid relid, const AlterTableCmd *command)
 {
-    const char *type = TypeNameToString(castNode(ColumnDef, command->def)->typeName);
+    Oid type;
+    int32 typmod;
 
+    typenameTypeIdAndMod(NULL, castNode(ColumnDef, command->def)->typeName, &type, &typmod);
     ereport(ERROR,
             (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
              errmsg("cannot convert column \"%s\" of foreign table \"%s\" with USING",
@@ -64,7 +66,7 @@ static void refuse_using(Oid relid, const AlterTableCmd *command)
              errdetail("ALTER changes no stored value, because other servers and programs read "
                        "them too."),
              errhint("%s", migrate_recipe(shape_read(relid, NULL), get_attnum(relid, command->name),
-                                          type))));
+                                          format_type_with_typemod(type, typmod)))));
 }
 
 /* The other tables of an inheritance tree can do without the clause only if PostgreSQL makes that

@@ -407,16 +407,18 @@ static struct loss judge(const struct table *old, const struct table *new,
 static void report(const struct table *table, const struct cairn_index *index, struct loss loss)
 {
     if (loss.is_refused) {
-        ereport(ERROR,
-                (errcode(ERRCODE_DEPENDENT_OBJECTS_STILL_EXIST),
-                 errmsg("cannot alter foreign table \"%s\" in this way, because unique index "
-                        "\"%s\" would no longer apply to it",
-                        table->name, index->name),
-                 errdetail("%s", loss.detail),
-                 loss.is_rename
-                     ? errhint("Give the table the option keep_fields 'true' first. A renamed "
-                               "column then keeps its member and its indexes.")
-                     : errhint("Drop the index first, and create it again afterwards.")));
+        ereport(
+            ERROR,
+            (errcode(ERRCODE_DEPENDENT_OBJECTS_STILL_EXIST),
+             errmsg("cannot alter foreign table \"%s\" in this way, because unique index "
+                    "\"%s\" would no longer apply to it",
+                    table->name, index->name),
+             errdetail("%s", loss.detail),
+             loss.is_rename
+                 ? errhint("Give the table the option keep_fields 'true' first. A renamed "
+                           "column then keeps its member and its indexes.")
+                 : errhint("Drop the index first, and create it again afterwards. Keep the writers "
+                           "on all servers stopped meanwhile, or they can store duplicates.")));
     }
     if (loss.detail != NULL) {
         ereport(WARNING,

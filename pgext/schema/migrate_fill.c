@@ -166,7 +166,7 @@ void migrate_fill(const struct migration *migration)
                         errmsg("could not fill the new columns of owned table \"%s\": %s",
                                shape->name, error->message),
                         errhint("Add a plain column, set its default in a second statement, and "
-                                "update the old rows in batches.")));
+                                "update the rows where it is still NULL in batches.")));
     }
     if (error != NULL) {
         ereport(WARNING,

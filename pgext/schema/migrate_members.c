@@ -8,6 +8,7 @@
 #include "pgext/schema/migration.h"
 #include "pgext/row/document.h"
 #include "pgext/row/text.h"
+#include "pgext/table/advice.h"
 #include "pgext/table/catalog.h"
 #include "pgext/schema/stored_rows.h"
 
@@ -265,20 +266,18 @@ const char *migrate_recipe(const struct shape *shape, AttrNumber attnum, const c
     const char *table, *name, *first = "";
 
     if (!shape_has_role(shape, attnum, "field")) {
-        return "Create another foreign table with the new type and prefix, and copy the rows.";
+        return ADVICE_TO_REPLACE(
+            "create another foreign table with the new type and prefix, and copy the rows");
     }
     if (!shape_flag(shape, 0, "keep_fields")) { /* RENAME would return to the old member */
-        first = psprintf("ALTER TABLE %s OPTIONS (%s keep_fields 'true'); ",
-                         catalog_table_name(shape->foreign.relid),
-                         shape_option(shape, 0, "keep_fields") != NULL ? "SET" : "ADD");
+        first = psprintf("give %s the option keep_fields 'true', ",
+                         catalog_table_name(shape->foreign.relid));
     }
     name = NameStr(shape_column(shape, attnum)->attname);
     table = catalog_table_name(find_origin(shape->foreign.relid, name));
-    name = quote_identifier(name);
-    return psprintf(
-        "Use a new column: %sALTER TABLE %s ADD converted %s; UPDATE %s SET converted = "
-        "<expression>; ALTER TABLE %s DROP %s; ALTER TABLE %s RENAME converted TO %s.",
-        first, table, type, table, table, name, table, name);
+    return psprintf(ADVICE_TO_REPLACE("%sadd a column of type %s to %s, fill it, drop column "
+                                      "\"%s\", and give the new one its name"),
+                    first, type, table, name);
 }
 
 void migrate_members(struct migration *migration)

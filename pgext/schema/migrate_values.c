@@ -10,6 +10,7 @@
 #include "pgext/schema/migration.h"
 #include "pgext/row/column_default.h"
 #include "pgext/row/segment.h"
+#include "pgext/table/advice.h"
 #include "pgext/table/catalog.h"
 
 #include "catalog/heap.h"
@@ -132,8 +133,9 @@ static void name_missing(void *arg)
         geterrcode() == ERRCODE_FEATURE_NOT_SUPPORTED) {
         const char *name = NameStr(shape_column(absent->shape, absent->attnum)->attname);
 
-        errhint("Old rows take this value from the option. Store it with UPDATE ... SET \"%s\" = "
-                "\"%s\", and then run ALTER TABLE ... ALTER \"%s\" OPTIONS (DROP missing).",
+        errhint("Old rows take this value from the option. " ADVICE_STOP_WRITERS
+                "Store the value with UPDATE ... SET \"%s\" = \"%s\", and then run ALTER TABLE ... "
+                "ALTER \"%s\" OPTIONS (DROP missing).",
                 name, name, name);
     }
 }

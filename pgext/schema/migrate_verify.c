@@ -14,6 +14,7 @@
 #include "pgext/row/document.h"
 #include "pgext/row/segment.h"
 #include "pgext/row/structure.h"
+#include "pgext/table/advice.h"
 #include "pgext/table/catalog.h"
 #include "pgext/schema/stored_rows.h"
 
@@ -281,14 +282,16 @@ static void check_attributes(struct verifier *verifier, const struct type_change
     json = TextDatumGetCString(slot->tts_values[at]);
     record = find_record(type, json, change);
     if (record != NULL && migrate_breaks_text(change, record, read_new, verifier)) {
-        ereport(ERROR,
-                (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-                 errmsg("cannot add or drop an attribute while %s has a value in text form",
-                        shape_column_text(verifier->migration->new, verifier->attnum)),
-                 errdetail("The row at key %s stores the attributes by position, not by name.",
-                           key_text(verifier)),
-                 errhint("ALTER changes no stored value. Create a new type, add a column of that "
-                         "type, and copy the values with UPDATE.")));
+        ereport(
+            ERROR,
+            (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+             errmsg("cannot add or drop an attribute while %s has a value in text form",
+                    shape_column_text(verifier->migration->new, verifier->attnum)),
+             errdetail("The row at key %s stores the attributes by position, not by name.",
+                       key_text(verifier)),
+             errhint("ALTER changes no stored value. %s",
+                     ADVICE_TO_REPLACE(
+                         "create a new type, add a column of that type, and copy the values"))));
     }
     foreach (cell, change->lost_names) {
         Datum parsed = DirectFunctionCall1(jsonb_in, CStringGetDatum(json));
@@ -613,8 +616,8 @@ static void refuse_key_change(void *arg, const struct stored_row *row)
                         verifier->migration->new->name),
                  errdetail("ALTER renames no keys, so the row at key %s would no longer be shown.",
                            key_text(verifier)),
-                 errhint("Create another foreign table with the new key columns and prefix, and "
-                         "copy the rows.")));
+                 errhint(ADVICE_TO_REPLACE("create another foreign table with the new key columns "
+                                           "and prefix, and copy the rows"))));
     }
 }
 

@@ -268,9 +268,11 @@ static const struct table *open_as_owner(Oid relid)
     table = table_describe(relation);
     relation_close(relation, NoLock);
     if (!table->is_owned) {
-        ereport(ERROR, (errcode(ERRCODE_WRONG_OBJECT_TYPE),
-                        errmsg("foreign table \"%s\" is not an owned table", table->name),
-                        errhint("Use TRUNCATE, DROP INDEX and DROP FOREIGN TABLE.")));
+        ereport(ERROR,
+                (errcode(ERRCODE_WRONG_OBJECT_TYPE),
+                 errmsg("foreign table \"%s\" is not an owned table", table->name),
+                 errhint("DROP FOREIGN TABLE removes it, but keeps its rows and indexes. TRUNCATE "
+                         "and DROP INDEX delete those for all servers and mounts.")));
     }
     modify_check_allowed(table);
     return table;

@@ -2,10 +2,12 @@
 #ifndef PGEXT_OWNED_DDL_H
 #define PGEXT_OWNED_DDL_H
 
+#include "pgext/table/advice.h"
 #include "pgext/schema/shape.h"
 
 #define OWNED_HINT_TO_COPY                                                                         \
-    "Create a new table, copy the rows into it, and remove the old one with cairn_drop()."
+    ADVICE_TO_REPLACE(                                                                             \
+        "create a new table, copy the rows into it, and remove the old one with cairn_drop()")
 
 /* --- owned_prepare.c, before the statement */
 

@@ -15,6 +15,7 @@
 #include "pgext/cairn_fdw.h"
 #include "pgext/cluster/connection.h"
 #include "pgext/lock/cluster_lock.h"
+#include "pgext/table/advice.h"
 #include "pgext/write/fdw_modify.h"
 #include "pgext/table/key_set.h"
 #include "pgext/table/option.h"
@@ -326,7 +327,8 @@ static void refuse_restart(Relation relation)
                             "\"%s\"",
                             NameStr(TupleDescAttr(desc, i)->attname),
                             RelationGetRelationName(relation)),
-                     errhint("Run TRUNCATE without RESTART IDENTITY. After it has committed, call "
+                     errhint(ADVICE_STOP_WRITERS
+                             "Run TRUNCATE without RESTART IDENTITY. After it has committed, call "
                              "cairn_setval with the sequence's key and 0.")));
         }
     }

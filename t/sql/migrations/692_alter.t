@@ -106,13 +106,13 @@ NEWEST
 
 subtest 'what would need other stored values is refused' => sub {
     for (split /\n/, <<"END" . ($version >= 170000 ? <<'NEWER' : '')) {
-UPDATE t SET s = '{}'; @ ALTER s TYPE jsonb -- 0A000.*"t/1".*ADD converted
-@ ADD c numeric; UPDATE t SET c = 1.5; @ ALTER c TYPE int -- 22P02.*ADD converted
+UPDATE t SET s = '{}'; @ ALTER s TYPE jsonb -- 0A000.*"t/1".*add a column of type jsonb
+@ ADD c numeric; UPDATE t SET c = 1.5; @ ALTER c TYPE int -- 22P02.*add a column of type integer
 @ ADD c numeric; UPDATE t SET c = 1.94; @ ALTER c TYPE numeric(3, 1); @ ALTER c TYPE numeric -- 0A000
 @ ADD c timestamptz; UPDATE t SET c = now(); SET timezone = 9; @ ALTER c TYPE timestamp -- 0A000
 UPDATE t SET s = '03/04/2026'; @ ALTER s TYPE date USING s::date -- 0A000.*date_order
-@ ALTER v TYPE bigint USING v * 2 -- 0A000.*ADD converted
-$parent ALTER v TYPE bool USING v::bool -- 0A000.*ours.p ADD converted
+@ ALTER v TYPE bigint USING v * 2 -- 0A000.*add a column of type bigint
+$parent ALTER v TYPE bool USING v::bool -- 0A000.*add a column of type boolean to ours.p
 @ ALTER id TYPE bigint USING id + 1 -- 0A000.*copy the rows
 @ ALTER id TYPE text; INSERT INTO t VALUES ('007'); @ ALTER id TYPE int -- 0A000.*no longer be shown
 @ ALTER id TYPE numeric -- HV004
@@ -185,8 +185,9 @@ subtest 'without keep_fields' => sub {
         'a later ADD field is accepted');
     is(sql(on('view'), 'BEGIN', '@ DROP v', '@ ADD v int', 'SELECT sum(v) FROM t'), 40, 'a new column shows its member');
     is(sql(on('view'), 'BEGIN', '@ ADD s int', '@ ALTER s TYPE text', 'SELECT min(s) FROM t'), 'A', 'a wrong type can be corrected');
-    my ($recipe) = sql(on('view'), '@ ALTER v TYPE text USING v * 2') =~ /Use a new column: (.*)\./;
-    is(sql(on('view'), 'BEGIN', $recipe =~ s/<expression>/v * 2/r, 'SELECT max(v) FROM t'), 60, 'the advice on USING works');
+    like(sql(on('view'), '@ ALTER v TYPE text USING v * 2'), qr/keep_fields 'true', add a column/, 'USING advises keep_fields');
+    my @steps = ("@ OPTIONS (ADD keep_fields 'true')", '@ ADD w text', 'UPDATE t SET w = v * 2', '@ DROP v', '@ RENAME w TO v');
+    is(sql(on('view'), 'BEGIN', @steps, 'SELECT max(v) FROM t'), 60, 'the advice on USING works');
     is(sql('BEGIN', 'ALTER TABLE kv RENAME value TO body', "SELECT body FROM kv WHERE key = 'plan/1'"), '{}', 'a raw column keeps its role');
 };
 
