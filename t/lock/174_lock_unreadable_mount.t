@@ -31,7 +31,7 @@ sub unreadable_mount {
 my %mounts = map { $_ => unreadable_mount($_) } qw(top inside);
 chmod 0700, $mounts{inside}{folder};
 my $daemon = "touch $local/held; while [ -d $local -a ! -e $local/go ]; do sleep 0.1; done; "
-    . "for f in state @{[ $mounts{top}->path('state') ]}; do echo former >\$f; done; touch $local/done";
+    . "for f in state @{[ $mounts{top}->path('state') ]}; do echo former >\$f & done; wait; touch $local/done";
 my $pid = open my $output, '-|', 'env', '-C', $mounts{inside}->root, qw(sh -c), 'exec "$@" 2>&1', '-',
     @lock, qw(--ttl 5s job -- sh -c), 'setsid sh -c "trap \"\" TERM; $0" & wait', $daemon
     or die "cannot run cairn lock: $!";

@@ -98,6 +98,13 @@ for my $name (qw(killed replaced several)) {
     is($last, "successor\n", "$name: a successor gets the lock, and writes alone");
 }
 
+$pid = start(qw(paused --fence-mounts --ttl 6s));
+kill 'STOP', $pid;
+is(($cluster->cairn(qw(lock paused -- true)))[0], 0, 'a paused holder loses its lock');
+kill 'CONT', $pid;
+is(status_of($pid), 125, 'it exits when it continues');
+is(kill(0, split ' ', read_bytes("$local/paused.run")), 0, 'and leaves no daemon, which no mount would fence');
+
 my $command = sprintf 'kill -9 %d; while touch %s; do :; done', $mount->pid, $mount->path('file');
 is(($cluster->cairn(qw(lock --fence-mounts --ttl 5m early -- sh -c), $command))[0], 125,
     'a command that notices the death first does not count as a success');

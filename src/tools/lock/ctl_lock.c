@@ -113,20 +113,15 @@ static bool finish_mounts(struct locking *locking)
     return true;
 }
 
-/* No mount fences the command's daemons once this process has exited, so the lock is renewed until
- * they are gone. It is not released, because the lost mount's last writes may still be on their way. */
-static int give_up_lock(struct locking *locking, const char *loss)
+/* No mount fences the command's daemons once this process has exited. So it stays, and renews a lock
+ * that it still has, until they are gone. */
+static void kill_daemons(struct locking *locking)
 {
-    fprintf(stderr,
-            "cairn: giving up the lock %s, because %s; the command's last writes may be lost\n",
-            locking->ctl->argv[0], loss);
     uint64_t end_ms = job_now_ms() + MOUNT_END_MS;
     while (job_kill_daemons() && (job_signal() == 0 || job_now_ms() < end_ms)) {
         lock_mounts_report(locking->mounts, locking->lock, LOCK_IOCTL_LOST);
         cairn_run(ctl_open(locking->ctl), STEP_US);
     }
-    locking->must_expire = true;
-    return OWN_FAILURE;
 }
 
 static int run_command(struct locking *locking, uint32_t ttl_ms)
@@ -178,7 +173,14 @@ static int run_command(struct locking *locking, uint32_t ttl_ms)
     bool is_stored = finish_mounts(locking);
     const char *loss = lock_mounts_peek_loss(locking->mounts);
     if (loss != NULL) {
-        return give_up_lock(locking, loss);
+        fprintf(stderr,
+                "cairn: giving up the lock %s, because %s; the command's last writes may be lost\n",
+                ctl->argv[0], loss);
+        locking->must_expire = true; /* that mount's last writes may still be on their way */
+        is_lost = true;
+    }
+    if (is_lost && is_strict) {
+        kill_daemons(locking);
     }
     return !is_stored || is_lost ? OWN_FAILURE : job_status();
 }
