@@ -364,6 +364,21 @@ struct tenure *tenure_begin_command(struct mount *mount, pid_t pid, uid_t uid)
     return tenure;
 }
 
+void tenure_lose_command(struct tenure *tenure)
+{
+    CHECK(tenure->is_command);
+    tenure_lose(tenure);
+    pid_t children[HOLDERS_MAX];
+    size_t count = process_list_children(tenure->holders[0], children, HOLDERS_MAX);
+    for (size_t i = 0; i < count; i++) {
+        struct tenure *own = tenure_find_command(tenure->mount, children[i]);
+        own = own != NULL ? own : tenure_begin_command(tenure->mount, children[i], tenure->uid);
+        if (own != NULL) {
+            tenure_lose(own);
+        }
+    }
+}
+
 void tenure_renew(struct tenure *tenure, struct tenure_limit limit)
 {
     CHECK(tenure->is_command);

@@ -64,6 +64,9 @@ struct tenure *tenure_find_command(struct mount *mount, pid_t pid);
 struct tenure *tenure_begin_command(struct mount *mount, pid_t pid, uid_t uid);
 void tenure_renew(struct tenure *tenure, struct tenure_limit limit);
 void tenure_lose(struct tenure *tenure);
+/* Loses the tenure, and gives each child of its process a lost one of its own. `cairn lock` adopts
+ * its command's daemons, which thus stay former holders after it has exited. */
+void tenure_lose_command(struct tenure *tenure);
 bool tenure_is_lost(const struct tenure *tenure);
 /* Whether a change has been judged under it. */
 bool tenure_has_written(const struct tenure *tenure);

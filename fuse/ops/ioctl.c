@@ -75,12 +75,9 @@ static int take_report(fuse_req_t request, const struct lock_report *report)
     if (tenure == NULL) {
         return EUSERS;
     }
-    if (report->state == LOCK_IOCTL_LOST) {
-        tenure_lose(tenure);
-        return 0;
-    }
-    if (tenure_is_lost(tenure)) {
-        return ESTALE;
+    if (report->state == LOCK_IOCTL_LOST || tenure_is_lost(tenure)) {
+        tenure_lose_command(tenure);
+        return report->state == LOCK_IOCTL_LOST ? 0 : ESTALE;
     }
     tenure_renew(tenure, (struct tenure_limit){ report->until_boot_us, report->until_nodes_us });
     return report->state == LOCK_IOCTL_ENDS ? end_command(mount, tenure) : 0;

@@ -27,6 +27,21 @@ bool process_inspect(pid_t thread, struct process *out)
     return out->pid > 0;
 }
 
+size_t process_list_children(pid_t pid, pid_t *children, size_t capacity)
+{
+    char name[64], text[4096];
+    size_t count = 0;
+    snprintf(name, sizeof name, "task/%d/children", (int)pid);
+    proc_read(pid, name, text, sizeof text);
+    for (char *at = text; count < capacity; count++) {
+        children[count] = (pid_t)strtol(at, &at, 10);
+        if (children[count] <= 0 || *at != ' ') { /* a space follows each complete id */
+            break;
+        }
+    }
+    return count;
+}
+
 int process_watch(pid_t pid)
 {
     char path[64];

@@ -13,6 +13,8 @@ struct process {
 
 /* Describes the thread's process. Returns false if /proc does not show it, or it is being reaped. */
 bool process_inspect(pid_t thread, struct process *out);
+/* Lists up to `capacity` children of the process's main thread, and returns their number. */
+size_t process_list_children(pid_t pid, pid_t *children, size_t capacity);
 
 /* Returns a watch on the process that has this id now, or -1. */
 int process_watch(pid_t pid);

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
 # Shows that `cairn lock` fences a mount whose top directory its user cannot open. The command leaves
 # a daemon behind, `cairn lock` is paused until the lock has passed on, and the daemon then writes.
+# It writes again after `cairn lock` has exited.
 #
 # Tier: slow
 use strict;
@@ -30,8 +31,12 @@ sub unreadable_mount {
 # The second mount lies in a directory that the user cannot enter. It is the working directory.
 my %mounts = map { $_ => unreadable_mount($_) } qw(top inside);
 chmod 0700, $mounts{inside}{folder};
-my $daemon = "touch $local/held; while [ -d $local -a ! -e $local/go ]; do sleep 0.1; done; "
-    . "for f in state @{[ $mounts{top}->path('state') ]}; do echo former >\$f & done; wait; touch $local/done";
+sub writes_after {
+    my ($cue, $mark) = @_;
+    return "while [ -d $local -a ! -e $local/$cue ]; do sleep 0.1; done; "
+        . "for f in state @{[ $mounts{top}->path('state') ]}; do echo former >\$f; done; touch $local/$mark";
+}
+my $daemon = join '; ', "touch $local/held", writes_after(qw(go done)), 'exec >/dev/null 2>&1', writes_after(qw(again ended));
 my $pid = open my $output, '-|', 'env', '-C', $mounts{inside}->root, qw(sh -c), 'exec "$@" 2>&1', '-',
     @lock, qw(--ttl 5s job -- sh -c), 'setsid sh -c "trap \"\" TERM; $0" & wait', $daemon
     or die "cannot run cairn lock: $!";
@@ -47,6 +52,9 @@ close $output;
 is($? >> 8, 125, 'cairn lock reports its loss');
 unlike($said, qr/\Q$_\E may still store .*: (?!it has not answered)/, 'and has not given up on the mount')
     for map { $_->root } values %mounts;
+sleep 2;    # the mounts forget a process's ancestors after a second
+write_bytes("$local/again", '');
+wait_until('the daemon that has outlived cairn lock', sub { -e "$local/ended" });
 is(read_bytes($mounts{$_}->path('state')), 'new', "the successor's file is intact: $_") for sort keys %mounts;
 
 my $old = unreadable_mount('old', program => released_build('97382951') . '/bin/cairn-fuse');

@@ -113,8 +113,8 @@ static bool finish_mounts(struct locking *locking)
     return true;
 }
 
-/* No mount fences the command's daemons once this process has exited. So it stays, and renews a lock
- * that it still has, until they are gone. */
+/* A mount that starts after this process has exited cannot fence the command's daemons. So this
+ * process stays, and renews a lock that it still has, until they are gone. */
 static void kill_daemons(struct locking *locking)
 {
     uint64_t end_ms = job_now_ms() + MOUNT_END_MS;
@@ -169,6 +169,10 @@ static int run_command(struct locking *locking, uint32_t ttl_ms)
     bool is_lost = is_lock_lost(locking);
     if (is_lost && !is_ended) {
         fprintf(stderr, "cairn: lost the lock %s before the command finished\n", ctl->argv[0]);
+    }
+    if (is_lost) { /* the mounts must find the daemons that this process has adopted meanwhile */
+        tell_mounts(locking, LOCK_IOCTL_LOST);
+        lock_mounts_repeat(locking->mounts);
     }
     bool is_stored = finish_mounts(locking);
     const char *loss = lock_mounts_peek_loss(locking->mounts);

@@ -46,11 +46,12 @@ struct courier {
     struct lock_mounts *all;
     dev_t device;
     const struct mount_path_entry *mount; /* NULL if it was made after the start */
-    uint64_t delivered; /* the number of the last report that the mount has taken */
-    int error;          /* of the last attempt; ETIMEDOUT before the first has ended */
-    bool is_given_up;   /* by lock_mounts_check, or because it was made later */
-    bool is_fencing;    /* the mount with this device number has taken a report */
-    bool is_original;   /* it has been fencing the command since the start */
+    uint64_t delivered;            /* the number of the last report that the mount has taken */
+    uint64_t settled;              /* the number of the last one that needs no further attempt */
+    int error;                     /* of the last attempt; ETIMEDOUT before the first has ended */
+    bool is_given_up;              /* by lock_mounts_check, or because it was made later */
+    bool is_fencing;               /* the mount with this device number has taken a report */
+    bool is_original;              /* it has been fencing the command since the start */
     struct lock_standing standing; /* with is_fencing; zero for a mount that does not tell it */
 };
 
@@ -65,6 +66,7 @@ struct lock_mounts {
     bool is_shared;
     bool is_checked;        /* by lock_mounts_check */
     atomic_bool is_closing; /* the inherited files */
+    bool has_refusal;       /* a mount has answered ESTALE */
     bool is_strict;
     int table_fd; /* with is_strict: has POLLPRI when the mount table has changed */
     uint64_t sent_ms;
@@ -181,10 +183,9 @@ static void *run_courier(void *arg)
 {
     struct courier *self = arg;
     struct lock_mounts *all = self->all;
-    uint64_t settled = 0; /* the last report that needs no further attempt */
-    for (int error = 0; error != ESTALE;) {
+    for (;;) {
         pthread_mutex_lock(&all->mutex);
-        while (settled == all->number) {
+        while (self->settled == all->number) {
             pthread_cond_wait(&all->changed, &all->mutex);
         }
         struct lock_report report = all->report;
@@ -194,15 +195,15 @@ static void *run_courier(void *arg)
         }
         pthread_mutex_unlock(&all->mutex);
         struct lock_standing standing = { 0 };
-        error = deliver(self, &report, &standing);
+        int error = deliver(self, &report, &standing);
         pthread_mutex_lock(&all->mutex);
         self->error = error;
         self->delivered = error == 0 ? number : self->delivered;
+        self->settled = error == 0 || is_final(error) ? number : self->settled;
+        all->has_refusal |= error == ESTALE;
         judge_answer(self, standing);
         pthread_mutex_unlock(&all->mutex);
-        if (error == 0 || is_final(error)) {
-            settled = number;
-        } else {
+        if (self->settled != number) {
             poll(NULL, 0, RETRY_MS);
         }
     }
@@ -340,12 +341,21 @@ void lock_mounts_report(struct lock_mounts *mounts, const struct cairn_lock *loc
     pthread_mutex_unlock(&mounts->mutex);
 }
 
+void lock_mounts_repeat(struct lock_mounts *mounts)
+{
+    pthread_mutex_lock(&mounts->mutex);
+    mounts->number++;
+    pthread_cond_broadcast(&mounts->changed);
+    pthread_mutex_unlock(&mounts->mutex);
+}
+
 enum lock_mounts_status lock_mounts_status(struct lock_mounts *mounts)
 {
     enum lock_mounts_status status = LOCK_MOUNTS_DONE;
     pthread_mutex_lock(&mounts->mutex);
     for (const struct courier *at = mounts->couriers; at != NULL; at = at->next) {
-        bool is_done = at->delivered == mounts->number || is_final(at->error) ||
+        bool is_done = at->settled == mounts->number ||
+                       (is_final(at->error) && at->error != ESTALE) ||
                        (at->is_given_up && at->delivered == 0);
         if (at->error == EAGAIN) {
             status = LOCK_MOUNTS_STORING;
@@ -359,11 +369,8 @@ enum lock_mounts_status lock_mounts_status(struct lock_mounts *mounts)
 
 bool lock_mounts_have_refused(struct lock_mounts *mounts)
 {
-    bool has_refused = false;
     pthread_mutex_lock(&mounts->mutex);
-    for (const struct courier *at = mounts->couriers; at != NULL; at = at->next) {
-        has_refused |= at->error == ESTALE;
-    }
+    bool has_refused = mounts->has_refusal;
     pthread_mutex_unlock(&mounts->mutex);
     return has_refused;
 }

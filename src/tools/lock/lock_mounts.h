@@ -16,6 +16,8 @@ struct lock_mounts *lock_mounts_start(struct ctl *ctl, bool is_shared);
  * After a strict lock_mounts_check, it also repeats them now and then, to find lost mounts. */
 void lock_mounts_report(struct lock_mounts *mounts, const struct cairn_lock *lock,
                         enum lock_ioctl_state state);
+/* Sends the last report again. */
+void lock_mounts_repeat(struct lock_mounts *mounts);
 
 /* Begins to close the files that this process has open for writing on the mounts. After `cairn lock
  * … >FILE 2>&1` it has the file's last descriptors, so a mount stores the command's output only

@@ -98,6 +98,12 @@ bool process_inspect(pid_t thread, struct process *out)
     return out->pid > 0;
 }
 
+size_t process_list_children(pid_t pid, pid_t *children, size_t capacity)
+{
+    CHECK(!"no simulated program is cairn lock");
+    return 0;
+}
+
 int process_watch(pid_t pid)
 {
     return process_is_alive(pid) ? pid : -1;
