@@ -40,12 +40,15 @@ int helper_program_run(const char *const *arguments, FILE *echo, struct err *err
     err_set(err, ERR_FAILED, "%s: %s", arguments[0], error ? strerror(error) : "failed silently");
     FILE *output = fdopen(ends[0], "r");
     CHECK(output);
+    bool has_message = false;
     for (char line[4096]; fgets(line, sizeof line, output);) {
         if (echo) {
             fputs(line, echo);
         }
-        if (line[0] != '\n') {
+        /* A tab continues a message. rclone ends an S3 error with such a line of request ids. */
+        if (line[0] != '\n' && !(line[0] == '\t' && has_message)) {
             keep_line(err, line);
+            has_message |= line[0] != '\t';
         }
     }
     fclose(output);

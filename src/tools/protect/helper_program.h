@@ -7,7 +7,8 @@
 #include "base/err.h"
 
 /* Finds arguments[0] on the PATH, and waits for its end. Copies its output to `echo`, unless that
- * is NULL. Returns 0, or an error whose text is the program's last line. */
+ * is NULL. Returns 0, or an error whose text is the program's last line, not counting
+ * continuation lines, which begin with a tab. */
 int helper_program_run(const char *const *arguments, FILE *echo, struct err *err);
 
 #endif
