@@ -15,6 +15,8 @@
 #include "tools/setup/setup_config.h"
 
 static const char backup_unit[] = "cairn-backup", offsite_unit[] = "cairn-offsite";
+/* The head of debian/cairn-offsite describes this file. */
+static const char trial_path[] = "/var/lib/cairn-backup/offsite-trial";
 
 static int check_machine(struct protect *protect)
 {
@@ -115,14 +117,31 @@ static int start_backup(struct protect *protect, const char *common)
 }
 
 /* The sandbox hides the caller's file, and rclone must be able to store renewed access tokens. */
-static int write_rclone_config(struct protect *protect)
+static int prepare_offsite(struct protect *protect)
 {
     static const char path[] = "/var/lib/cairn-backup/rclone.conf";
     const char *text = protect->rclone_config;
     setup_files_act_as(&protect->files, protect->service);
     int exit_code = text ? setup_write(&protect->files, path, text, 0600, NULL) : 0;
+    exit_code = exit_code ? exit_code : setup_write(&protect->files, trial_path, "", 0600, NULL);
     setup_files_act_as(&protect->files, setup_own_account());
     return exit_code;
+}
+
+/* A key that may not delete can be a deliberate choice, so this is only a warning. */
+static void report_trial(struct protect *protect)
+{
+    const char *failure = NULL;
+    char cause[1024];
+    setup_files_act_as(&protect->files, protect->service);
+    setup_read(&protect->files, trial_path, &failure);
+    setup_files_act_as(&protect->files, setup_own_account());
+    if (failure && failure[0]) {
+        ctl_warn("the copy to %s works, but cannot be pruned: %s", protect->remote,
+                 ctl_escape(failure, strcspn(failure, "\n"), cause, sizeof cause));
+        fprintf(stderr, "The copy will keep growing, and `cairn health` will report each failed "
+                        "pruning. Allow the service to delete there, and repeat this command.\n");
+    }
 }
 
 static int start_offsite(struct protect *protect, const char *common)
@@ -132,11 +151,16 @@ static int start_offsite(struct protect *protect, const char *common)
         setup_text(files, "%s" PROTECT_COPY_INFIX "%s", protect->source.name, protect->remote);
     const struct protect_service service = {
         .unit = offsite_unit,
-        .settings = setup_text(files, "%sREMOTE=\"%s\"\n", common, protect->remote),
+        .settings = setup_text(files, "%sREMOTE=\"%s\"\nTRIAL_FILE=%s\n", common, protect->remote,
+                               trial_path),
         .record = setup_text(files, "%.*s", BACKUP_NAME_BYTES_MAX, name),
-        .prepare = write_rclone_config,
+        .prepare = prepare_offsite,
     };
-    return protect_switch(protect, &service);
+    int exit_code = protect_switch(protect, &service);
+    if (exit_code == 0) {
+        report_trial(protect);
+    }
+    return exit_code;
 }
 
 static int start_services(struct protect *protect)
