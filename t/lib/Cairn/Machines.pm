@@ -23,7 +23,7 @@ use Cairn::Network;
 use Cairn::Packages;
 use Cairn::Pages qw(read_page);
 
-our @EXPORT_OK = qw(start_machines as_root as_reader shut_down);
+our @EXPORT_OK = qw(start_machines as_root as_reader install_program shut_down);
 
 my @CLEAN = qw(env -i PATH=/usr/sbin:/usr/bin LC_ALL=C.UTF-8);
 
@@ -69,6 +69,12 @@ sub as_root {
     my ($exit, $out, $err) = run_command([enter($name), 'sh', '-ec', $script]);
     die "$name: $script: $exit\n$out$err" if $exit ne '0';
     return $out;
+}
+
+# Copies a program of the host into the machine's /usr/bin.
+sub install_program {
+    my ($name, $path) = @_;
+    system(qw(install -m 755), $path, "/proc/$machines{$name}{init}/root/usr/bin") == 0 or die "cannot install $path";
 }
 
 # Runs a block in a login shell on all its machines at once. Returns { name => [status, output] }.
