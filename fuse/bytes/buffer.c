@@ -16,6 +16,7 @@
 #include <xxhash.h>
 
 #include "base/check.h"
+#include "base/hash.h"
 #include "client/large/content_local.h"
 #include "fuse/op/errors.h"
 #include "fuse/sys/spill.h"
@@ -343,6 +344,20 @@ int buffer_compare(struct buffer *a, struct buffer *b, uint64_t *offset, uint64_
         *offset += size;
     }
     return 0;
+}
+
+int buffer_checksum(struct buffer *buffer, uint64_t *offset, uint64_t end, uint32_t *checksum)
+{
+    uint8_t piece[PIECE_BYTES];
+    int error = 0;
+    CHECK(end <= buffer->size);
+    while (error == 0 && *offset < end) {
+        size_t got = 0;
+        error = buffer_read(buffer, *offset, piece, piece_size(*offset, end), &got);
+        *checksum = hash_crc32c(*checksum, piece, got);
+        *offset += got;
+    }
+    return error;
 }
 
 struct buffer_digest buffer_fingerprint(struct buffer *buffer)

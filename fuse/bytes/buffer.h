@@ -80,6 +80,8 @@ int buffer_copy(struct buffer *to, struct buffer *from, uint64_t *offset, uint64
                 uint64_t shift);
 /* Advances *offset while both have the same bytes, at most to `end`. */
 int buffer_compare(struct buffer *a, struct buffer *b, uint64_t *offset, uint64_t end);
+/* Continues the CRC32C *checksum over [*offset, end), and advances *offset. */
+int buffer_checksum(struct buffer *buffer, uint64_t *offset, uint64_t end, uint32_t *checksum);
 
 /* Unknown for a large file. Only the first call reads the whole array. */
 struct buffer_digest buffer_fingerprint(struct buffer *buffer);

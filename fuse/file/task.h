@@ -2,6 +2,7 @@
 #ifndef FUSE_TASK_H
 #define FUSE_TASK_H
 
+#include "client/large/content_local.h"
 #include "data.h"
 #include "fuse/lock/owners.h"
 #include "fuse/names/locate.h"
@@ -40,6 +41,8 @@ struct task {
     struct cairn_meta other_meta;
     uint64_t offset;
     size_t range;
+    struct content_last_chunk last; /* of the buffer, if all its earlier chunks are in `other` */
+    uint32_t checksum;              /* of `other`, from last.start to `offset` */
     task_step resume; /* continues after EAGAIN */
     task_step taken;  /* follows task_take_version */
     bool is_extension; /* it begins with all that readers can have seen */

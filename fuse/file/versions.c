@@ -1,7 +1,10 @@
 /* Moves a working copy on to a newer version: one that another host has stored, or a draft.
  *
  * Readers come along if the new version begins with all that they can have seen, as tail -f expects.
- * Otherwise they stay behind with the old bytes (description.c, O4). */
+ * Otherwise they stay behind with the old bytes (description.c, O4).
+ *
+ * The lists of chunks show whether two versions of a large file differ before the last chunk. An
+ * append can replace that chunk just as an edit does, so its bytes and the tail are compared. */
 #include <errno.h>
 
 #include "base/check.h"
@@ -79,11 +82,11 @@ static void move_on(struct data *data, struct buffer *next, const struct cairn_m
 
 /* --- A stored version */
 
-static void compare(struct data *data)
+/* Waits to repeat `step` after EAGAIN. Otherwise the comparison has ended at task->offset. */
+static void end_step(struct data *data, task_step step, int error)
 {
     struct task *task = data->task;
-    int error = buffer_compare(&task->other, &data->buffer, &task->offset, seen_size(data));
-    task->resume = error == EAGAIN ? compare : NULL; /* writes wait meanwhile */
+    task->resume = error == EAGAIN ? step : NULL; /* writes wait meanwhile */
     if (error != EAGAIN) {
         task->is_extension = error == 0 && task->offset == seen_size(data);
         task->offset = 0;
@@ -92,7 +95,48 @@ static void compare(struct data *data)
     }
 }
 
-/* Chunks are fetched only for readers or owners of a short file, which a host may just have cut
+static void compare(struct data *data);
+
+/* The nodes have freed the old last chunk while its reader was idle. Its checksum is only the second
+ * choice, because it misses edits of records that end with their own CRC32C. */
+static void compare_checksum(struct data *data)
+{
+    struct task *task = data->task;
+    int error = buffer_checksum(&task->other, &task->offset, task->last.end, &task->checksum);
+    if (error == 0 && task->checksum == task->last.checksum) {
+        compare(data);
+    } else {
+        end_step(data, compare_checksum, error != 0 ? error : ESTALE);
+    }
+}
+
+static void compare(struct data *data)
+{
+    struct task *task = data->task;
+    int error = buffer_compare(&task->other, &data->buffer, &task->offset, seen_size(data));
+    if (error == ESTALE && task->offset < task->last.end) {
+        task->offset = task->last.start;
+        task->checksum = 0;
+        compare_checksum(data);
+    } else {
+        end_step(data, compare, error);
+    }
+}
+
+/* A host that only appends to a log need not fetch the chunks that other hosts replace. */
+static bool may_be_read(const struct data *data)
+{
+    LIST_FOR(link, &data->descriptions)
+    {
+        const struct description *description = DESCRIPTION(link);
+        if (!description_can_write(description) || description->access == OPEN_READ_WRITE) {
+            return true;
+        }
+    }
+    return data->ownerships > 0;
+}
+
+/* All chunks are fetched only for readers or owners of a short file, which a host may just have cut
  * into chunks. */
 static bool is_worth_comparing(const struct data *data)
 {
@@ -110,12 +154,18 @@ void task_take_version(struct data *data, struct cairn_result *result, task_step
     task->taken = taken;
     /* Readers have seen the base, unless there are edits. */
     bool shows_base = data->changes.kind == DATA_CLEAN || data->changes.kind == DATA_APPENDED;
-    task->is_extension = shows_base && content != NULL &&
-                         cairn_content_compare(content, result) != CAIRN_CONTENT_OTHER;
+    int relation = shows_base && content != NULL ? cairn_content_compare(content, result)
+                                                 : CAIRN_CONTENT_OTHER;
+    bool may_have_grown = relation == CAIRN_CONTENT_GROWN;
+    task->is_extension = relation == CAIRN_CONTENT_SAME || relation == CAIRN_CONTENT_SENT;
+    task->last = may_have_grown ? content_local_last_chunk(content, result)
+                                : (struct content_last_chunk){ 0 };
     int error = buffer_take(&task->other, result);
     if (error != 0) {
         task_end(data, error);
-    } else if (data_is_loaded(data) && !task->is_extension && is_worth_comparing(data)) {
+    } else if (data_is_loaded(data) && !task->is_extension &&
+               (may_have_grown ? may_be_read(data) : is_worth_comparing(data))) {
+        task->offset = task->last.same_size;
         compare(data);
     } else {
         taken(data);

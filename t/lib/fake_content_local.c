@@ -29,6 +29,12 @@ bool content_local_is_base(const struct cairn_content *content, const struct cai
     return false;
 }
 
+struct content_last_chunk content_local_last_chunk(const struct cairn_content *content,
+                                                   const struct cairn_result *found)
+{
+    return (struct content_last_chunk){ 0 };
+}
+
 bool content_local_is_lost(const struct cairn_content *content)
 {
     return false;

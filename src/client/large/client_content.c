@@ -151,6 +151,12 @@ bool content_local_is_base(const struct cairn_content *content, const struct cai
                                 found->meta.attributes.form == CAIRN_LARGE);
 }
 
+struct content_last_chunk content_local_last_chunk(const struct cairn_content *content,
+                                                   const struct cairn_result *found)
+{
+    return core_content_last_chunk(content->content, span_of(found->value, found->value_size));
+}
+
 bool content_local_is_lost(const struct cairn_content *content)
 {
     return core_content_is_lost(content->content);

@@ -108,6 +108,8 @@ struct body {
 struct stem {
     uint64_t size; /* of the value; 0: it is no reference, or empty */
     uint64_t sum;
+    uint32_t last_index;
+    struct reference_piece last; /* of the last cell; not part of `sum` */
 };
 
 struct core_content {
@@ -288,6 +290,16 @@ static struct body body_of(struct span value, size_t size_max)
     return (struct body){ reference.count, size, hash_bytes(reference.pieces, size) };
 }
 
+/* A cell that has only a tail has an empty piece. */
+static struct reference_piece piece_of(const struct reference *reference, uint32_t index)
+{
+    struct reference_piece piece = { 0 };
+    if (index < reference->count) {
+        reference_piece(reference, index, &piece);
+    }
+    return piece;
+}
+
 /* Looks at the first `size_max` bytes of the value that the reference stands for. */
 static struct stem stem_of(struct span value, uint64_t size_max)
 {
@@ -295,11 +307,10 @@ static struct stem stem_of(struct span value, uint64_t size_max)
     CHECK(reference_unpack(value, &reference));
     struct stem stem = { .size = reference.size < size_max ? reference.size : size_max,
                          .sum = reference.chunk_bytes };
-    for (uint32_t i = 0; ((uint64_t)i + 1) * reference.chunk_bytes < stem.size; i++) {
-        struct reference_piece piece = { 0 };
-        if (i < reference.count) {
-            reference_piece(&reference, i, &piece);
-        }
+    stem.last_index = stem.size > 0 ? (uint32_t)((stem.size - 1) / reference.chunk_bytes) : 0;
+    stem.last = piece_of(&reference, stem.last_index);
+    for (uint32_t i = 0; i < stem.last_index; i++) {
+        struct reference_piece piece = piece_of(&reference, i);
         stem.sum = hash_key(stem.sum, span_of(piece.key, sizeof piece.key));
     }
     return stem;
@@ -1206,6 +1217,22 @@ int core_content_compare(const struct core_content *content, struct span value, 
            : sum == content->base_sum                     ? CAIRN_CONTENT_SAME
            : is_reference && is_continued(content, value) ? CAIRN_CONTENT_GROWN
                                                           : CAIRN_CONTENT_OTHER;
+}
+
+struct content_last_chunk core_content_last_chunk(const struct core_content *content,
+                                                  struct span value)
+{
+    const struct stem *base = &content->base_stem;
+    struct reference reference;
+    CHECK(reference_unpack(value, &reference));
+    struct reference_piece theirs = piece_of(&reference, base->last_index);
+    uint64_t start = (uint64_t)base->last_index * reference.chunk_bytes;
+    uint32_t common = theirs.size < base->last.size ? theirs.size : base->last.size;
+    bool is_same = memcmp(theirs.key, base->last.key, sizeof theirs.key) == 0; /* C1 */
+    return (struct content_last_chunk){ .start = start,
+                                        .end = start + base->last.size,
+                                        .same_size = start + (is_same ? common : 0),
+                                        .checksum = base->last.checksum };
 }
 
 bool core_content_is_base(const struct core_content *content, struct span value, bool is_reference)

@@ -67,6 +67,8 @@ void core_content_split(struct core_content *content);
 int core_content_convert(struct core_content *content);
 void core_content_follow_conversion(struct core_content *content, struct span value);
 bool core_content_is_base(const struct core_content *content, struct span value, bool is_reference);
+struct content_last_chunk core_content_last_chunk(const struct core_content *content,
+                                                  struct span value);
 void core_content_renew(struct core_content *content);
 bool core_content_is_lost(const struct core_content *content);
 void core_content_visit_local(const struct core_content *content,

@@ -57,6 +57,18 @@ void content_local_follow_conversion(struct cairn_content *content,
  * cairn_content_compare says CAIRN_CONTENT_SENT of that value, as it does after a failed one. */
 bool content_local_is_base(const struct cairn_content *content, const struct cairn_result *found);
 
+/* The last chunk of the value that a content was opened from or last stored. */
+struct content_last_chunk {
+    uint64_t start, end; /* its range in the value; a tail may follow */
+    uint64_t same_size;  /* the other value is known to have the same bytes up to this offset */
+    uint32_t checksum;   /* CRC32C of the range, and of any bytes that a truncation has cut off */
+};
+
+/* `found` must compare as CAIRN_CONTENT_GROWN, which an edit in the last chunk or in the tail also
+ * does. To tell an append from such an edit, compare the bytes from `same_size` on. */
+struct content_last_chunk content_local_last_chunk(const struct cairn_content *content,
+                                                   const struct cairn_result *found);
+
 /* A range of the value. If it has neither `bytes` nor `copy`, it is zeroes. */
 struct content_part {
     uint64_t offset;
