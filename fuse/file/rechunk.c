@@ -2,7 +2,7 @@
  * many bytes in that way as the file has, it copies the file into smaller chunks. So copying at most
  * doubles the bytes that are sent, even if every copy fails or loses a conflict.
  *
- * The copy (client/large/content.c) is part of a write, and is stored by that write's commit. It
+ * The copy (client/large/content_rechunk.c) is part of a write, and is stored by its commit. It
  * makes no version of its own, which would conflict with other hosts' edits. After a crash, the file
  * has its old chunks, and the nodes free the new ones like those of any unfinished upload. */
 #include "rechunk.h"

@@ -1,4 +1,4 @@
-/* The cairn_content_… functions of cairn.h (large values): wrappers of large/content.c, and the
+/* The cairn_content_… functions of cairn.h (large values): wrappers of large/content.h, and the
  * loops that make them blocking.
  *
  * The mount and the HTTP gateway use the cairn_content_try_… forms, which return ERR_BUSY instead

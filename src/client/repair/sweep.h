@@ -35,7 +35,7 @@
  * restore (S6) writes all lists before their files. History keeps a freed list, because the
  * deletion is an ordinary write, and an undo writes the list together with its file.
  *
- * Chunks need no sweep, because each has an owner that frees it (C8 in large/content.c). */
+ * Chunks need no sweep, because each has an owner that frees it (C8 in large/content_upload.c). */
 #ifndef CLIENT_SWEEP_H
 #define CLIENT_SWEEP_H
 

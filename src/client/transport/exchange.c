@@ -576,7 +576,7 @@ static bool must_follow(const struct operation *operation, int status)
     const struct cairn_result *result =
         &operation->call->results[operation - operation->call->operations];
     if (operation->space != CAIRN__V1__SPACE__KEYS) {
-        return false; /* content.c looks after uploads */
+        return false; /* content_upload.c looks after uploads */
     }
     return status == ERR_LINKED
                ? operation->verb <= CAIRN_SETATTR
