@@ -231,6 +231,11 @@ static void take_appends(struct data *draft)
     if (!task->was_replaced) {
         error = buffer_compare(&task->other, origin, &task->offset, origin->size);
     }
+    if (error != 0 && error != EAGAIN && origin->content != NULL) {
+        /* The origin's last chunk may have been freed. In doubt, no append is dropped. */
+        task->offset = origin->size;
+        error = 0;
+    }
     bool has_grown = error == 0 && !task->was_replaced && task->offset == origin->size;
     error = has_grown ? copy_unknown(draft) : error;
     task->resume = error == EAGAIN ? take_appends : NULL; /* writes wait meanwhile */
@@ -260,15 +265,20 @@ void draft_take_appends(struct data *draft, struct cairn_result *result,
     struct task *task = draft->task;
     const struct buffer *origin = &draft->draft.origin;
     CHECK(draft->draft.has_origin);
-    /* The list of chunks shows whether a large file has only grown, so none is fetched for that. */
-    if (origin->content != NULL &&
-        cairn_content_compare(origin->content, result) == CAIRN_CONTENT_OTHER) {
+    /* The list of chunks shows whether a large file has changed before its last chunk. */
+    int relation = origin->content != NULL ? cairn_content_compare(origin->content, result)
+                                           : CAIRN_CONTENT_OTHER;
+    if (origin->content != NULL && relation == CAIRN_CONTENT_OTHER) {
         draft_forget_origin(draft);
         draft->meta = result->meta;
         taken(draft);
         return;
     }
-    task->offset = origin->content != NULL ? origin->size : 0;
+    if (relation == CAIRN_CONTENT_GROWN) {
+        task->offset = content_local_last_chunk(origin->content, result).same_size;
+    } else {
+        task->offset = origin->content != NULL ? origin->size : 0;
+    }
     task->other_meta = result->meta;
     task->taken = taken;
     int error = buffer_take(&task->other, result);

@@ -125,6 +125,16 @@ for my $shape (@shapes) {
     is(read_from($reader, $size - 5), 'local', 'a reader keeps its version if a local append meets an edit');
 }
 
+# --- A draft with O_APPEND takes another host's appends, but not the end of its edit
+for my $case ([ 'an append', 0, 70_004 ], [ 'an edit across the end', 1, 4 ]) {
+    my ($what, $overlap, $expected) = @$case;
+    my ($name, $size) = make_file($shapes[0][1]);
+    my $draft = opened("$here/$name", O_WRONLY | O_TRUNC | O_APPEND);
+    edit("$there/$name", $size - $overlap, 'B' x 70_000);
+    syswrite $draft, 'AAAA' and close $draft or die "draft: $!";
+    is(-s opened("$there/$name", O_RDONLY), $expected, "the size of a draft that has met $what");
+}
+
 # --- Costs
 sub received {
     my $pid = $_[0]->pid;
