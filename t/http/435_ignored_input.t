@@ -18,6 +18,21 @@ for my $header ([ 'If-None-Match', '*' ], [ 'If-Match', '"99"' ], [ 'Cairn-Fence
     my $response = $http->post("http://$address/v0/kv", { headers => {@$header}, content => '{"key":"aw==","value":""}' });
     is($response->{status}, 400, "/v0 refuses $header->[0]");
 }
+for my $name (qw(if_version if_absent condition conditions fence)) {
+    like($http->post("http://$address/v0/kv", { content => qq({"key":"aw==","value":"","$name":99}) })->{content},
+        qr/does not support $name;/, "/v0 refuses the member $name");
+    is($http->post("http://$address/v0/kv?$name=99", { content => '{"key":"aw==","value":""}' })->{status}, 400, 'and the parameter');
+}
+is($http->post("http://$address/v0/kv?x=1", { content => '{"key":"ag==","value":"b2xk","version":99,"fence":null}' })->{status},
+    200, '/v0 still takes a record with other members');
+for my $header ([ 'Cairn-Fence', [ 9, 1 ] ], [ 'Cairn-Ttl', [qw(1h 2h)] ], [ 'Cairn-Fence', '' ], [ 'If-Match', '' ],
+    [ 'If-None-Match', '' ], [ 'If-Unmodified-Since', [ 'Fri, 01 Jan 2100 00:00:00 GMT', 'Sat, 01 Jan 2000 00:00:00 GMT' ] ])
+{
+    like($http->put("http://$address/v1/kv/k", { headers => {@$header}, content => 'new' })->{status}, qr/^(400|412|501)$/,
+        "$header->[0] " . (ref $header->[1] ? 'with two values' : 'without a value'));
+}
+is($http->put("http://$address/v1/kv/j", { headers => { 'Cairn-Fence' => [ 9, 9 ] }, content => 'old' })->{status},
+    204, 'the same fence may be repeated');
 is($http->delete("http://$address/v1/kv?key=j&key=k")->{status}, 400, 'two keys');
 is($http->get("http://$address/v1/kv?where=a=1&limit=5&where=b=2")->{status}, 400, 'two filters');
 is($http->get("http://$address/v1/kv?key=j&&key=j")->{content}, 'old', 'the same value may be repeated');

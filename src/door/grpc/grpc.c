@@ -392,6 +392,14 @@ static void run_single(struct grpc_call *call, struct span message)
         grpc_end(call, GRPC_UNAVAILABLE, exchange_no_room_text);
         return;
     }
+    const char *header = call->method->writes_keys ? exchange_find_kv_header(exchange) : NULL;
+    if (header) {
+        char detail[API_DETAIL_BYTES];
+        snprintf(detail, sizeof detail,
+                 "the metadata %s applies only to /v1/kv; use a field of the message", header);
+        grpc_fail(call, ERR_USAGE, detail);
+        return;
+    }
     call->is_begun = true;
     call->method->run(call);
 }

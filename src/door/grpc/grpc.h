@@ -51,6 +51,7 @@ struct grpc_method {
     /* The client has disconnected. The method must still call grpc_end, now or later. */
     void (*on_gone)(struct grpc_call *call);
     const struct api_operation *operation; /* for grpc_api.c: the shared operation to run */
+    bool writes_keys;                      /* so it refuses conditions in the metadata */
 };
 
 struct grpc_call {

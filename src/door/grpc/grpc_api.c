@@ -70,16 +70,18 @@ static void run(struct grpc_call *grpc)
     }
 }
 
-#define METHOD(name, message, shared)                                                              \
+#define ANY_METHOD(name, message, shared, writes)                                                  \
     {                                                                                              \
         .path = "/cairn.v1." name, .request = &cairn__v1__##message##__descriptor, .run = run,     \
-        .on_gone = grpc_api_gone, .operation = &(shared)                                           \
+        .on_gone = grpc_api_gone, .operation = &(shared), .writes_keys = (writes)                  \
     }
+#define METHOD(name, message, shared) ANY_METHOD(name, message, shared, false)
+#define WRITE_METHOD(name, message, shared) ANY_METHOD(name, message, shared, true)
 
 const struct grpc_method grpc_api_methods[] = {
-    METHOD("KV/Append", append_request, api_append),
-    METHOD("KV/SetAttributes", set_attributes_request, api_set_attributes),
-    METHOD("Transactions/Commit", transaction, api_commit),
+    WRITE_METHOD("KV/Append", append_request, api_append),
+    WRITE_METHOD("KV/SetAttributes", set_attributes_request, api_set_attributes),
+    WRITE_METHOD("Transactions/Commit", transaction, api_commit),
     METHOD("Transactions/Outcome", transaction_id, api_outcome),
     METHOD("Snapshots/Open", open_snapshot_request, api_open),
     METHOD("Snapshots/Release", snapshot, api_release),
@@ -87,14 +89,14 @@ const struct grpc_method grpc_api_methods[] = {
     METHOD("Snapshots/List", list_request, api_list),
     METHOD("History/ListChanges", list_changes_request, api_changes),
     METHOD("History/Compare", compare_request, api_compare),
-    METHOD("History/Undo", undo_request, api_undo),
+    WRITE_METHOD("History/Undo", undo_request, api_undo),
     METHOD("History/ListSnapshots", list_snapshots_request, api_list_snapshots),
     METHOD("History/CreateSnapshot", create_snapshot_request, api_create_snapshot),
     METHOD("History/RemoveSnapshot", remove_snapshot_request, api_remove_snapshot),
     METHOD("History/ListRules", list_rules_request, api_list_rules),
     METHOD("History/Keep", keep_history_request, api_keep),
     METHOD("History/Stop", stop_history_request, api_stop),
-    METHOD("History/Purge", purge_key_request, api_purge),
+    WRITE_METHOD("History/Purge", purge_key_request, api_purge),
     METHOD("Locks/Acquire", acquire_request, api_lock_acquire),
     METHOD("Locks/KeepAlive", held_lock, api_lock_renew),
     METHOD("Locks/Release", held_lock, api_lock_release),

@@ -4,6 +4,7 @@
  * the call, and ends the call from its completion callback. Errors become gRPC statuses through
  * grpc_fail, and a failed condition also returns the key's current version in the trailer
  * cairn-version. A scan streams through api_cursor.h. */
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/err.h"
@@ -127,6 +128,34 @@ static void fail_write(struct grpc_call *call, const struct cairn_result *result
     grpc_fail(call, result->status, NULL);
 }
 
+/* A version is a condition by itself, as in Append and in transactions. `native_field` names a
+ * condition of the native protocol that the caller has set, or is NULL. */
+static void submit_write(struct grpc_call *call, struct cairn_request *request,
+                         const char *native_field, cairn_done done)
+{
+    if (native_field) {
+        char detail[API_DETAIL_BYTES];
+        snprintf(detail, sizeof detail, "gRPC does not support the field %s; leave it unset",
+                 native_field);
+        grpc_fail(call, ERR_USAGE, detail);
+        return;
+    }
+    if (request->version != 0 && request->condition == CAIRN_IF_ABSENT) {
+        grpc_fail(call, ERR_USAGE, "the condition ABSENT cannot be combined with a version");
+        return;
+    }
+    if (request->version != 0 &&
+        (request->condition == CAIRN_ALWAYS || request->condition == CAIRN_IF_PRESENT)) {
+        request->condition = CAIRN_IF_VERSION;
+    }
+    grpc_submit(call, request, done);
+}
+
+static const char *find_session_condition(const Cairn__V1__Session *session)
+{
+    return session && session->not_after_us != 0 ? "session.not_after_us" : NULL;
+}
+
 static void put_done(void *arg, struct cairn_result *result)
 {
     struct grpc_call *call = arg;
@@ -156,7 +185,9 @@ static void put_run(struct grpc_call *call)
         .ack = (enum cairn_ack)params->ack,
         .fence = params->fence,
     };
-    grpc_submit(call, &request, put_done);
+    const char *native_field =
+        params->ancestors.len > 0 ? "ancestors" : find_session_condition(params->session);
+    submit_write(call, &request, native_field, put_done);
 }
 
 static void delete_done(void *arg, struct cairn_result *result)
@@ -184,7 +215,9 @@ static void delete_run(struct grpc_call *call)
         .ack = (enum cairn_ack)params->ack,
         .fence = params->fence,
     };
-    grpc_submit(call, &request, delete_done);
+    const char *native_field =
+        params->guards_xattrs ? "guards_xattrs" : find_session_condition(params->session);
+    submit_write(call, &request, native_field, delete_done);
 }
 
 /* --- Scan */
@@ -256,10 +289,14 @@ static void scan_run(struct grpc_call *call)
 
 const struct grpc_method grpc_kv_methods[] = {
     { .path = "/cairn.v1.KV/Get", .request = &cairn__v1__get_request__descriptor, .run = get_run },
-    { .path = "/cairn.v1.KV/Put", .request = &cairn__v1__put_request__descriptor, .run = put_run },
+    { .path = "/cairn.v1.KV/Put",
+      .request = &cairn__v1__put_request__descriptor,
+      .run = put_run,
+      .writes_keys = true },
     { .path = "/cairn.v1.KV/Delete",
       .request = &cairn__v1__delete_request__descriptor,
-      .run = delete_run },
+      .run = delete_run,
+      .writes_keys = true },
     { .path = "/cairn.v1.KV/Scan",
       .request = &cairn__v1__key_range__descriptor,
       .run = scan_run,

@@ -317,6 +317,30 @@ size_t exchange_field_count(const struct exchange *exchange, const char *name)
     return count;
 }
 
+bool exchange_field_is_ambiguous(const struct exchange *exchange, const char *name)
+{
+    size_t at = 0;
+    struct span first = field_next(exchange, name, &at), other = first;
+
+    while (other.data && span_equal(first, other)) {
+        other = field_next(exchange, name, &at);
+    }
+    return other.data != NULL;
+}
+
+const char *exchange_find_kv_header(const struct exchange *exchange)
+{
+    static const char *const names[] = { "if-match", "if-none-match", "if-unmodified-since",
+                                         "cairn-fence", "cairn-ttl" };
+
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+        if (exchange_field(exchange, names[i]).data) {
+            return names[i];
+        }
+    }
+    return NULL;
+}
+
 /* --- The response */
 
 static void handler_done(struct exchange *exchange)

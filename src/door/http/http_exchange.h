@@ -184,6 +184,11 @@ static inline struct span exchange_target(const struct exchange *exchange)
  * if there is no such field. */
 struct span exchange_field(const struct exchange *exchange, const char *name);
 size_t exchange_field_count(const struct exchange *exchange, const char *name);
+/* Returns whether the request has this field several times, with different values. */
+bool exchange_field_is_ambiguous(const struct exchange *exchange, const char *name);
+/* Returns the name of a header of the request that only /v1/kv obeys, or NULL. Other writes must
+ * refuse it, because the client relies on its condition, fence or TTL. */
+const char *exchange_find_kv_header(const struct exchange *exchange);
 
 /* Removes `size` consumed bytes from the front of the body. */
 void exchange_take_body(struct exchange *exchange, size_t size);

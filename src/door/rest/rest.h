@@ -57,9 +57,6 @@ extern const struct exchange_handler rest_content_write;
 /* Fills in the key, conditions and options of a PUT or DELETE whose verb is already set. The
  * request points into *key. Returns false after sending an error. */
 bool rest_take_write(struct exchange *exchange, struct cairn_request *request, struct buf *key);
-/* Returns a header that restricts a write to /v1/kv, or NULL if the request has none. Other routes
- * must refuse it, because ignoring it would make the write unconditional. */
-const char *rest_find_misplaced_header(const struct exchange *exchange);
 /* The cluster has no condition on dates. For a write with If-Unmodified-Since, rest_fetch_date
  * reads the key's metadata, and rest_apply_date checks the date and makes the write conditional on
  * the version that was read. Both return 0 or an error, and send no response. */

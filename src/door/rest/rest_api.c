@@ -37,24 +37,11 @@ struct api_call *rest_api_call_new(struct exchange *exchange)
     return exchange->state;
 }
 
-const char *rest_find_misplaced_header(const struct exchange *exchange)
-{
-    static const char *const names[] = { "if-match", "if-none-match", "if-unmodified-since",
-                                         "cairn-fence", "cairn-ttl" };
-
-    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
-        if (exchange_field(exchange, names[i]).data) {
-            return names[i];
-        }
-    }
-    return NULL;
-}
-
 static void run(struct exchange *exchange)
 {
     const struct api_operation *operation = exchange->handler->operation;
     struct api_call *call = rest_api_call_new(exchange);
-    const char *header = rest_find_misplaced_header(exchange);
+    const char *header = exchange_find_kv_header(exchange);
     struct err err;
 
     if (header) {

@@ -383,6 +383,21 @@ static bool take_ttl_and_fence(struct exchange *exchange, struct cairn_request *
     return true;
 }
 
+/* Refuses two values of a header that takes one. Returns false after sending an error. */
+static bool check_single_headers(struct exchange *exchange)
+{
+    static const char *const names[] = { "cairn-fence", "cairn-ttl", "if-unmodified-since" };
+
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+        if (exchange_field_is_ambiguous(exchange, names[i])) {
+            exchange_refuse(exchange, 400, "the header %s is given twice; send one value",
+                            names[i]);
+            return false;
+        }
+    }
+    return true;
+}
+
 bool rest_take_write(struct exchange *exchange, struct cairn_request *request, struct buf *key)
 {
     if (exchange_field(exchange, "content-range").data) {
@@ -391,8 +406,9 @@ bool rest_take_write(struct exchange *exchange, struct cairn_request *request, s
                         "value");
         return false;
     }
-    if (!take_key(exchange, key) || !take_condition(exchange, request) ||
-        !take_ack(exchange, request) || !take_ttl_and_fence(exchange, request)) {
+    if (!check_single_headers(exchange) || !take_key(exchange, key) ||
+        !take_condition(exchange, request) || !take_ack(exchange, request) ||
+        !take_ttl_and_fence(exchange, request)) {
         return false;
     }
     request->key = key->data;

@@ -43,16 +43,37 @@ static bool take_bytes(struct exchange *exchange, const json_t *object, const ch
     return false;
 }
 
+/* Returns a member or parameter that is a condition in another interface, or NULL. Other unknown
+ * ones are ignored. That includes "version", which exported records have as plain data. */
+static const char *find_condition(const struct exchange *exchange, const json_t *object)
+{
+    static const char *const names[] = { "if_version", "if_absent", "condition", "conditions",
+                                         "fence" };
+
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+        const json_t *member = json_object_get(object, names[i]);
+        if ((member && !json_is_null(member) && !json_is_false(member)) ||
+            http_text_parameter(exchange->query, names[i]).data) {
+            return names[i];
+        }
+    }
+    return NULL;
+}
+
 static void put_run(struct exchange *exchange)
 {
     struct buf key = { 0 }, value = { 0 };
     struct err err;
     json_t *object = rest_json_parse(buf_span(&exchange->body), &err);
-    const char *header = rest_find_misplaced_header(exchange);
+    const char *header = exchange_find_kv_header(exchange);
+    const char *condition = find_condition(exchange, object);
 
     if (header) {
         exchange_refuse(exchange, 400, "the header %s applies only to /v1/kv; use PUT /v1/kv/KEY",
                         header);
+    } else if (condition) {
+        exchange_refuse(exchange, 400, "/v0/kv does not support %s; use PUT /v1/kv/KEY or /v1/txn",
+                        condition);
     } else if (!json_is_object(object)) {
         exchange_refuse(exchange, 400, "the body must be {\"key\": base64, \"value\": base64}: %s",
                         object ? "it is not a JSON object" : err.text);
