@@ -401,11 +401,11 @@ struct cairn_request {
     const void *value;                  /* PUT */
     size_t value_size;
     enum cairn_condition condition;     /* PUT, DELETE, SETATTR */
-    uint64_t version;                   /* with CAIRN_IF_VERSION */
+    uint64_t version;                   /* read only with CAIRN_IF_VERSION */
     /* PUT, SETATTR: the attributes in `mask` are set, and the others are unchanged (but see
      * expires_at_us). GET: only `form` is used; see cairn_content_open. */
     struct cairn_attributes attributes;
-    enum cairn_consistency consistency; /* GET, GET_META */
+    enum cairn_consistency consistency; /* GET, GET_META. A write with CAIRN_STALE has no fence */
     uint32_t timeout_ms;                /* 0: the handle's timeout */
     union {
         /* With CAIRN_STALE: a replica that may be staler than this asks the primary instead. 0
@@ -650,7 +650,7 @@ int cairn_txn_get(struct cairn_txn *txn, const void *key, size_t key_size, struc
 
 /* Buffers a copy of a PUT or DELETE; other verbs, CAIRN_IF_ID and `ancestors` return CAIRN_USAGE.
  * Its condition is checked at the commit. A later write of the same key replaces the earlier one,
- * but keeps the earlier one's condition. */
+ * but keeps its condition and fence. It returns CAIRN_USAGE if its own conflict with those. */
 int cairn_txn_write(struct cairn_txn *txn, const struct cairn_request *request);
 
 /* Blocking. Commits like cairn_transact, and frees the transaction whatever the result. `outcome`

@@ -37,6 +37,7 @@
 #include "client/file_access.h"
 #include "client/files/ticket_cache.h"
 #include "client/txn/key_notes.h"
+#include "client/write_fence.h"
 #include "client/write_session.h"
 #include "client/write_outcome.h"
 
@@ -144,9 +145,8 @@ static uint8_t *operation_init(struct core *core, struct call *call, struct oper
         bytes += size;
     }
     operation->ack = (uint8_t)request->ack;
-    bool has_fence = operation->is_write && request->consistency == CAIRN_LINEARIZABLE;
-    operation->fence = has_fence ? request->fence : 0;
-    operation->max_staleness_ms = has_fence ? 0
+    operation->fence = operation->is_write ? write_fence_of(request) : 0;
+    operation->max_staleness_ms = operation->is_write ? 0
                                   : request->consistency == CAIRN_SNAPSHOT
                                       ? request->snapshot->id
                                       : request->max_staleness_ms;

@@ -51,6 +51,7 @@
 #include "client/txn/txn_values.h"
 #include "client/txn/txn_xattrs.h"
 #include "client/write_outcome.h"
+#include "client/write_fence.h"
 
 enum { ATTEMPTS_MAX = 1000 }; /* then CAIRN_ABORTED; the deadline usually comes first */
 /* Room for 256 MiB of values and the keys and headers of about 100,000 items. */
@@ -816,9 +817,7 @@ static int add_write(struct core_txn *txn, const struct cairn_request *request)
                                .version =
                                    request->condition == CAIRN_IF_VERSION ? request->version : 0,
                                .attributes = attributes_of_caller(&request->attributes),
-                               .fence = !replaced && request->consistency == CAIRN_LINEARIZABLE
-                                            ? request->fence
-                                            : 0,
+                               .fence = write_fence_of(request),
                                .key = span_of(request->key, request->key_size),
                                .value = span_of(request->value, request->value_size),
                                .ancestors = ancestors_of_caller(request) };

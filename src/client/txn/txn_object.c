@@ -15,6 +15,7 @@
 #include "base/mem.h"
 #include "client/client_private.h"
 #include "client/core_private.h"
+#include "client/write_fence.h"
 
 /* What the transaction knows of a key. */
 struct entry {
@@ -139,6 +140,60 @@ int cairn_txn_get(struct cairn_txn *txn, const void *key, size_t key_size,
     return give(result, &entry->read, entry->read.value, entry->read.value_size);
 }
 
+static bool expects_value(const struct cairn_request *write, const void *value, size_t size)
+{
+    return write->replaced &&
+           span_equal(span_of(write->replaced->value, write->replaced->value_size),
+                      span_of(value, size));
+}
+
+/* Returns whether the condition of `later` needs no check of its own: it repeats that of `earlier`,
+ * or it describes the key as cairn_txn_get shows it after `earlier`. */
+static bool is_implied(const struct cairn_request *earlier, const struct cairn_request *later)
+{
+    bool exists = earlier->verb == CAIRN_PUT;
+    bool is_same_kind = later->condition == earlier->condition;
+    switch (later->condition) {
+    case CAIRN_ALWAYS:
+        return true;
+    case CAIRN_IF_ABSENT:
+        return is_same_kind || !exists;
+    case CAIRN_IF_PRESENT:
+        return is_same_kind || exists || earlier->condition == CAIRN_IF_VERSION;
+    case CAIRN_IF_VERSION:
+        return (is_same_kind && later->version == earlier->version) ||
+               (exists && later->version == 0);
+    case CAIRN_IF_VALUE:
+        return (is_same_kind && later->replaced == earlier->replaced) ||
+               (exists && expects_value(later, earlier->value, earlier->value_size));
+    default:
+        return false;
+    }
+}
+
+/* Makes `later` carry the condition and the fence of the write that it replaces. Returns false if
+ * one request cannot express what both require. */
+static bool merge_writes(const struct cairn_request *earlier, struct cairn_request *later)
+{
+    uint64_t fence = write_fence_of(later) ? write_fence_of(later) : write_fence_of(earlier);
+    bool is_stricter =
+        earlier->condition == CAIRN_ALWAYS ||
+        (earlier->condition == CAIRN_IF_PRESENT && later->condition == CAIRN_IF_VERSION);
+    if (is_implied(earlier, later)) {
+        later->condition = earlier->condition;
+        later->version = earlier->version;
+        later->replaced = earlier->condition == CAIRN_IF_VALUE ? earlier->replaced : NULL;
+    } else if (!is_stricter) {
+        return false;
+    }
+    if (later->condition == CAIRN_IF_VALUE) {
+        return fence == 0; /* `replaced` occupies the union */
+    }
+    later->consistency = CAIRN_LINEARIZABLE;
+    later->fence = fence;
+    return true;
+}
+
 int cairn_txn_write(struct cairn_txn *txn, const struct cairn_request *request)
 {
     int status = check_key(request->key_size);
@@ -150,6 +205,13 @@ int cairn_txn_write(struct cairn_txn *txn, const struct cairn_request *request)
         return status;
     }
     struct entry *entry = find(txn, request->key, request->key_size);
+    struct cairn_request write = *request;
+    if (entry && entry->is_written && !merge_writes(&entry->write, &write)) {
+        core_set_error(
+            txn->cairn->core, CAIRN_USAGE,
+            "the condition or fence conflicts with that of an earlier write of this key");
+        return CAIRN_USAGE;
+    }
     uint8_t *value = entry ? mem_try_alloc(NULL, request->value_size + 1) : NULL;
     if (!value) {
         return CAIRN_NO_MEMORY;
@@ -157,15 +219,8 @@ int cairn_txn_write(struct cairn_txn *txn, const struct cairn_request *request)
     if (request->value_size > 0) {
         memcpy(value, request->value, request->value_size);
     }
-    /* If a key is written several times, the first write's condition is kept, because only that one
-     * refers to the state in the cluster. */
-    struct cairn_request before = entry->write;
-    entry->write = *request;
-    if (entry->is_written) {
-        entry->write.condition = before.condition;
-        entry->write.version = before.version;
-    }
-    mem_free((void *)(uintptr_t)before.value);
+    mem_free((void *)(uintptr_t)entry->write.value);
+    entry->write = write;
     entry->write.key = entry->key;
     entry->write.value = value;
     entry->is_written = true;
