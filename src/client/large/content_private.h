@@ -192,7 +192,7 @@ void content_load(struct core_content *content, uint32_t index, bool is_stale);
 /* --- content_write.c */
 
 /* Returns ERR_VALUE_TOO_LARGE, and names the limit in the error text. */
-int content_refuse_size(struct core_content *content, const char *limit);
+int content_refuse_size(struct core_content *content);
 /* Makes a cell resident and dirty so that it can be changed. is_replaced means that all its bytes
  * will be overwritten. Returns 0, ERR_BUSY or another error. */
 int content_open_cell(struct core_content *content, uint32_t index, bool is_replaced);

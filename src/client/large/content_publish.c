@@ -277,11 +277,10 @@ void content_publish(struct core_content *content)
     request.ancestor_count = content->publisher.ancestors.size / ANCESTOR_BYTES;
     request.value = value.data;
     request.value_size = value.size;
-    int status =
-        value.size > LIMIT_VALUE_BYTES
-            ? content_refuse_size(content, "8 MiB for the value, or for the list of its chunks")
-            : call_submit_put(content->core, &request, has_chunks, published, content,
-                              &content->publisher.publishing);
+    int status = value.size > LIMIT_VALUE_BYTES
+                     ? content_refuse_size(content)
+                     : call_submit_put(content->core, &request, has_chunks, published, content,
+                                       &content->publisher.publishing);
     content->publisher.is_publishing = status == 0;
     if (status == 0 && content->publisher.guard) {
         core_guard(content->core, content->publisher.publishing, content->publisher.guard);

@@ -11,11 +11,13 @@ enum {
     EXTRA_CELLS = 4, /* dirty cells allowed beyond the size of an inline value */
 };
 
-static const char chunks_limit[] = "1048576 chunks (1 TiB), or the nodes' --value-bytes if less";
-
-int content_refuse_size(struct core_content *content, const char *limit)
+/* Refuses a value with more chunks than a reference can list. That is more than any --value-bytes
+ * allows, so the error names that option. core_set_error knows it once a node has greeted. */
+int content_refuse_size(struct core_content *content)
 {
-    core_set_error(content->core, ERR_VALUE_TOO_LARGE, limit);
+    bool is_known = core_value_bytes_max(content->core) > 0;
+    core_set_error(content->core, ERR_VALUE_TOO_LARGE,
+                   is_known ? NULL : "256 GiB, or the nodes' --value-bytes if less");
     return ERR_VALUE_TOO_LARGE;
 }
 
@@ -128,7 +130,7 @@ int content_grow(struct core_content *content, uint64_t size)
 {
     uint64_t count = (size + content->chunk_bytes - 1) / content->chunk_bytes;
     if (count > LIMIT_UPLOAD_CHUNKS) {
-        return content_refuse_size(content, chunks_limit);
+        return content_refuse_size(content);
     }
     while (content->size < size) {
         if (content->count < count) {
@@ -240,7 +242,7 @@ int64_t core_content_write(struct core_content *content, uint64_t offset, const 
             return wait_for_room(content);
         }
         status = status != 0                    ? status
-                 : index >= LIMIT_UPLOAD_CHUNKS ? content_refuse_size(content, chunks_limit)
+                 : index >= LIMIT_UPLOAD_CHUNKS ? content_refuse_size(content)
                  : !content_make_cells(content, index + 1) ? ERR_NO_MEMORY
                                                            : 0;
     }
