@@ -40,6 +40,7 @@ _Static_assert(sizeof(struct arena_chunk) % ARENA_ALIGN == 0, "data begins align
 static void *must_have(void *memory, size_t size)
 {
     if (!memory) {
+        panic_out_of_memory();
         panic_prepare();
         dprintf(STDERR_FILENO, "PANIC: out of memory: cannot allocate %zu bytes\n", size);
     }

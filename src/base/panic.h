@@ -7,4 +7,8 @@
  * own definition. */
 void panic_prepare(void);
 
+/* Runs when an allocation that must succeed has failed (mem.h). If it returns, as the default does,
+ * the program panics. A program whose input has no bound links a definition that exits instead. */
+void panic_out_of_memory(void);
+
 #endif

@@ -8,6 +8,7 @@
 #include "base/internal_key.h"
 #include "base/units.h"
 #include "base/version.h"
+#include "tools/cli/ctl_memory.h"
 #include "tools/history/ctl_past.h"
 #include "tools/history/ctl_path.h"
 #include "tools/cli/ctl_complete.h"
@@ -675,6 +676,7 @@ static void occupy_closed_streams(void)
 int main(int argc, char **argv)
 {
     occupy_closed_streams();
+    ctl_memory_init();
     struct ctl ctl = { .literal_from = INT_MAX };
     struct parse parse = { .in = argv + 1, .left = argc - 1 };
     char **arguments = calloc((size_t)argc + 1, sizeof *arguments);

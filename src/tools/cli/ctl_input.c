@@ -265,15 +265,16 @@ static size_t find_byte(struct input *input, char wanted, size_t most)
 static int next_line(struct input *input, char **line, size_t *size, struct err *err)
 {
     size_t most = input->line_bytes_max ? input->line_bytes_max : LINE_BYTES_MAX;
+    input->line++;
     *size = find_byte(input, input->has_cr_lines ? '\r' : '\n', most);
-    if (input->line == 0 && input->at + *size == input->filled) {
+    if (input->line == 1 && input->at + *size == input->filled) {
         input->has_cr_lines = true;
         *size = find_byte(input, '\r', most);
     }
     if (input->at == input->filled) {
+        input->line--; /* there was no further line */
         return 0;
     }
-    input->line++;
     if (*size > most) {
         char limit[UNITS_TEXT_BYTES];
         return err_set(err, ERR_USAGE, "line %" PRIu64 " is longer than the limit of %s",

@@ -28,7 +28,7 @@ struct input {
 
     char *bytes;                 /* the converted text, with room for a final NUL */
     size_t capacity, at, filled; /* bytes[at, filled) is still unread */
-    uint64_t line;               /* number of the last line read, counted from 1 */
+    uint64_t line;               /* the line being read, or else the last one; from 1 */
 
     bool is_converting;
     iconv_t converter;

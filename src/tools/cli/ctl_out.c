@@ -7,6 +7,7 @@
 
 #include "base/base64.h"
 #include "base/bytes.h"
+#include "base/mem.h"
 #include "tools/cli/ctl.h"
 #include "tools/cli/json_line.h"
 
@@ -269,11 +270,7 @@ char *ctl_json_take(const json_t *object, const char *name, size_t *size)
     const json_t *plain = json_object_get(object, name);
     if (json_is_string(plain)) {
         *size = json_string_length(plain);
-        char *copy = malloc(*size + 1);
-        if (!copy) {
-            exit(ctl_fail(-3, "out of memory"));
-        }
-        return memcpy(copy, json_string_value(plain), *size);
+        return memcpy(mem_alloc(*size + 1), json_string_value(plain), *size);
     }
     snprintf(long_name, sizeof long_name, "%s_b64", name);
     const json_t *encoded = json_object_get(object, long_name);

@@ -17,6 +17,7 @@
 #include "base/hash.h"
 #include "base/internal_key.h"
 #include "tools/cli/ctl.h"
+#include "tools/cli/ctl_memory.h"
 #include "tools/watch/ctl_follow.h"
 #include "tools/transfer/ctl_load.h"
 #include "tools/cli/ctl_progress.h"
@@ -38,6 +39,7 @@ struct import {
     struct buf definition; /* of a published table, with --prefix */
     struct progress progress;
     bool is_check;
+    bool is_parsing; /* in table_next, so `load` and the client are not in use */
     uint64_t rows, expired;
     uint64_t open_line; /* first row that may not be stored yet; 0 if none */
     json_t *links;      /* for each linked inode, a hash of its first row */
@@ -134,12 +136,20 @@ static int store(struct import *import, const struct table_row *row)
     return exit_code;
 }
 
+static int next_row(struct import *import, struct table_row *row, struct err *err)
+{
+    import->is_parsing = true;
+    int got = table_next(import->reader, row, err);
+    import->is_parsing = false;
+    return got;
+}
+
 /* Returns 0 or an exit code. The rows before an invalid row are stored. */
 static int store_all(struct import *import, struct err *err)
 {
     struct table_row row;
     int exit_code = 0, got = 0;
-    while (exit_code == 0 && (got = table_next(import->reader, &row, err)) == 1) {
+    while (exit_code == 0 && (got = next_row(import, &row, err)) == 1) {
         exit_code = store(import, &row);
         table_row_fini(&row);
         progress_update(&import->progress, table_position(import->reader));
@@ -170,6 +180,43 @@ static uint64_t size_of(FILE *file)
     return fstat(fileno(file), &stat) == 0 && S_ISREG(stat.st_mode) ? (uint64_t)stat.st_size : 0;
 }
 
+static void print_stored_part(const struct import *import)
+{
+    if (import->rows == 0) {
+        fprintf(stderr, "cairn: nothing was stored\n");
+    } else if (import->open_line > 1) {
+        fprintf(stderr,
+                "cairn: all rows before line %llu are stored; continue with --from-line %llu\n",
+                (unsigned long long)import->open_line, (unsigned long long)import->open_line);
+    }
+}
+
+static int print_count(const struct import *import, int exit_code)
+{
+    return ctl_print_count(import->ctl, import->is_check ? "rows" : "stored",
+                           import->is_check ? import->rows : import->load.stored, exit_code);
+}
+
+/* Ends the import as an invalid row does. The parser never continues (ctl_memory.h), so its buffers
+ * can make room for storing the earlier rows. */
+static void report_no_memory(void *arg)
+{
+    struct import *import = arg;
+    struct table_reader *reader = import->reader;
+    uint64_t line = reader->format == TABLE_CSV ? reader->csv.line : reader->input.line;
+    input_fini(&reader->input);
+    csv_fini(&reader->csv);
+    progress_end(&import->progress);
+    ctl_memory_print_error(line);
+    if (!import->is_check) {
+        if (import->is_parsing && load_flush(&import->load) == 0) {
+            import->open_line = line;
+        }
+        print_stored_part(import);
+    }
+    print_count(import, 0);
+}
+
 static int run(struct import *import, FILE *file, enum table_format format)
 {
     struct err err;
@@ -193,12 +240,8 @@ static int run(struct import *import, FILE *file, enum table_format format)
     }
     if (exit_code == 0 && import->rows == 0) {
         fprintf(stderr, "cairn: warning: the input has no rows to import\n");
-    } else if (exit_code && !import->is_check && import->rows == 0) {
-        fprintf(stderr, "cairn: nothing was stored\n");
-    } else if (exit_code && !import->is_check && import->open_line > 1) {
-        fprintf(stderr,
-                "cairn: all rows before line %llu are stored; continue with --from-line %llu\n",
-                (unsigned long long)import->open_line, (unsigned long long)import->open_line);
+    } else if (exit_code && !import->is_check) {
+        print_stored_part(import);
     }
     return exit_code;
 }
@@ -220,12 +263,13 @@ static int import_table(struct ctl *ctl, struct table_reader *reader, enum table
     follow_until_signal();
     load_begin(&import.load, ctl);
     import.load.over = LOAD_AS_TYPE;
+    ctl_memory_set_report(report_no_memory, &import);
     int exit_code = run(&import, reader->input.file, format);
+    ctl_memory_set_report(NULL, NULL);
     exit_code = exit_code ? exit_code : import_databases_check(&import.databases, ctl);
     int duplicates = index_check_end(&import.indexes);
     exit_code = exit_code ? exit_code : duplicates;
-    exit_code = ctl_print_count(ctl, import.is_check ? "rows" : "stored",
-                                import.is_check ? import.rows : import.load.stored, exit_code);
+    exit_code = print_count(&import, exit_code);
     load_fini(&import.load);
     import_databases_fini(&import.databases);
     buf_fini(&import.definition);

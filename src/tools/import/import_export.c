@@ -9,6 +9,7 @@
 #include "base/hash.h"
 #include "base/hashtab.h"
 #include "base/mem.h"
+#include "tools/cli/ctl_memory.h"
 #include "tools/import/import_sources.h"
 #include "tools/import/import_target.h"
 #include "tools/transfer/xattrs.h"
@@ -170,6 +171,17 @@ static int import_entries(struct importer *self, const struct table_reader *read
     return exit_code == 0 && got < 0 ? ctl_fail(got, "%s", err.text) : exit_code;
 }
 
+static void report_no_memory(void *arg)
+{
+    struct importer *self = arg;
+    progress_end(&self->target.progress);
+    ctl_memory_print_error(self->export.json.line);
+    if (!self->target.is_check) {
+        target_print_incomplete(&self->target);
+        ctl_print_count(self->target.ctl, "stored", self->target.load.stored, 0);
+    }
+}
+
 int import_export(struct ctl *ctl, struct table_reader *reader, enum kv_format format,
                   uint64_t size)
 {
@@ -183,7 +195,9 @@ int import_export(struct ctl *ctl, struct table_reader *reader, enum kv_format f
     if (exit_code == 0) {
         progress_begin(&self.target.progress, self.target.is_check ? "checking" : "importing", NULL,
                        size);
+        ctl_memory_set_report(report_no_memory, &self);
         exit_code = import_entries(&self, reader);
+        ctl_memory_set_report(NULL, NULL);
     }
     exit_code = target_close(&self.target, exit_code);
     kv_export_fini(&self.export);

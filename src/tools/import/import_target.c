@@ -187,14 +187,19 @@ static int finish_check(struct target *target, int exit_code)
     return exit_code ? exit_code : misfits_judge(&target->misfits);
 }
 
+void target_print_incomplete(const struct target *target)
+{
+    (void)fprintf(stderr, "cairn: %s\n",
+                  target->keys == 0
+                      ? "nothing was stored"
+                      : "the import is incomplete; it is safe to repeat the whole command");
+}
+
 static int finish_import(struct target *target, int exit_code)
 {
     exit_code = exit_code ? exit_code : load_flush(&target->load);
     if (exit_code != 0) {
-        (void)fprintf(stderr, "cairn: %s\n",
-                      target->keys == 0
-                          ? "nothing was stored"
-                          : "the import is incomplete; it is safe to repeat the whole command");
+        target_print_incomplete(target);
     } else {
         int logs = import_databases_check(&target->databases, target->ctl);
         exit_code = misfits_judge(&target->misfits);

@@ -46,5 +46,7 @@ int target_poll_signal(struct target *target);
 /* Stores the queued keys unless the source has failed with `exit_code`, and prints the result.
  * Returns the command's exit code. */
 int target_close(struct target *target, int exit_code);
+/* Prints what a failed import has left. target_close calls it after a failure. */
+void target_print_incomplete(const struct target *target);
 
 #endif

@@ -14,7 +14,8 @@ struct retry {
 /* Whether an idempotent request may succeed if it is sent again. */
 bool retry_may_help(int status);
 /* Call this after a failed attempt. Returns true, after a short pause, if another should follow.
- * It gives up at a permanent error, after a signal, and 60 seconds after the first failure. */
+ * It gives up at a permanent error, after a signal, and 60 seconds after the first failure; without
+ * memory, it may do so sooner. */
 bool retry_after(struct retry *retry, int status);
 
 #endif
