@@ -460,7 +460,7 @@ static int confirm_read(struct translation *self, const char *prefix)
     }
     return ctl_usage("%s is a path on a mount, but there is no such directory; to use it anyway, "
                      "pass --path or the prefix %s",
-                     self->shown, prefix);
+                     self->shown, quote_key(self->key).text);
 }
 
 /* --- The argument */
