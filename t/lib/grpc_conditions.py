@@ -42,9 +42,12 @@ for method, message in (PUT, client.PutRequest), (DELETE, client.DeleteRequest):
         check(f"{condition}, right version", method, message(key=KEY, condition=condition, version=reset()), None)
         check(f"{condition}, wrong version", method, message(key=KEY, condition=condition, version=WRONG), "ERR_CONDITION_FAILED")
     check("a version of an absent key", method, message(key=b"absent", version=WRONG), "ERR_CONDITION_FAILED")
-    for condition in "ABSENT", "FILE_ID", "APPEND", 4, 256:
+    for condition in "FILE_ID", "APPEND", 4, 256:
         check(f"a version with {condition}", method, message(key=KEY, condition=condition, version=WRONG), "ERR_USAGE")
     check("a session's deadline", method, message(key=KEY, session={"not_after_us": 1}), "ERR_USAGE")
+check("ABSENT with the present version", PUT, client.PutRequest(key=KEY, condition="ABSENT", version=reset()), "ERR_EXISTS")
+call(DELETE, client.DeleteRequest(key=KEY))
+check("ABSENT with a leftover version", PUT, client.PutRequest(key=KEY, condition="ABSENT", version=WRONG, fence=FENCE), None)
 check("ancestors", PUT, client.PutRequest(key=KEY, ancestors=b"12345678"), "ERR_USAGE")
 check("guards_xattrs", DELETE, client.DeleteRequest(key=KEY, guards_xattrs=True), "ERR_USAGE")
 

@@ -140,10 +140,7 @@ static void submit_write(struct grpc_call *call, struct cairn_request *request,
         grpc_fail(call, ERR_USAGE, detail);
         return;
     }
-    if (request->version != 0 && request->condition == CAIRN_IF_ABSENT) {
-        grpc_fail(call, ERR_USAGE, "the condition ABSENT cannot be combined with a version");
-        return;
-    }
+    /* ABSENT replaces no value, and callers that reuse a message leave a version beside it. */
     if (request->version != 0 &&
         (request->condition == CAIRN_ALWAYS || request->condition == CAIRN_IF_PRESENT)) {
         request->condition = CAIRN_IF_VERSION;
