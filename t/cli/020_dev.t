@@ -7,6 +7,7 @@ use warnings;
 use lib 't/lib';
 use Test::More;
 use Cairn::Cluster qw(run_command free_ports bin wait_until);
+use Cairn::Logs qw(keep_logs);
 use Cairn::Timing qw(timing_ok);
 use Cairn::Short qw(slurp_or_empty);
 use File::Temp qw(tempdir);
@@ -24,6 +25,7 @@ sub dev {
 
 END {
     my $status = $?;
+    keep_logs('dev', glob qq{"$_"/log/*}) for @made;
     run_command([ bin('cairn'), 'dev', 'destroy', '--dir', $_ ], timeout => 120) for grep { -e "$_/state" } @made;
     $? = $status;
 }

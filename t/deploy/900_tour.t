@@ -9,6 +9,7 @@ use warnings;
 use Test::More;
 use File::Temp qw(tempdir);
 use Cairn::Cluster qw(run_command bin);
+use Cairn::Logs qw(keep_logs);
 use Cairn::Examples qw(examples_of);
 use Cairn::Pages qw(read_page inline_commands);
 
@@ -17,6 +18,7 @@ my $done;
 END {
     if (!$done) {
         my $status = $?;
+        keep_logs('dev', glob "$dir/log/*");
         run_command([bin('cairn'), 'dev', 'destroy', '--dir', $dir], timeout => 60);
         $? = $status;
     }
@@ -130,6 +132,7 @@ my $stopped;
 is($exit, 0, 'make stop ends it') or diag $stopped;
 is(scalar(grep { is_running($_) } @pids), 0, 'nothing is left running');
 ok(-d "$dir/data/n1", 'the data stays');
+keep_logs('dev', glob "$dir/log/*");
 ($exit) = run_command([bin('cairn'), 'dev', 'destroy', '--dir', $dir], timeout => 60);
 is($exit, 0, 'destroy');
 ok(!-e $dir, 'and the data is gone');

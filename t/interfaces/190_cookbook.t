@@ -8,6 +8,7 @@ use warnings;
 use File::Temp qw(tempdir);
 use Test::More;
 use Cairn::Cluster qw(run_command wait_until bin free_ports);
+use Cairn::Logs qw(keep_logs);
 use Cairn::Mount ();    # keeps rescued files out of the host's directory
 use Cairn::Pages qw(read_page);
 use Cairn::Postgres;
@@ -38,6 +39,7 @@ END {
     if ($$ == $owner) {
         local $?;
         run_command([ 'fusermount3', '-uz', $_ ]) for mounts();
+        keep_logs('dev', glob "$dir/.cairn/log/*");
         run_command([ bin('cairn'), 'dev', 'destroy', '--dir', "$dir/.cairn" ]);
         $_->destroy for grep { defined } $postgres, $doomed;
     }

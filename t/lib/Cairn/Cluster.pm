@@ -26,6 +26,7 @@ use File::Path qw(remove_tree);
 use File::Temp qw(tempdir);
 use IO::Socket::INET;
 use Cairn::Json qw(decode_json);
+use Cairn::Logs qw(keep_logs);
 use List::Util qw(max min);
 use POSIX qw(:sys_wait_h);
 use Time::HiRes qw(time sleep);
@@ -169,7 +170,7 @@ sub new {
     $self->{shims} = $options{shims};
     $self->{timeout} = $options{timeout};
     $self->{ports} = [free_ports($count)];
-    push @clusters, $self;
+    $self->{number} = push @clusters, $self;
     $self->start_relay(@options{qw(delay relay)}) if defined $options{delay};
     if ($options{start} // 1) {
         if ($ENV{CAIRN_TEST_ORIGIN} && @clusters == 1) {
@@ -490,6 +491,7 @@ sub destroy {
         kill 'KILL', $relay;
         close $self->{relay_output};
     }
+    keep_logs("cluster$self->{number}", map {"$self->{folder}/n$_.log"} $self->nodes);
     remove_tree($self->{folder}) unless $self->{kept} || $ENV{CAIRN_KEEP};
 }
 

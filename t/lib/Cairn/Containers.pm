@@ -24,6 +24,7 @@ use File::Temp qw(tempdir);
 use POSIX qw(:sys_wait_h);
 use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Dockerfile qw(read_stages);
+use Cairn::Logs qw(keep_logs);
 use Cairn::Network;
 use Cairn::Pages qw(read_page);
 
@@ -182,11 +183,8 @@ sub stop   { return $_[0]->signal('TERM')->wait_exit }
 END {
     local $?;
     if ($$ == $owner) {
-        for my $container (grep { $_->{init} } @containers) {
-            $container->signal('KILL')->wait_exit;
-            Test::More::diag("log of $container->{name}:\n", substr $container->log_text, -1500)
-                if !Test::More->builder->is_passing || !Test::More->builder->has_plan;
-        }
+        $_->signal('KILL')->wait_exit for grep { $_->{init} } @containers;
+        keep_logs($_->{name}, "$_->{home}/log") for @containers;
     }
 }
 

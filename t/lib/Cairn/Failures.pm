@@ -5,16 +5,17 @@ use strict;
 use warnings;
 use Exporter 'import';
 use List::Util qw(first head max);
+use Cairn::Logs qw($LOG_MARK);
 
 our @EXPORT_OK = qw(summarize);
 
-my $LINES_MAX   = 16;    # for all tests together; CI keeps about 20
+my $LINES_MAX   = 16;    # for the checks of all tests together; CI keeps about 20
 my $COLUMNS_MAX = 500;
 
 # Returns the first failed check, the message of a die, and then the rest. Logs that a test dumps at
 # its end thus come last.
 sub by_relevance {
-    my @lines = grep {/[^#\s]/} split /\n(?! at \S+ line \d)/, $_[0];
+    my @lines = grep { /[^#\s]/ && !/^\Q$LOG_MARK/ } split /\n(?! at \S+ line \d)/, $_[0];
     tr/\n//d for @lines;    # croak puts the place on a new line if its message ends with one
     my $start = first { $lines[$_] =~ /^\s*#\s+Failed test|^not ok/ } 0 .. $#lines;
     my $death = first { $lines[$_] =~ /^\s*[^#\s].* line \d+/ } reverse 0 .. $#lines;
@@ -23,12 +24,21 @@ sub by_relevance {
     return @lines[ @check, $death // (), @rest ];
 }
 
-# Takes the names of the failed tests, each with its diagnostics.
+sub log_ends {
+    my ($test, $diagnostics) = @_;
+    my @lines = $diagnostics =~ /^\Q$LOG_MARK\E(.*)/mg;
+    return @lines ? ("LOGS of $test", map {"  $_"} @lines) : ();
+}
+
+# Takes the names of the failed tests, each with its diagnostics. The ends of their logs come first,
+# so that the failed checks are the last lines of the output.
 sub summarize {
     my (%diagnostics) = @_;
-    my $share = max(1, int($LINES_MAX / keys %diagnostics) - 1);
+    my @tests = sort keys %diagnostics;
+    my $share = max(1, int($LINES_MAX / @tests) - 1);
     return join '', map { substr($_, 0, $COLUMNS_MAX) . "\n" }
-        map { ("FAILED $_", head $share, by_relevance($diagnostics{$_})) } sort keys %diagnostics;
+        (map { log_ends($_, $diagnostics{$_}) } @tests),
+        map { ("FAILED $_", head $share, by_relevance($diagnostics{$_})) } @tests;
 }
 
 1;

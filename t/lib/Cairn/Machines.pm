@@ -19,6 +19,7 @@ use Exporter 'import';
 use File::Temp qw(tempdir);
 use POSIX ();
 use Cairn::Cluster qw(run_command);
+use Cairn::Logs qw(keep_logs);
 use Cairn::Network;
 use Cairn::Packages;
 use Cairn::Pages qw(read_page);
@@ -35,6 +36,7 @@ my $owner = $$;
 # Ends all machines. Returns the number of those that still exist.
 sub shut_down {
     my @inits = grep { defined } map { $_->{init} } values %machines;
+    keep_logs($_, glob "/proc/$machines{$_}{init}/root/run/*.service.log") for grep { $machines{$_}{init} } sort keys %machines;
     close $_->{input} for values %machines;
     waitpid $_->{pid}, 0 for values %machines;
     %machines = ();

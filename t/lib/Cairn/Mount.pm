@@ -20,6 +20,7 @@ use File::Temp qw(tempdir);
 use POSIX qw(:sys_wait_h :errno_h);
 use Time::HiRes qw(time sleep);
 use Cairn::Cluster qw(bin run_command scaled wait_until);
+use Cairn::Logs qw(keep_logs);
 
 our @EXPORT_OK = qw(can_mount read_bytes write_bytes names error_of xattr);
 
@@ -56,7 +57,7 @@ sub new {
     my ($class, %options) = @_;
     my $self = bless { folder => tempdir('cairn-mount-XXXXXX', DIR => '/tmp'), %options }, $class;
     mkdir "$self->{folder}/mnt" or die "mkdir: $!";
-    push @mounts, $self;
+    $self->{number} = push @mounts, $self;
     $self->mount;
     return $self;
 }
@@ -149,6 +150,7 @@ sub destroy {
     detach($self->root, 1) if is_mounted($self->root);
     rmdir $self->root;
     remove_rescued($self->rescue_directory);
+    keep_logs("mount$self->{number}", "$self->{folder}/log");
     unlink "$self->{folder}/log";
     rmdir $self->{folder};
 }

@@ -15,6 +15,7 @@ use warnings;
 use Carp;
 use File::Temp qw(tempdir);
 use Cairn::Cluster qw(run_command wait_until);
+use Cairn::Logs qw(keep_logs);
 
 my @started;
 my $owner = $$;
@@ -28,7 +29,7 @@ sub new {
     my $build = $ENV{BUILD} // 'build';
     my $self = bless { folder => tempdir('cpgXXXXXX', DIR => Cairn::Cluster::data_root()) }, $class;
     chmod 0755, $self->{folder};
-    push @started, $self;
+    $self->{number} = push @started, $self;
     local $ENV{OWN_IDENTIFIER} = $options{own_identifier} // '';
     my ($exit, $out, $err) = run_command(['t/lib/private-pg', $self->{folder}, 'start', "$build/pgext"], timeout => 120);
     croak "private-pg: $out$err" if $exit ne '0';
@@ -99,6 +100,7 @@ sub bytes { my ($bytes) = @_; return "'\\x" . unpack('H*', $bytes) . "'"; }
 
 sub destroy {
     my ($self) = @_;
+    keep_logs("postgres$self->{number}", "$self->{folder}/data/server.log");
     system('t/lib/private-pg', $self->{folder}, 'destroy') if -d $self->{folder};
 }
 

@@ -113,7 +113,6 @@ sub run_step {
     my ($self, @arguments) = @_;
     my $output = $self->SUPER::run_step(@arguments);
     return $output if (Test::More->builder->summary)[-1];
-    diag "log of $_:\n", as_root($_, 'tail -n 10 /run/*.service.log || true') for @NAMES, 'db4';
     die "the later steps depend on this one\n";
 }
 

@@ -8,6 +8,7 @@ use strict;
 use warnings;
 use Test::More;
 use Cairn::Cluster qw(run_command bin);
+use Cairn::Logs qw(keep_logs);
 use Cairn::Examples;
 use Cairn::Pages qw(read_page);
 use Cairn::Postgres;
@@ -26,6 +27,7 @@ my $owner = $$;
 END {
     if ($shell && $$ == $owner) {
         local $?;
+        keep_logs('dev', glob $shell->directory . '/*-cluster/log/*');
         run_command([ bin('cairn'), qw(dev destroy --dir), $_ ]) for glob $shell->directory . '/*-cluster';
     }
 }
