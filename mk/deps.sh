@@ -1,14 +1,23 @@
 #!/bin/sh
-# Usage: mk/deps.sh [check|tests|lint|coverage|fuzz|doors|deb|deb-check|bench|monitoring|manual]…
+# Usage: mk/deps.sh [gate|check|tests|lint|coverage|fuzz|doors|deb|deb-check|bench|monitoring|manual]…
 #
 # Installs what is missing to build and run Cairn, and the tools of the named groups. `check` is what
-# `make check` needs, and `tests` what the other tests need too. It prints the apt command first. On a
-# terminal it asks before it uses sudo; elsewhere it uses sudo only if that needs no password. If it
-# cannot install, it exits with 2. It starts no service and creates no PostgreSQL cluster.
+# `make check` needs, `tests` what most other tests need too, and `gate` what the linters and all tests
+# need. It prints the apt command first. On a terminal it asks before it uses sudo; elsewhere it uses
+# sudo only if that needs no password. If it cannot install, it exits with 2. It starts no service and
+# creates no PostgreSQL cluster.
 #
 # On a system without apt it installs nothing. It names what is missing, and exits with 2 if the node
 # cannot be built, or with the group `check` if the tests cannot run.
 set -eu
+
+for group; do
+    shift
+    case $group in
+    gate) set -- "$@" check tests lint deb monitoring doors manual ;;
+    *) set -- "$@" "$group" ;;
+    esac
+done
 
 require() { # PART PURPOSE
     lacking=$("$(dirname "$0")/missing.sh" "$1")
@@ -57,9 +66,11 @@ done
 
 # The PostgreSQL that pg_config names, or the distribution's if none is installed. One that does not come
 # from packages needs none.
-case $("${PG_CONFIG:-pg_config}" --bindir 2>/dev/null || true) in
+find_postgres() { "${PG_CONFIG:-pg_config}" --bindir 2>/dev/null || true; }
+postgres=$(find_postgres)
+case $postgres in
 /usr/lib/postgresql/*/bin)
-    major=$("${PG_CONFIG:-pg_config}" --bindir | cut -d/ -f5)
+    major=$(echo "$postgres" | cut -d/ -f5)
     packages="$packages postgresql-$major postgresql-server-dev-$major"
     case " $* " in *" monitoring "*) packages="$packages postgresql-$major-pgaudit" ;; esac
     ;;
@@ -114,13 +125,18 @@ missing=$missing$available
 
 # Debian makes and starts a cluster when the server is installed, unless this file says no; it is put back afterwards.
 config=/etc/postgresql-common/createcluster.conf
-case " $missing " in *" postgresql "* | *" postgresql-"[0-9]*)
-    $apt install -yq --no-install-recommends postgresql-common >/dev/null
-    $as_root cp -p $config $config.cairn-saved
-    echo 'create_main_cluster = false' | $as_root tee $config >/dev/null
-    trap '$as_root mv $config.cairn-saved $config' EXIT
-    ;;
-esac
-# shellcheck disable=SC2086
-$apt install -yq --no-install-recommends $missing >/dev/null
+(
+    case " $missing " in *" postgresql "* | *" postgresql-"[0-9]*)
+        $apt install -yq --no-install-recommends postgresql-common >/dev/null
+        $as_root cp -p $config $config.cairn-saved
+        echo 'create_main_cluster = false' | $as_root tee $config >/dev/null
+        trap '$as_root mv $config.cairn-saved $config' EXIT
+        ;;
+    esac
+    # shellcheck disable=SC2086
+    $apt install -yq --no-install-recommends $missing >/dev/null
+)
 echo "installed"
+
+# Some packages are named after PostgreSQL's version, which a bare system knows only now.
+[ "$(find_postgres)" = "$postgres" ] || exec "$0" "$@"

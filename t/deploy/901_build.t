@@ -98,6 +98,14 @@ subtest 'missing packages, for an ordinary user without a terminal' => sub {
     }
     write_file('apt/dpkg-query', "#!/bin/sh\n[ \"\$4\" = libhttp-parser-dev ] || echo installed\n");
     is(($deps->())[1], '', 'and llhttp is enough');
+
+    # PostgreSQL's version becomes known with the first installation.
+    unlink "$dir/calls";
+    local $ENV{PG_CONFIG} = write_file('apt/pg_config', "#!/bin/sh\n[ -e $dir/calls ] && echo /usr/lib/postgresql/77/bin\n");
+    write_file('apt/dpkg-query', "#!/bin/sh\ncase \$4 in postgresql | *pgaudit) ;; *) echo installed ;; esac\n");
+    write_file('apt/sudo', "#!/bin/sh\ncase \$1 in env) exec \"\$@\" ;; tee) cat ;; esac\n");
+    is(($deps->('gate'))[0], 0, 'the gate starts without PostgreSQL');
+    like(read_page("$dir/calls"), qr/ postgresql\n.* postgresql-77-pgaudit\n\z/s, 'and gets the pgaudit of the one that it installs');
 };
 
 subtest 'make check builds no earlier release' => sub {
