@@ -1,16 +1,17 @@
 #!/usr/bin/perl
 # Shows that a run of the tests ends with the reasons for its failures, that its jobs do not wait for
-# each other, and that the tests' random numbers depend only on SEED.
+# each other and obey its deadline, and that the tests' random numbers depend only on SEED.
 #
 # Tier: short
 use strict;
 use warnings;
 use Test::More;
+use Cwd qw(getcwd);
 use File::Temp qw(tempdir);
 use Cairn::Cluster qw(run_command);
 use Cairn::Failures qw(summarize);
 use Cairn::Pages qw(read_page);
-use Cairn::Queue;
+use Cairn::Queue qw(share_of);
 
 my $directory = tempdir(CLEANUP => 1);
 delete $ENV{FAILURE_LOG};    # the samples' failures are not the gate's
@@ -68,12 +69,45 @@ is($status, 0, 'a test that prints nothing for a while does not hold up the othe
 }
 
 my @by_time = qw(t/sim/053_sim_seeds.t t/soak/930_soak.t t/new.t build/t/base/test_heap);
-my $queue   = Cairn::Queue->new(reverse @by_time);
+my $queue   = Cairn::Queue->new(undef, reverse @by_time);
 is_deeply([ map { $_->filename } $queue->get_all ], \@by_time, 'the longest jobs come first');
 my $alone = $queue->get_job;
 ok($queue->get_job->is_spinner, 'none starts beside a test that runs alone');
 $alone->finish;
 is($queue->get_job->filename, $_, "afterwards $_ does") for @by_time[ 1, 2 ];
+
+is_deeply([ map { [ share_of("$_/2", @by_time[ 1 .. 3 ]) ] } 1, 2 ], [ [ @by_time[ 1, 3 ] ], [ $by_time[2] ] ], 'each job is in one share');
+ok(!eval { share_of($_, @by_time); 1 }, "$_ is no share") for qw(0/2 3/2 2);
+
+{
+    local $ENV{TEST_LAST_START} = time;
+    my ($exit, $out) = run_command([ $^X, qw(-It/lib -S prove --harness Cairn::Harness -j2), "$directory/bad.t" ]);
+    like("$exit $out", qr/\A0 .*^Not started, for lack of time \(1 of 1\):\n  \S+bad\.t\n/ms, 'after the deadline, a job is only named');
+    $ENV{TEST_LAST_START} += 3600;
+    is((run_command([ $^X, qw(-It/lib -S prove --harness Cairn::Harness), "$directory/bad.t" ]))[0], 1, 'before it, the job runs');
+}
+
+subtest 'the order before a deadline' => sub {
+    my ($top, @names) = (getcwd, map {"$_.t"} 1 .. 30);
+    my $commit = sub {
+        write_sample($_, 'edited') for @_;
+        system("git add @_ && git -c user.name=a -c user.email=a\@b commit -qm edit") == 0 or die 'git failed';
+        return map { $_->filename } Cairn::Queue->new(time, @names, '9.t@restored')->get_all;
+    };
+    chdir $directory and system(qw(git init -q)) == 0 or die 'git failed';
+    $commit->('9.t');
+    my @first  = $commit->('17.t');
+    my @second = $commit->('other');
+    chdir $top or die "$top: $!";
+    like("@$_", qr/^17\.t 9\.t\S* 9\.t/, 'the latest edit comes first') for \@first, \@second;
+    isnt("@first", "@second", 'the rest depends on the commit');
+};
+
+{
+    local $ENV{TEST_TIMEOUT} = '1s';
+    my ($exit, $out) = run_command([ $^X, qw(-It/lib -S prove --harness Cairn::Harness), write_sample('hung.t', 'sleep 600') ]);
+    like("$exit $out", qr/\A1 .*^FAILED \S+hung\.t\ntimeout: /ms, 'a job that hangs fails');
+}
 
 sub output_of { return (run_command([ $^X, '-It/lib', '-MFile::Temp', '-e', $_[0] ]))[1] || die "no output from $_[0]" }
 

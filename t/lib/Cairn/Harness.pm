@@ -10,6 +10,8 @@ package Cairn::Harness;
 # of tests that pass.
 #
 # Cairn::Queue orders the jobs. With RECORD_TIMES=1, the times of those that pass are recorded for it.
+# TEST_SHARE=K/N runs a share of the jobs. None starts after the Unix time TEST_LAST_START, and those
+# that are left out are named. A job that takes longer than TEST_TIMEOUT is ended, and fails.
 use strict;
 use warnings;
 use parent 'TAP::Harness';
@@ -17,7 +19,10 @@ use File::Temp ();
 use Cairn::Cgroup ();
 use Cairn::Failures qw(summarize);
 use Cairn::Pages qw(read_page);
-use Cairn::Queue qw(record_times);
+use Cairn::Queue qw(record_times share_of);
+
+# The gate starts its last job at minute 65, and must end before minute 90.
+my $TIMEOUT = $ENV{TEST_TIMEOUT} || '20m';
 
 # Every skip that CI accepts: the test, the text of the skip, and whether it is justified here.
 my @ALLOWED = (
@@ -43,7 +48,10 @@ sub is_allowed {
     return scalar grep { $test =~ $_->[0] && $reason =~ $_->[1] && $_->[2]->() } @ALLOWED;
 }
 
-sub make_scheduler { my (undef, @jobs) = @_; return Cairn::Queue->new(@jobs) }
+sub make_scheduler {
+    my ($self, @jobs) = @_;
+    return $self->{queue} = Cairn::Queue->new(delete $ENV{TEST_LAST_START}, @jobs);
+}
 
 # The command of a job. The variant "sanitized" gets its environment from mk/sanitized.mk, and the
 # others are the origins of Cairn::Origin.
@@ -79,7 +87,8 @@ sub collect_diagnostics {
     $self->exec(sub {
         my (undef, $test) = @_;
         $files{$test} = File::Temp->new;
-        return [ 'sh', '-c', '"$@" 2>>"$0"; exit $?', "$files{$test}", $self->command_of($test) ];
+        return [ 'sh', '-c', '"$@" 2>>"$0"; exit $?', "$files{$test}",
+            qw(timeout --verbose --foreground --kill-after 60), $TIMEOUT, $self->command_of($test) ];
     });
     $self->callback(after_test => sub {
         my ($job, $parser) = @_;
@@ -126,6 +135,8 @@ sub report {
 sub runtests {
     my ($self, @tests) = @_;
     my (%skips, %diagnostics, %failed_checks, %times);
+    my $share = delete $ENV{TEST_SHARE};
+    @tests = share_of($share, @tests) if $share;
     $self->collect_times(\%times) if delete $ENV{RECORD_TIMES};
     $self->collect_diagnostics(\%diagnostics, $self->formatter->really_quiet && progress_of(scalar @tests));
     # The raw lines are matched, because the parser does not look into subtests.
@@ -140,6 +151,9 @@ sub runtests {
     });
     my $results = $self->SUPER::runtests(@tests);
     record_times(\%times) if %times;
+    my @left_out = sort map { $_->filename } $self->{queue}->get_all;
+    print 'Not started, for lack of time (', scalar @left_out, ' of ', scalar @tests, "):\n", map {"  $_\n"} @left_out
+        if @left_out;
 
     my @unexpected;
     for my $test (sort keys %skips) {
