@@ -160,7 +160,7 @@ unit: $(UNIT_TESTS) ## test: run the unit tests
 
 include $(filter-out mk/layers.mk mk/parts.mk mk/toolchain.mk,$(wildcard mk/*.mk))
 
-# Other releases take long to build, so only the tests of the gate may use them.
+# Other releases take long to build, so only slow tests may use them. The short tier has the latest.
 OTHER_RELEASES := $(filter $(BUILD)/released/% $(NEXT_BINARY),$(TEST_PROGRAMS))
 TEST_PROGRAMS  := $(filter-out $(OTHER_RELEASES),$(TEST_PROGRAMS))
 .PHONY: check-programs test-programs

@@ -8,8 +8,9 @@
 #   run        make run, then make stop
 #   check      make check
 #   packages   dpkg-buildpackage in a second clone, then mk/deb-check.sh in another fresh Debian
+#   gate       .ci/run, as hosted CI starts it; this step runs only if you name it
 set -eu
-[ $# -ge 2 ] || { echo 'usage: mk/debian-check.sh SUITE DIR [deps|run|check|packages]…' >&2; exit 2; }
+[ $# -ge 2 ] || { echo 'usage: mk/debian-check.sh SUITE DIR [deps|run|check|packages|gate]…' >&2; exit 2; }
 suite=$1 root=$(realpath -m "$2")
 shift 2
 [ $# -gt 0 ] || set -- deps run check packages
@@ -37,6 +38,12 @@ for step; do
     deps) inside online 'make -C /src/cairn deps' ;;
     run) inside run "cd /src/cairn; make run; make stop" ;;
     check) inside run "cd /src/cairn; make check" ;;
+    gate)
+        micromamba=$(command -v micromamba) || { echo 'mk/debian-check.sh: the gate needs micromamba' >&2; exit 2; }
+        cp "$micromamba" "$root/usr/local/bin/"
+        cp "${SSL_CERT_FILE:-/etc/ssl/certs/ca-certificates.crt}" "$root/etc/host-ca.pem"
+        inside online "MAMBA_SSL_VERIFY=/etc/host-ca.pem GATE_MINUTES=${GATE_MINUTES:-} /src/cairn/.ci/run"
+        ;;
     packages)
         update_clone /src/packages/cairn
         inside online 'apt-get update -qq; cd /src/packages/cairn

@@ -1,5 +1,5 @@
 # System tests against programs built with ASan and UBSan. A test may not notice that a node has
-# died, and it deletes the node's log. So every process writes its reports into one directory, and
+# died, and then keeps no logs. So every process writes its reports into one directory, and
 # any file there fails the target. A process that is killed reports no leaks.
 SANITIZED_BUILD   := build/san-address-undefined
 SANITIZED_REPORTS := $(abspath $(SANITIZED_BUILD))/reports
@@ -12,7 +12,7 @@ SANITIZED_ENV     := BUILD=$(abspath $(SANITIZED_BUILD)) \
 # The tests' own programs and the extension come from the normal build. PostgreSQL could not load a
 # sanitized extension.
 .PHONY: sanitized-programs
-sanitized-programs: prepare-tests
+sanitized-programs: prepare-check
 	@mk/build.sh 'building with sanitizers' $(MAKE) SAN=address,undefined OPT=-Og WERROR= \
 	  $(addprefix $(SANITIZED_BUILD)/bin/,cairnd cairn cairn-fuse)
 	@mkdir -p $(SANITIZED_BUILD)/t
@@ -25,11 +25,12 @@ prove_with_sanitizers = rm -rf $(SANITIZED_REPORTS) && mkdir $(SANITIZED_REPORTS
   SANITIZED_ENV='$(SANITIZED_ENV)' $(PROVE) -j$(TEST_JOBS) $(1) || failed=1; \
   for report in $(SANITIZED_REPORTS)/*; do \
     [ -e "$$report" ] || continue; \
-    cat "$$report"; failed=1; \
-    echo "FAILED under sanitizers: $$(grep -m 1 -E 'SUMMARY|runtime error' "$$report") ($$report)" | \
+    cat "$$report"; failed=1; kept=$(BUILD)/test-logs/sanitizer-$${report\#\#*/}; install -Dm 644 "$$report" "$$kept"; \
+    echo "FAILED under sanitizers: $$(grep -m 1 -E 'SUMMARY|runtime error' "$$report") ($$kept)" | \
       tee -a "$${FAILURE_LOG:-/dev/null}"; \
   done; exit $$failed
 
 .PHONY: check-sanitized
 check-sanitized: sanitized-programs ## test: run the tests marked "sanitized" under ASan and UBSan (SANITIZED_TESTS="t/http/*.t")
+	@$(MAKE) --no-print-directory prepare-tests
 	@$(call prove_with_sanitizers,$(SANITIZED_JOBS))

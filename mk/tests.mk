@@ -10,7 +10,10 @@ marked = $(shell grep -lE '^. Tier:.* $(1)(,|$$)' $(SYSTEM_TESTS) /dev/null)
 CHECK_TESTS = $(call marked,check) $(UNIT_TESTS)
 REST_TESTS  = $(call marked,short) $(call marked,slow)
 # The main tests of transactions, the mount, SQL, history and backup, on clusters with a past.
-ORIGIN_JOBS = $(foreach origin,recovered restored promoted,$(addsuffix @$(origin),$(call numbered,290 150 500 600 331)))
+ORIGIN_JOBS = $(foreach origin,recovered restored promoted,$(addsuffix @$(origin),$(call numbered,290 148 150 500 600 331)))
+# Under sanitizers, a test of `make check` is in the short tier, and any other in the slow one.
+SHORT_JOBS  = $(call marked,short) $(filter $(CHECK_TESTS:=@sanitized),$(SANITIZED_JOBS))
+SLOW_JOBS   = $(call marked,slow) $(filter-out $(SHORT_JOBS),$(SANITIZED_JOBS)) $(ORIGIN_JOBS)
 
 # Tests that bound elapsed time, directly or in a helper program.
 TIMING_TESTS = $(patsubst t/unit/%.c,$(BUILD)/t/%,$(shell grep -l 'include "../timing.h"' $(UNIT_SOURCES))) \
@@ -24,10 +27,10 @@ CAIRN_TEST_DATA ?= $(shell findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | \
 # A system test waits for about half of its time, so two jobs for each core pay off.
 TEST_JOBS   ?= $(shell jobs=$$((2 * $(CORES))); echo $$((jobs < 16 ? jobs : 16)))
 PROVE_FLAGS ?= $(if $(filter 1,$(V)),,--QUIET)
-PROVE        = BUILD=$(abspath $(BUILD)) CAIRN_TEST_DATA=$(CAIRN_TEST_DATA) CMOCKA_MESSAGE_OUTPUT=TAP timeout 4500 \
-               perl -It/lib -S prove --harness Cairn::Harness -It/lib $(PROVE_FLAGS)
+PROVE        = BUILD=$(abspath $(BUILD)) CAIRN_TEST_DATA=$(CAIRN_TEST_DATA) TEST_LOGS=$(abspath $(BUILD))/test-logs \
+               CMOCKA_MESSAGE_OUTPUT=TAP perl -It/lib -S prove --harness Cairn::Harness -It/lib $(PROVE_FLAGS)
 
-.PHONY: prepare-check prepare-tests
+.PHONY: prepare-check prepare-tests prepare-short prepare-slow
 prepare-check:
 	@mk/deps.sh check
 	@$(MAKE) --no-print-directory every-part
@@ -38,25 +41,33 @@ prepare-tests:
 	@$(MAKE) --no-print-directory every-part
 	@mk/build.sh 'building the tests and the earlier releases' $(MAKE) test-programs
 
-# .ci/run passes QUEUE=gate, which puts all other tests of the gate into the same queue.
-QUEUE := main
+prepare-short: prepare-check
+	@mk/deps.sh gate
+	@mk/build.sh 'building the latest release' $(MAKE) $(BUILD)/released/$(LATEST_COMMIT)/build/bin/cairnd
+
+prepare-slow: prepare-short
+	@$(MAKE) --no-print-directory s3-server prepare-tests
 
 .PHONY: check
 check: prepare-check ## main: install missing packages, build, and run the main tests
-ifeq ($(QUEUE),gate)
-	@$(call prove_with_sanitizers,$(CHECK_TESTS) $(REST_TESTS) $(ORIGIN_JOBS) $(SANITIZED_JOBS))
-check: sanitized-programs
-else
 	@$(PROVE) -j$(TEST_JOBS) $(CHECK_TESTS)
-endif
+
+.PHONY: check-short
+check-short: prepare-short sanitized-programs ## test: run the short tier, which follows `make check` in the gate
+	@$(call prove_with_sanitizers,$(SHORT_JOBS))
+
+.PHONY: check-slow
+check-slow: prepare-slow sanitized-programs ## test: run the slow tier (needs micromamba)
+	@$(call prove_with_sanitizers,$(SLOW_JOBS))
 
 .PHONY: check-rest
-check-rest: prepare-tests ## test: run the system tests that are not part of `make check`
+check-rest: prepare-tests ## test: run the short and the slow tests without their variants; a missing tool skips its test
 	@$(PROVE) -j$(TEST_JOBS) $(REST_TESTS)
 
 .PHONY: check-full
-check-full: prepare-tests ## main: run all unit and system tests
-	@$(PROVE) -j$(TEST_JOBS) $(CHECK_TESTS) $(REST_TESTS)
+check-full: prepare-slow sanitized-programs ## main: run the linters and all tiers of tests, without a time limit (needs micromamba)
+	@$(MAKE) --no-print-directory tidy-gate
+	@$(call prove_with_sanitizers,$(CHECK_TESTS) $(SHORT_JOBS) $(SLOW_JOBS))
 
 .PHONY: check-origins
 check-origins: prepare-tests ## test: run the main tests on a recovered cluster, a restored one and a promoted standby

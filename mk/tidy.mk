@@ -19,8 +19,9 @@ TIDY_FLAGS = $(ALL_CPPFLAGS) -I. -It -It/lib -I$(shell $(PG_CONFIG) --includedir
              -std=gnu11 $(INSTRUCTIONS) -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_NODES)
 
 # The static analyzer explores this many states of each function. With its default the whole tree
-# takes longer than the gate may, so .ci/run passes a smaller number.
-TIDY_NODES ?= 225000
+# takes longer than the gate may, so the gate uses a smaller number.
+TIDY_NODES      ?= 225000
+TIDY_GATE_NODES := 10000
 
 # Each file gets its own process. The analyzer of clang 14 remembers functions such as va_start by an
 # address that is valid only in the first file, and mistakes other functions for them in later files.
@@ -31,6 +32,12 @@ tidy: $(PROTO_H) ## lint: run clang-tidy and shellcheck on the files added after
 	@printf '%s\n' $(NEW_C) | xargs -r -n 1 -P 2 sh -c 'clang-tidy --quiet "$$1" -- $(TIDY_FLAGS) 2>/dev/null' tidy
 	@$(if $(NEW_SHELL),shellcheck $(NEW_SHELL))
 	@echo "$(words $(NEW_C)) C files and $(words $(NEW_SHELL)) shell scripts are clean"
+
+# What the gate checks without running a test.
+.PHONY: tidy-gate
+tidy-gate:
+	@$(MAKE) --no-print-directory tidy TIDY_NODES=$(TIDY_GATE_NODES)
+	@mk/build.sh 'building for the newest PostgreSQL' $(MAKE) pgext-newest
 
 # The workflow for hosted CI. Debian has no package of actionlint.
 ACTIONLINT ?= $(or $(shell command -v actionlint),$(abspath $(BUILD))/actionlint/bin/actionlint)

@@ -31,18 +31,18 @@ is(join(' ', grep { !m{/(\d+)_\w+\.t$} || $numbers{$1}++ } @tests), '', 'and has
 
 sub run_by {
     my (undef, $recipe) = run_command([ 'env', (map { ('-u', $_) } qw(BUILD MAKEFLAGS MFLAGS MAKELEVEL)),
-        qw(make --dry-run --old-file=prepare-check --old-file=prepare-tests --old-file=sanitized-programs), @_ ], timeout => 60);
+        qw(make --dry-run MAKE=true), @_ ], timeout => 60);
     return [ sort $recipe =~ m{ (t/\S+\.t(?:@\w+)?)\b}g ];
 }
 
 sub of_tier { my ($name) = @_; return [ sort grep { ($tier{$_} // '') eq $name } @tests ] }
 
-is_deeply(run_by('check'),      of_tier('check'), 'make check runs its tier');
-is_deeply(run_by('check-rest'), [ sort map { @{ of_tier($_) } } qw(short slow) ], 'make check-rest runs the others');
-is_deeply(run_by('check-full'), [ sort @tests ],  'make check-full runs both');
-like(read_page('.ci/run'), qr/^make check QUEUE=gate /m, 'the gate runs one queue');
+my %jobs     = map { $_ => run_by($_ eq 'check' ? $_ : "check-$_") } qw(check short slow);
 my @variants = map { @{ run_by($_) } } qw(check-origins check-sanitized);
-is_deeply(run_by(qw(check QUEUE=gate)), [ sort @tests, @variants ], 'with all tests and their variants');
+is_deeply([ grep { !/@/ } @{ $jobs{$_} } ], of_tier($_), "the tier $_ has its target") for sort keys %jobs;
+is_deeply([ sort map {@$_} values %jobs ], [ sort @tests, @variants ], 'together they run each test and variant once');
+is_deeply(run_by('check-full'), [ sort @tests, @variants ], 'and so does make check-full');
+is_deeply([ read_page('.ci/run') =~ /\brun_tests (\S+)/g ], [qw(check check-short check-slow)], 'the gate runs them in order');
 for my $variant (qw(sanitized recovered restored promoted)) {
     cmp_ok(scalar(grep {/\@$variant$/} @variants), '>=', 5, "some are $variant");
 }
