@@ -1,12 +1,15 @@
 #!/usr/bin/perl
 # Shows which tests and C files `make check-changed` chooses. The planted bugs that name a test are
 # the proof that it leaves out no test that matters: a change of their file must choose that test.
+# Only a change in src/ leaves its slow tests to the gate.
 #
 # Tier: short
 use strict;
 use warnings;
 use Test::More;
-use Cairn::Changes qw(changed_files affected_tests affected_sources);
+use List::Util qw(sum);
+use Cairn::Changes qw(changed_files affected_tests affected_sources is_slow);
+use Cairn::Queue qw(seconds_of);
 use Cairn::Short qw(slurp);
 
 my $build = $ENV{BUILD} // 'build';
@@ -17,6 +20,8 @@ my @tests = map { as_job($_) } glob 't/{*,*/*}/[0-9]*.t t/unit/{*,*/*}/test_*.c'
 for my $case (
     [ 'pgext/hooks.c',           '600_ 610_ 130_ 930_ 900_ 906_ 797_ 912_ test_commit_step 001_ 051_', '500_ 921_ 010_ test_raft' ],
     [ 'fuse/ops/io.c',           '500_ 054_ 059_ 130_ 930_ 906_ 911_ test_races', '610_ 010_ 050_ test_raft' ],
+    [ 'src/raft/raft.c',         '010_ 050_ 200_ 500_ 600_ test_raft', '053_ 930_' ],
+    [ 't/soak/930_soak.t',       '930_',      '010_' ],
     [ 'fuse/README.md',          '003_',      '500_' ],
     [ 'README.md',               '003_ 900_', '010_' ],
     [ 't/cli/010_kv.t',          '010_ 004_', '500_' ],
@@ -27,11 +32,16 @@ for my $case (
     my $chosen = join ' ', affected_tests([$file], @tests);
     is(join(' ', grep { $chosen =~ m{/$_} } split ' ', "$affected $spared"), $affected, "the tests for $file");
 }
-is(scalar affected_tests([$_], @tests), scalar @tests, "$_ affects all") for qw(src/raft/raft.c Makefile new/thing);
+is(scalar affected_tests([$_], @tests), scalar @tests, "$_ affects all") for qw(Makefile new/thing);
+
+my $seconds = seconds_of(@tests);
+my $share   = sum(@$seconds{ affected_tests(['src/raft/raft.c'], @tests) }) / sum values %$seconds;
+cmp_ok($share, '<=', 0.4, sprintf 'a change in src/ takes %.2f of the time of all tests', $share);
 
 my ($count, @missed) = 0;
 for my $patch (glob 't/*/mutants/*.patch') {
     my ($test, $file) = slurp($patch) =~ m{^# test: (\S+).*?^\+\+\+ b/(\S+)}ms or next;
+    next if $file =~ m{^src/} && is_slow($test);
     $count++;
     push @missed, $patch if !affected_tests([$file], as_job($test));
 }

@@ -4,14 +4,15 @@ package Cairn::Changes;
 #
 # A test's *code* is its own text and that of the helpers which it uses, directly or not, without
 # comments. A changed file affects the tests whose code matches that file's pattern in @RULES. A file
-# without a rule affects all tests, so a new directory is never overlooked.
+# without a rule affects all tests, so a new directory is never overlooked. The node and the
+# library can affect all tests too, but a change of theirs leaves the slow tier to the gate.
 use strict;
 use warnings;
 use Exporter 'import';
 use List::Util qw(any first uniq);
 use Cairn::Pages qw(read_page);
 
-our @EXPORT_OK = qw(changed_files affected_tests affected_sources);
+our @EXPORT_OK = qw(changed_files affected_tests affected_sources is_slow);
 
 # These tests read every file.
 my $ALWAYS = qr{^t/source/00[1-9]_|^t/sim/051_};
@@ -61,6 +62,9 @@ sub files_of {
 my %code;
 sub code_of { return $code{ $_[0] } //= join "\n", $_[0], map { text_of($_) } grep { !m{/Mount\.pm$} } files_of($_[0]) }
 
+my %is_slow;
+sub is_slow { return $is_slow{ $_[0] } //= $_[0] =~ /\.t$/ && read_page($_[0]) =~ /^# Tier: slow\b/m }
+
 sub affects {
     my ($file, $test) = @_;
     return $test eq $file if $file =~ /\.t$/;
@@ -68,6 +72,7 @@ sub affects {
         return $test =~ m{/t\Q$unit\E$};
     }
     return any { $_ eq $file } files_of($test) if $file =~ m{^t/lib/.*\.pm$} && -f $file;
+    return !is_slow($test) if $file =~ m{^(src|proto)/.*(?<!\.md)$};
     my $rule = first { $file =~ $_->[0] } $file =~ /\.md$/ ? $RULES[-1] : @RULES;
     return !$rule || code_of($test) =~ $rule->[1];
 }
