@@ -1,13 +1,13 @@
-# Runs the gate, .ci/run, on Debian 12.
+# Runs the gate, .ci/run, on Debian 12, divided into four jobs. A fifth tries fresh seeds every night.
 name: CI
 
 on:
   push:
     branches: [main]
   pull_request:
-  # Debian's updates can break a commit that passed.
+  # Debian's updates can break a commit that passed, and fresh seeds find rare faults.
   schedule:
-    - cron: '17 3 * * 1'
+    - cron: '17 3 * * *'
   workflow_dispatch:
 
 permissions:
@@ -18,14 +18,25 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  gate:
+  tests:
+    name: ${{ matrix.command }}
+    strategy:
+      fail-fast: false
+      matrix:
+        command: [run short, run slow 1/3, run slow 2/3, run slow 3/3, fresh-seeds]
+        is_change: ["${{ github.event_name == 'push' || github.event_name == 'pull_request' }}"]
+        # A change is judged only by seeds that repeat.
+        exclude:
+          - command: fresh-seeds
+            is_change: true
     runs-on: ubuntu-latest
     timeout-minutes: 90
     container:
       image: debian:12
       # The tests mount file systems, create namespaces and keep their data in /dev/shm. --init
-      # collects the daemons that outlive their parents.
-      options: --privileged --init --shm-size 8g
+      # collects the daemons that outlive their parents. Only the host's control groups can limit
+      # a node's memory.
+      options: --privileged --init --cgroupns host --shm-size 8g
     steps:
       - name: Install what the checkout and the gate start with
         run: |
@@ -41,5 +52,13 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - name: Run the gate
-        run: .ci/run
+      - name: Run the tests
+        run: .ci/${{ matrix.command }}
+      - name: Keep the logs of failures
+        if: failure() || cancelled()
+        uses: actions/upload-artifact@v4
+        with:
+          name: logs-${{ strategy.job-index }}-${{ github.run_attempt }}
+          path: |
+            build/*.log
+            build/test-logs
