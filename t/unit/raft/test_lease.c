@@ -1,6 +1,6 @@
 /* Shows when a leader may answer reads alone and when not, and how a replica learns how far behind
  * it is: the arithmetic of raft/lease.h, and stories of the whole core, every clock moved by hand.
- * Row 24 of the regression list: a lease rests on appends that were followed (not on other
+ * The rules are that a lease rests on appends that were followed (not on other
  * messages), ends at a transfer, survives no follower's restart, and the promises behind it outlive
  * terms. In each story that breaks one of these, another replica could lead and acknowledge while
  * the old leader still answers. */

@@ -1,6 +1,6 @@
 /* Shows that the Raft core does not have the bugs that other C Raft libraries had. Each test is one
- * schedule told as a story: messages in, messages out. The letters and numbers are those of the
- * project's regression list; those of images are in test_raft_image.c.
+ * schedule told as a story: messages in, messages out. The tests name the bugs by the labels below.
+ * The bugs in replica snapshots are in test_raft_image.c.
  *
  *   S1 old terms counted · S2 unverified suffix acknowledged · S3 two votes in one term · S4 commit
  * only at the own last index · S5 answer without a leader · 6 reply of an old term · 7 entries in
