@@ -15,17 +15,13 @@ sub check {
     return ($? >> 8, @lines);
 }
 
-# A register only grows. These bounds catch a patch that was deleted together with its line.
-my %REGISTERED = ('t/sim/mutants' => 424, 't/sql/mutants' => 24);
-for my $directory (sort keys %REGISTERED) {
+for my $directory (qw(t/sim/mutants t/sql/mutants)) {
     my ($status, @lines) = check($directory);
     for (@lines) {
         ok !/^not/, $1 if /^(?:not )?ok \d+ - (.*)/;
         diag $_ if /^#/;
     }
     is $status, 0, "$directory passes the check";
-    open my $register, '<', "$directory/register.txt" or die "$directory/register.txt: $!";
-    cmp_ok scalar(grep { /^\d/ } <$register>), '>=', $REGISTERED{$directory}, 'its register has not shrunk';
 }
 
 sub patch {
@@ -37,7 +33,7 @@ my $patch = patch('#include "sim/world/world.h"');
 
 # Checks a directory with one registered patch and these files. Returns the status and the output.
 sub check_files {
-    my %files     = ('001-one.patch' => $patch, 'register.txt' => "001 one\n", @_);
+    my %files     = ('001-one.patch' => $patch, 'register.txt' => "001 one\n", 'numbers.txt' => "001\n", @_);
     my $directory = tempdir(CLEANUP => 1);
     for my $name (keys %files) {
         open my $out, '>', "$directory/$name" or die "$directory/$name: $!";
@@ -50,10 +46,26 @@ sub check_files {
 
 my ($status, $output) = check_files(
     'register.txt'  => "001 one\n002 two removed: f in\n    g.c\n003 three renamed: 001\n004 four tested: t/cli/010_kv.t\n",
+    'numbers.txt'   => "001-004\n",
     'survivors.txt' => "001 no workload\n    reaches it\n");
 is $status, 0, 'retired bugs and survivors are accepted with their reasons' or diag $output;
 
+($status, $output) = check_files(
+    '1001-two.patch' => $patch,
+    'register.txt'   => "001 one\n999 old renamed: 1001\n1000 gone removed: f\n1001 two\n",
+    'numbers.txt'    => "001 999-1001\n",
+    'seeds.txt'      => "1001 5 5\n",
+    'survivors.txt'  => "1001 rare\n");
+is $status, 0, 'a number may have four digits' or diag $output;
+
 for my $case (
+    [ 'a patch deleted with its line', qr/002 was deleted from register/, 'numbers.txt' => "001-002\n" ],
+    [ 'a new bug in place of a deleted one', qr/002 was deleted from register/, 'numbers.txt' => "001-003\n",
+        'register.txt' => "001 one\n003 three\n", '003-three.patch' => $patch ],
+    [ 'a bug whose deletion would not show', qr/002 is new: add it to numbers.txt/,
+        'register.txt' => "001 one\n002 two\n", '002-two.patch' => $patch ],
+    [ 'a malformed range',          qr/cannot parse "001-"/,       'numbers.txt' => "001-\n" ],
+    [ 'a number of five digits',    qr/the name is not/,           '10001-two.patch' => $patch ],
     [ 'a patch whose text is gone', qr/^not ok 1 .*\n# .* does not apply/m, '001-one.patch' => patch('nowhere') ],
     [ 'a deleted patch',            qr/002-two.patch was deleted/, 'register.txt' => "001 one\n002 two\n" ],
     [ 'an unregistered patch',      qr/add the line "002 two"/,    '002-two.patch' => $patch ],

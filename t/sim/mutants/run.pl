@@ -20,8 +20,8 @@
 #   --learn   writes the seeds that found mutants to seeds.txt
 #   --keep    leaves the copies
 #   --brief   holds to --seconds also where a patch asks for more
-#   --check   only says, as TAP, whether every patch still applies, and whether register.txt and
-#             survivors.txt agree with the patches; needs no build and no git
+#   --check   only says, as TAP, whether every patch still applies, and whether the lists beside the
+#             patches agree with them; needs no build and no git
 #
 # Exit 0: exactly those of survivors.txt survived (or the check passed); 1: not so; 2: usage, or
 # something else went wrong.
@@ -71,7 +71,7 @@ sub unit_target { return $_[0] =~ m{^t/unit/(.*)\.c$} ? "t/$1" : undef }
 # { number, name, path, bug, flags, bias, program, seconds, check, hunks => [ { file, before, after } … ] }; dies with a text when it is malformed.
 sub mutant_read {
     my ($path) = @_;
-    my ($number, $name) = $path =~ m{(\d{3})-([a-z0-9-]+)\.patch$} or die "$path: the name is not NNN-name.patch\n";
+    my ($number, $name) = $path =~ m{/(\d{3,4})-([a-z0-9-]+)\.patch$} or die "$path: the name is not NNN-name.patch\n";
     my %mutant = (number => $number, name => $name, path => $path, flags => '', bias => '', seconds => 0, check => '',
         program => 'sim', hunks => []);
     open my $in, '<', $path or die "$path: $!\n";
@@ -389,7 +389,7 @@ sub list_read {
     open my $in, '<', $path or die "$path: $!\n";
     my %entries;
     for my $entry (split /\n/, join('', grep { !/^(#|$)/ } <$in>) =~ s/\n +/ /gr) {
-        my ($number, @fields) = $entry =~ /^(\d{3}) $pattern$/ or die "$path: cannot parse \"$entry\"\n";
+        my ($number, @fields) = $entry =~ /^(\d{3,4}) $pattern$/ or die "$path: cannot parse \"$entry\"\n";
         !$entries{$number} or die "$path: $number is listed twice\n";
         $entries{$number} = \@fields;
     }
@@ -399,6 +399,18 @@ sub list_read {
 # { number => [ name, why it has no patch, details ] }
 sub register_read {
     return list_read('register.txt', qr/([a-z0-9-]+)(?: (removed|equivalent|renamed|tested): (\S.*))?/);
+}
+
+# { number => 1 } for each number in the ranges of numbers.txt.
+sub numbers_read {
+    my $path = "$option{dir}/numbers.txt";
+    open my $in, '<', $path or die "$path: $!\n";
+    my %numbers;
+    for my $range (map { split } grep { !/^#/ } <$in>) {
+        my ($first, $last) = $range =~ /^(\d{3,4})(?:-(\d{3,4}))?$/ or die "$path: cannot parse \"$range\"\n";
+        $numbers{ sprintf '%03d', $_ } = 1 for int($first) .. int($last // $first);
+    }
+    return \%numbers;
 }
 
 # { number => [ reason ] }
@@ -416,7 +428,7 @@ sub seeds_write {
     my ($seeds) = @_;
     open my $out, '>', $seeds_path or die "$seeds_path: $!\n";
     print {$out} "# Written by `make mutants LEARN=1`: mutant, the seed that found it, the seed that it was like.\n";
-    print {$out} "$_ $seeds->{$_}{seed} $seeds->{$_}{like}\n" for sort keys %$seeds;
+    print {$out} "$_ $seeds->{$_}{seed} $seeds->{$_}{like}\n" for sort { $a <=> $b } keys %$seeds;
     close $out or die "$seeds_path: $!\n";
 }
 
@@ -433,7 +445,7 @@ sub lists_compare {
     my ($register, $survivors, $seeds) = (register_read(), survivors_read(), seeds_read());
     my (%planted, @faults);
     for my $file (map { basename($_) } sort glob "$option{dir}/*.patch") {
-        my ($number, $name) = $file =~ /^(\d{3})-(.*)\.patch$/ or next;    # mutant_read refuses it
+        my ($number, $name) = $file =~ /^(\d{3,4})-(.*)\.patch$/ or next;    # mutant_read refuses it
         my ($registered, $retired) = @{ $register->{$number} // [] };
         $planted{$number} = 1;
         push @faults,
@@ -456,6 +468,16 @@ sub lists_compare {
     return map { "$_\n" } @faults;
 }
 
+# Returns a line for each number that only the register has, or only numbers.txt. The second kind is
+# a deleted bug. Refusing the first kind keeps numbers.txt complete, so that it protects new bugs too.
+sub numbers_compare {
+    my ($register, $numbers) = (register_read(), numbers_read());
+    my @new     = grep { !$numbers->{$_} } sort keys %$register;
+    my @deleted = grep { !$register->{$_} } sort keys %$numbers;
+    return (map({ "$_ is new: add it to numbers.txt\n" } @new),
+        map { "$_ was deleted from register.txt: restore its line and its patch\n" } @deleted);
+}
+
 sub check_all {
     my @paths  = @_;
     my $number = 0;
@@ -466,7 +488,7 @@ sub check_all {
         print $fine ? 'ok ' : 'not ok ', ++$number, " - $path applies\n", $fine ? '' : "# $@";
         $failed ||= !$fine;
     }
-    my @faults = eval { lists_compare() };
+    my @faults = eval { (lists_compare(), numbers_compare()) };
     push @faults, $@ if $@;
     print @faults ? 'not ok ' : 'ok ', ++$number, " - the lists in $option{dir} agree with its patches\n";
     print "# $_" for @faults;
@@ -476,7 +498,7 @@ sub check_all {
 # --- All of it
 
 sub is_wanted {
-    my ($number) = $_[0] =~ m{(\d{3})-[^/]*$};
+    my ($number) = $_[0] =~ m{/(\d{3,4})-[^/]*$};
     return !$option{only} || grep { /^(\d+)(?:-(\d+))?$/ && $1 <= $number && $number <= ($2 // $1) }
       split /,/, $option{only};
 }
