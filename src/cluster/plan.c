@@ -30,6 +30,8 @@
  * because a primary of an earlier release would undo anything else. */
 #include "cluster/plan.h"
 
+#include <stdlib.h>
+
 #include "base/check.h"
 #include "base/level.h"
 #include "base/mem.h"
@@ -54,13 +56,26 @@ struct tally {
     uint64_t blocked;    /* nodes that are known to have no place for any of this one's replicas */
 };
 
+struct ranked {
+    uint64_t cost;
+    size_t partition;
+};
+
+/* An index of the moves that add no crowding. It exists only while costs are being balanced, which
+ * searches many pairs of nodes for each move that it makes. A partition's *rank* is its position in
+ * the order of cost, and then of number. */
+struct moves {
+    struct ranked *ranked; /* the `count` partitions other than the control group, by rank */
+    size_t count;
+    uint64_t *bitmaps; /* for each pair of nodes, the ranks that can move from one to the other */
+    size_t words;      /* of one bitmap */
+};
+
 struct plan {
     struct topology *topology;
     const uint64_t *bytes;
-    uint64_t *on;   /* for each partition, a bitmap of the nodes that hold it */
-    uint64_t *hosted; /* the inverse: for each node, a bitmap of `words` words */
-    size_t words;
-    uint32_t *movable; /* room for two lists of partitions */
+    uint64_t *on; /* for each partition, a bitmap of the nodes that hold it */
+    struct moves moves;
     struct tally nodes[LIMIT_NODES];
     /* For each pair of nodes that could not be balanced further: the sum of their `changes` at that
      * time, plus 1. The pair is skipped until one of them changes. */
@@ -104,7 +119,6 @@ static bool has_replica(const struct plan *plan, size_t partition, size_t node)
 static void toggle(struct plan *plan, size_t partition, size_t node)
 {
     plan->on[partition] ^= 1ull << node;
-    plan->hosted[node * plan->words + partition / 64] ^= 1ull << partition % 64;
     for (uint64_t left = plan->on[partition]; left != 0; left &= left - 1) {
         plan->nodes[__builtin_ctzll(left)].blocked = 0;
     }
@@ -151,9 +165,6 @@ static void begin(struct plan *plan)
         }
     }
     plan->on = mem_zalloc(topology->partition_count * sizeof *plan->on);
-    plan->words = topology->partition_count / 64 + 1;
-    plan->hosted = mem_zalloc(LIMIT_NODES * plan->words * sizeof *plan->hosted);
-    plan->movable = mem_zalloc(2 * topology->partition_count * sizeof *plan->movable);
     for (size_t i = 0; i < topology->partition_count; i++) {
         for (int j = 0; j < topology->partitions[i].replica_count; j++) {
             size_t node = position(topology, topology->partitions[i].replicas[j].node_id);
@@ -166,8 +177,6 @@ static void begin(struct plan *plan)
 static void end(struct plan *plan)
 {
     mem_free(plan->on);
-    mem_free(plan->hosted);
-    mem_free(plan->movable);
 }
 
 static int crowd_among(const struct tally *node, uint64_t others)
@@ -317,41 +326,126 @@ static void spread(struct plan *plan, size_t partition)
 
 /* --- Balancing costs */
 
-static uint64_t distance(uint64_t a, uint64_t b)
+static uint64_t *movable(const struct plan *plan, size_t from, size_t to)
 {
-    return a > b ? a - b : b - a;
+    return &plan->moves.bitmaps[(from * plan->topology->node_count + to) * plan->moves.words];
 }
 
-/* Lists the partitions that can move from `from` to `to` without more crowding. */
-static size_t list_movable(const struct plan *plan, size_t from, size_t to, uint32_t *out)
+/* Enters the partition's possible moves into the index, or removes them if they are there. */
+static void toggle_moves(struct plan *plan, size_t rank)
 {
-    const struct tally *source = &plan->nodes[from], *target = &plan->nodes[to];
-    size_t count = 0;
-    for (size_t word = 0; word < plan->words; word++) {
-        uint64_t left =
-            plan->hosted[from * plan->words + word] & ~plan->hosted[to * plan->words + word];
-        for (; left != 0; left &= left - 1) {
-            size_t i = word * 64 + (size_t)__builtin_ctzll(left);
-            uint64_t others = plan->on[i] & ~(1ull << from);
-            out[count] = (uint32_t)i;
-            count += i != 0 && crowd_among(target, others) <= crowd_among(source, others);
+    uint64_t on = plan->on[plan->moves.ranked[rank].partition];
+    for (uint64_t left = on; left != 0; left &= left - 1) {
+        size_t from = (size_t)__builtin_ctzll(left);
+        uint64_t others = on & ~(1ULL << from);
+        int now = crowd_among(&plan->nodes[from], others);
+        for (size_t to = 0; to < plan->topology->node_count; to++) {
+            if (!(on >> to & 1) && crowd_among(&plan->nodes[to], others) <= now) {
+                movable(plan, from, to)[rank / 64] ^= 1ULL << rank % 64;
+            }
         }
     }
-    return count;
 }
 
-/* Returns the listed partition whose cost is below `most` and nearest to `cost`, or 0. */
-static size_t find_partition(const struct plan *plan, const uint32_t *list, size_t count,
-                             uint64_t cost, uint64_t most)
+static int compare_ranked(const void *one, const void *other)
 {
-    size_t best = 0;
-    for (size_t i = 0; i < count; i++) {
-        uint64_t of = cost_of(plan, list[i]);
-        if (of < most && (best == 0 || distance(of, cost) < distance(cost_of(plan, best), cost))) {
-            best = list[i];
+    const struct ranked *a = one, *b = other;
+    if (a->cost != b->cost) {
+        return a->cost < b->cost ? -1 : 1;
+    }
+    return (a->partition > b->partition) - (a->partition < b->partition);
+}
+
+static void moves_init(struct plan *plan)
+{
+    struct moves *moves = &plan->moves;
+    size_t pairs = plan->topology->node_count * plan->topology->node_count;
+    moves->count = plan->topology->partition_count - 1;
+    moves->words = moves->count / 64 + 1; /* a search may start behind the last rank */
+    moves->ranked = mem_zalloc(moves->count * sizeof *moves->ranked);
+    moves->bitmaps = mem_zalloc(pairs * moves->words * sizeof *moves->bitmaps);
+    for (size_t i = 0; i < moves->count; i++) {
+        moves->ranked[i] = (struct ranked){ cost_of(plan, i + 1), i + 1 };
+    }
+    qsort(moves->ranked, moves->count, sizeof *moves->ranked, compare_ranked);
+    for (size_t rank = 0; rank < moves->count; rank++) {
+        toggle_moves(plan, rank);
+    }
+}
+
+static void moves_fini(struct plan *plan)
+{
+    mem_free(plan->moves.ranked);
+    mem_free(plan->moves.bitmaps);
+    plan->moves = (struct moves){ 0 };
+}
+
+static void move_ranked(struct plan *plan, size_t rank, size_t from, size_t to)
+{
+    toggle_moves(plan, rank);
+    move(plan, plan->moves.ranked[rank].partition, from, to);
+    toggle_moves(plan, rank);
+}
+
+/* Returns how many partitions cost less than `cost`. */
+static size_t count_cheaper(const struct moves *moves, uint64_t cost)
+{
+    size_t low = 0, high = moves->count;
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        if (moves->ranked[middle].cost < cost) {
+            low = middle + 1;
+        } else {
+            high = middle;
         }
     }
-    return best;
+    return low;
+}
+
+/* Returns the lowest rank in the bitmap that is at least `rank`, or SIZE_MAX. */
+static size_t find_from(const struct moves *moves, const uint64_t *bitmap, size_t rank)
+{
+    size_t word = rank / 64;
+    uint64_t bits = bitmap[word] & UINT64_MAX << rank % 64;
+    while (bits == 0 && ++word < moves->words) {
+        bits = bitmap[word];
+    }
+    return bits == 0 ? SIZE_MAX : word * 64 + (size_t)__builtin_ctzll(bits);
+}
+
+/* Returns the highest rank in the bitmap that is below `rank`, or SIZE_MAX. */
+static size_t find_below(const uint64_t *bitmap, size_t rank)
+{
+    size_t word = rank / 64;
+    uint64_t bits = bitmap[word] & ~(UINT64_MAX << rank % 64);
+    while (bits == 0 && word > 0) {
+        bits = bitmap[--word];
+    }
+    return bits == 0 ? SIZE_MAX : word * 64 + 63 - (size_t)__builtin_clzll(bits);
+}
+
+/* Returns the rank in the bitmap whose cost is below `most` and nearest to `cost`, or SIZE_MAX.
+ * Of equally near partitions, it chooses the one with the lowest number. */
+static size_t find_nearest(const struct moves *moves, const uint64_t *bitmap, uint64_t cost,
+                           uint64_t most)
+{
+    const struct ranked *ranked = moves->ranked;
+    size_t split = count_cheaper(moves, cost < most ? cost : most);
+    size_t above = find_from(moves, bitmap, split), below = find_below(bitmap, split);
+    if (below != SIZE_MAX) {
+        below = find_from(moves, bitmap, count_cheaper(moves, ranked[below].cost));
+    }
+    if (above == SIZE_MAX || ranked[above].cost >= most) {
+        return below;
+    }
+    if (below == SIZE_MAX) {
+        return above;
+    }
+    uint64_t under = cost - ranked[below].cost, over = ranked[above].cost - cost;
+    if (under != over) {
+        return under < over ? below : above;
+    }
+    return ranked[below].partition < ranked[above].partition ? below : above;
 }
 
 /* Returns how much cost `to` would have to gain to be as full as `from`, given their weights. */
@@ -367,31 +461,33 @@ static uint64_t gap_between(const struct plan *plan, size_t from, size_t to)
 static bool even_two(struct plan *plan, size_t from, size_t to)
 {
     uint64_t gap = gap_between(plan, from, to);
+    const struct moves *moves = &plan->moves;
+    const uint64_t *forth = movable(plan, from, to);
     if (gap <= PARTITION_BYTES || (plan->nodes[from].blocked >> to & 1)) {
+        return false;
+    }
+    if (find_from(moves, forth, 0) == SIZE_MAX) {
+        plan->nodes[from].blocked |= 1ull << to;
         return false;
     }
     uint64_t half =
         gap / (plan->nodes[from].weight + plan->nodes[to].weight) * plan->nodes[from].weight;
-    uint32_t *forth = plan->movable, *returning = forth + plan->topology->partition_count;
-    size_t count = list_movable(plan, from, to, forth);
-    if (count == 0) {
-        plan->nodes[from].blocked |= 1ull << to;
-        return false;
-    }
-    size_t large = find_partition(plan, forth, count, half, gap);
-    if (large != 0) {
-        move(plan, large, from, to);
+    size_t large = find_nearest(moves, forth, half, gap);
+    if (large != SIZE_MAX) {
+        move_ranked(plan, large, from, to);
         return true;
     }
-    size_t small =
-        find_partition(plan, returning, list_movable(plan, to, from, returning), 0, UINT64_MAX);
-    uint64_t back = small ? cost_of(plan, small) : 0;
-    large = small ? find_partition(plan, forth, count, back + half, back + gap) : 0;
-    if (large == 0 || cost_of(plan, large) <= back + gap / UNEVEN_PART) {
+    size_t small = find_from(moves, movable(plan, to, from), 0);
+    if (small == SIZE_MAX) {
         return false;
     }
-    move(plan, large, from, to);
-    move(plan, small, to, from);
+    uint64_t back = moves->ranked[small].cost;
+    large = find_nearest(moves, forth, back + half, back + gap);
+    if (large == SIZE_MAX || moves->ranked[large].cost <= back + gap / UNEVEN_PART) {
+        return false;
+    }
+    move_ranked(plan, large, from, to);
+    move_ranked(plan, small, to, from);
     return true;
 }
 
@@ -448,8 +544,9 @@ static bool are_uneven(const struct plan *plan)
 /* --- Primaries */
 
 /* Passes the role of preferred primary for one partition from a node that has it for many to a node
- * that has it for few. Returns false if there is nothing to pass. */
-static bool even_primaries(struct plan *plan)
+ * that has it for few. Returns false if there is nothing to pass. `firsts` has the node of each
+ * partition's preferred primary. */
+static bool pass_primary(struct plan *plan, uint8_t *firsts)
 {
     struct topology *topology = plan->topology;
     uint64_t least = UINT64_MAX;
@@ -458,15 +555,24 @@ static bool even_primaries(struct plan *plan)
                     ? plan->nodes[i].primaries
                     : least;
     }
+    uint64_t few = 0;
+    for (size_t i = 0; i < topology->node_count; i++) {
+        few |= (uint64_t)(plan->nodes[i].primaries <= least + 1) << i;
+    }
     for (size_t i = 1; i < topology->partition_count; i++) {
+        struct tally *first = &plan->nodes[firsts[i]];
+        if ((plan->on[i] & few) == 0 || first->primaries <= least + PRIMARIES_UNEVEN) {
+            continue;
+        }
         struct topology_partition *of = &topology->partitions[i];
-        struct tally *first = &plan->nodes[position(topology, of->replicas[0].node_id)];
-        for (int j = 1; j < of->replica_count && first->primaries > least + PRIMARIES_UNEVEN; j++) {
-            struct tally *other = &plan->nodes[position(topology, of->replicas[j].node_id)];
-            if (other->primaries + 1 < first->primaries && other->primaries <= least + 1) {
+        for (int j = 1; j < of->replica_count; j++) {
+            size_t node = position(topology, of->replicas[j].node_id);
+            struct tally *other = &plan->nodes[node];
+            if (other->primaries + 1 < first->primaries && (few >> node & 1)) {
                 struct topology_replica replica = of->replicas[0];
                 of->replicas[0] = of->replicas[j];
                 of->replicas[j] = replica;
+                firsts[i] = (uint8_t)node;
                 first->primaries--;
                 other->primaries++;
                 plan->is_changed = true;
@@ -475,6 +581,19 @@ static bool even_primaries(struct plan *plan)
         }
     }
     return false;
+}
+
+static void even_primaries(struct plan *plan)
+{
+    const struct topology *topology = plan->topology;
+    uint8_t *firsts = mem_zalloc(topology->partition_count);
+    for (size_t i = 1; i < topology->partition_count; i++) {
+        firsts[i] = (uint8_t)position(topology, topology->partitions[i].replicas[0].node_id);
+        plan->nodes[firsts[i]].primaries++;
+    }
+    while (pass_primary(plan, firsts)) {
+    }
+    mem_free(firsts);
 }
 
 /* --- The control group */
@@ -614,8 +733,12 @@ static void balance(struct plan *plan)
         for (size_t i = 1; i < topology->partition_count; i++) {
             spread(plan, i);
         }
-        for (bool is_uneven = are_uneven(plan); is_uneven && even_costs(plan);) {
-            goes_on = true;
+        if (are_uneven(plan)) {
+            moves_init(plan);
+            while (even_costs(plan)) {
+                goes_on = true;
+            }
+            moves_fini(plan);
         }
     }
     topology->needs_balance = false;
@@ -639,12 +762,8 @@ bool plan_maintain(struct topology *topology, const uint64_t *bytes, uint64_t aw
     if (is_due) {
         balance(&plan);
     }
-    for (size_t i = 1; i < topology->partition_count && plan.usable > 0; i++) {
-        plan.nodes[position(topology, topology->partitions[i].replicas[0].node_id)].primaries++;
-    }
-    while (plan.usable > 0 && even_primaries(&plan)) {
-    }
     if (plan.usable > 0) {
+        even_primaries(&plan);
         place_control(&plan, is_due);
     }
     end(&plan);
