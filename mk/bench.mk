@@ -47,9 +47,10 @@ figures-programs: ## bench: install and build what `make figures` needs, without
 # The previous release, optimized as it was published. The tests' copy in build/released is not.
 FIGURES_PREVIOUS := $(BUILD)/previous/build/release/bin/cairnd
 $(FIGURES_PREVIOUS): MAKEOVERRIDES =
-$(FIGURES_PREVIOUS):
-	@if git cat-file -e $(lastword $(RELEASED_COMMITS))^{commit} 2>/dev/null; then \
-	  mkdir -p $(BUILD)/previous && git archive $(lastword $(RELEASED_COMMITS)) | tar -x -C $(BUILD)/previous && \
+$(FIGURES_PREVIOUS): mk/releases.txt
+	@rm -rf $(BUILD)/previous
+	@if git cat-file -e $(LATEST_COMMIT)^{commit} 2>/dev/null; then \
+	  mkdir -p $(BUILD)/previous && git archive $(LATEST_COMMIT) | tar -x -C $(BUILD)/previous && \
 	  $(MAKE) --no-print-directory -C $(BUILD)/previous BUILD=build release; \
 	else echo "  (no history: the previous release isn't built)"; fi
 figures-programs: $(FIGURES_PREVIOUS)

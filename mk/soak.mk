@@ -1,11 +1,11 @@
 # The soak: all features at once on one site, through an upgrade and faults (t/soak/README.md).
 #
-# SOAK_BUILD is the build whose programs it runs. The helpers and the programs of 0.4.0 always come
-# from BUILD.
+# SOAK_BUILD is the build whose programs it runs. The helpers and the programs of the latest release
+# always come from BUILD.
 MINUTES    ?= 40
 SOAK_BUILD ?= $(BUILD)/release
 SOAK_HELPERS = $(BUILD)/t/shim.so $(BUILD)/t/linear $(BUILD)/bench/relay \
-               $(BUILD)/released/97382951/build/bin/cairnd
+               $(BUILD)/released/$(LATEST_COMMIT)/build/bin/cairnd
 
 .PHONY: soak soak-programs
 soak-programs: programs $(SOAK_HELPERS)

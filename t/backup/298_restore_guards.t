@@ -9,6 +9,7 @@ use Test::More;
 use File::Temp qw(tempdir);
 use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(run_command bin wait_until);
+use Cairn::Upgrade qw(released_path);
 
 my $folder = tempdir(CLEANUP => 1);
 my $backup = "$folder/backup";
@@ -88,8 +89,8 @@ has_fence($living, 'two', 20, 'a plain key that became a hard link');
 
 # --- Release 0.1.0
 SKIP: {
-    my $released = ($ENV{BUILD} // 'build') . '/released/c341629/build/bin';
-    skip 'release c341629 is not built', 1 if !-x "$released/cairnd";
+    my $released = released_path('0.1.0', 'bin');
+    skip 'release 0.1.0 is not built', 1 if !-x "$released/cairnd";
     is((run_command(["$released/cairn", 'verify', "$folder/unmerged"]))[0], 0, '0.1.0 reads a backup with fences');
     my $old = standalone(start => 0);
     $old->program(1, "$released/cairnd");

@@ -11,9 +11,10 @@ use Fcntl qw(:flock);
 use File::Temp qw(tempdir);
 use Cairn::Json qw(decode_json);
 use Cairn::Bytes qw(generate);
-use Cairn::Cluster qw(run_command bin wait_until);
+use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Follow qw(one_cycle state_under);
 use Cairn::Standby qw(must);
+use Cairn::Upgrade qw(released_path);
 
 my $folder    = tempdir(CLEANUP => 1);
 my $directory = "$folder/backup";
@@ -146,9 +147,9 @@ is("$layer->{scanned} $layer->{changed} $layer->{bytes_added}", '1 1 1', 'the ba
 must($source, 'backup', $directory);
 is(snapshots(), 0, 'a single backup leaves no snapshot');
 must($source, 'backup', "$folder/single");
-for my $release (qw(c341629 030688dd)) {
+for my $release (qw(0.1.0 0.2.0)) {
   SKIP: {
-        my $program = ($ENV{BUILD} // 'build') . "/released/$release/build/bin/cairn";
+        my $program = released_path($release, 'bin/cairn');
         skip "release $release is not built", 4 if !-x $program;
         my @files = glob "$directory/*";
         for ([ $target, qw(restore --merge) ], [ $source, 'backup' ]) {

@@ -9,8 +9,9 @@ use Test::More;
 use Digest::MD5 qw(md5_hex);
 use Fcntl qw(:flock);
 use File::Temp qw(tempdir);
-use Cairn::Cluster qw(bin run_command wait_until);
+use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Standby qw(must);
+use Cairn::Upgrade qw(released_path releases_since);
 
 my $directory = tempdir(CLEANUP => 1) . '/backup';
 my $cluster   = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]);
@@ -39,12 +40,12 @@ is($backup->stop, 0, 'it succeeds once the reader has gone');
 is(layers(), '000001-000003', 'and leaves one layer, under a new name');
 
 $before = files();
-for my $release (qw(c341629 030688dd 17da73e4 97382951)) {
+for my $release (releases_since('0.1.0')) {
   SKIP: {
-        my $program = bin("../released/$release/build/bin/cairn");
+        my $program = released_path($release, 'bin/cairn');
         skip "release $release is not built", 2 if !-x $program;
         my $run = sub { join ' ', run_command([ $program, '--endpoints', $cluster->endpoints, @_ ]) };
-        if ($release ne 'c341629' && $release ne '030688dd') {
+        if ($release ne '0.1.0' && $release ne '0.2.0') {
             like($run->('restore', $directory, qw(k --into), $release), qr/\A0 1\n/, "$release restores it");
             is(must($cluster, qw(get -o raw), $release), 'new', 'with the newest data');
         } else {

@@ -12,6 +12,7 @@ use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Damage qw(flip);
 use Cairn::Mount qw(read_bytes);
 use Cairn::Standby qw(must);
+use Cairn::Upgrade qw(released_path);
 
 my $top       = tempdir(CLEANUP => 1);
 my $directory = "$top/backup";
@@ -56,7 +57,7 @@ like(said(new_cluster(), qw(restore --skip-damaged), $directory),
     qr/\A1 .*every client has full access/s, 'without such a backup, restore says so');
 
 SKIP: {
-    my $released = ($ENV{BUILD} // 'build') . '/released/17da73e4/build/bin/cairnd';
+    my $released = released_path('0.3.0', 'bin/cairnd');
     skip '0.3.0 is not built', 1 if !-x $released;
     my $old = new_cluster(start => 0);
     $old->program(1, $released);

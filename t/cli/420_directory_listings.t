@@ -7,12 +7,12 @@
 use strict;
 use warnings;
 use Test::More;
-use Cwd qw(abs_path);
 use File::Temp qw(tempdir);
 use List::Util qw(uniq);
 use Cairn::Cluster;
 use Cairn::HistoryAdmin qw(total);
 use Cairn::Mount;
+use Cairn::Upgrade qw(released_path);
 
 my @keys = (
     (map { sprintf 'd/s%02d/f%d', $_ % 100, $_ } 0 .. 5999),
@@ -94,8 +94,8 @@ subtest 'grants that end within a subdirectory' => sub {
 $cluster->destroy;
 
 subtest 'nodes of 0.2.0' => sub {
-    my $program = abs_path($ENV{BUILD} // 'build') . '/released/030688dd/build/bin/cairnd';
-    plan skip_all => '030688dd is not built, because the git history is missing'
+    my $program = released_path('0.2.0', 'bin/cairnd');
+    plan skip_all => '0.2.0 is not built, because the git history is missing'
         unless -x $program;
     my $old = Cairn::Cluster->new(nodes => 3, start => 0);
     $old->program($_, $program), $old->start($_) for $old->nodes;

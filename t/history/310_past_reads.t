@@ -7,6 +7,7 @@ use strict;
 use warnings;
 use Test::More;
 use Cairn::Cluster qw(run_command);
+use Cairn::Upgrade qw(released_path);
 
 my $build = $ENV{BUILD} // 'build';
 
@@ -27,9 +28,9 @@ check('present grants apply to the past', $cluster->endpoints, 'users', @token{q
 unlike($cluster->log_text($_), qr/read failed|scan failed/, "node $_ logs no refusal as an error") for $cluster->nodes;
 $cluster->destroy;
 
-my $old = "$build/released/c341629/build/bin";
+my $old = released_path('0.1.0', 'bin');
 SKIP: {
-    skip 'c341629 is not built, because the git history is missing', 1 if !-x "$old/cairnd";
+    skip '0.1.0 is not built, because the git history is missing', 1 if !-x "$old/cairnd";
     my $before = Cairn::Cluster->new(nodes => 1, start => 0, keeps_partitions => 'released nodes need 16');
     $before->program(1, "$old/cairnd");
     $before->start(1);

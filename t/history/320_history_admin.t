@@ -7,8 +7,9 @@ use strict;
 use warnings;
 use Test::More;
 use Time::HiRes qw(time);
-use Cairn::Cluster qw(bin wait_until);
+use Cairn::Cluster qw(wait_until);
 use Cairn::HistoryAdmin qw(must fails json_of total drive iso_date);
+use Cairn::Upgrade qw(released_path);
 
 delete @ENV{ grep { /^CAIRN_(TOKEN|USER)/ } keys %ENV };
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [ '--partitions', '16' ]);
@@ -102,8 +103,8 @@ subtest 'rights' => sub {
 is($cluster->stop($_), 0, "n$_ stops") for $cluster->nodes;
 
 SKIP: {
-    my $released = bin('../released/c341629/build/bin/cairnd');
-    skip 'c341629 is not built, because the git history is missing', 3 if !-x $released;
+    my $released = released_path('0.1.0', 'bin/cairnd');
+    skip '0.1.0 is not built, because the git history is missing', 3 if !-x $released;
     $cluster = Cairn::Cluster->new(nodes => 3, args => [ '--partitions', '16' ], start => 0);
     $cluster->program(3, $released);
     $cluster->start($_) for $cluster->nodes;

@@ -11,6 +11,7 @@ use Time::HiRes qw(time);
 use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::HistoryAdmin qw(must fails json_of iso_date);
 use Cairn::Mount;
+use Cairn::Upgrade qw(released_path);
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
 my $folder = tempdir(CLEANUP => 1);
@@ -106,10 +107,10 @@ subtest 'a limit on versions' => sub {
     is(cairn('get', '--at', $points[2], 'v/o/k'), 'c' x 50_000, 'which leaves the newest');
 };
 
-my $released = bin('../released/030688dd/build/bin/cairn');
+my $released = released_path('0.2.0', 'bin/cairn');
 for my $program (bin('cairn'), $released) {
     subtest 'renames, undone by ' . ($program eq $released ? '0.2.0' : 'this version') => sub {
-        plan skip_all => '030688dd is not built, because the git history is missing' if !-x $program;
+        plan skip_all => '0.2.0 is not built, because the git history is missing' if !-x $program;
         plan skip_all => 'no /dev/fuse here' if !-e '/dev/fuse';
         my $name = $program eq $released ? 'old' : 'new';
         my $run = sub { my ($exit, undef, $err) = run_command([@_]); $exit eq '0' or die "@_: $err" };

@@ -9,8 +9,9 @@ use Test::More;
 use File::Temp qw(tempdir);
 use Cairn::Json qw(decode_json);
 use Cairn::Bytes qw(generate);
-use Cairn::Cluster qw(bin run_command);
+use Cairn::Cluster qw(run_command);
 use Cairn::Past;
+use Cairn::Upgrade qw(released_path);
 
 my $cluster = start_cluster();
 my $backups = tempdir(CLEANUP => 1) . '/backups';
@@ -71,8 +72,8 @@ is((attempt(qw(restore --merge --at 0), $backups))[0], 3, 'number 0 is not the n
 like((attempt('verify', $kept))[1], qr/take a new backup: /, 'and verify asks for a new one');
 
 SKIP: {
-    my $released = bin('../released/030688dd/build/bin/cairn');
-    skip '030688dd is not built, because the git history is missing', 2 if !-x $released;
+    my $released = released_path('0.2.0', 'bin/cairn');
+    skip '0.2.0 is not built, because the git history is missing', 2 if !-x $released;
     my @released = ($released, '--endpoints', $cluster->endpoints, qw(--timeout 30s));
     run_command([ @released, 'backup', @$_, "$backups-0.2" ]) for [], [qw(--at nightly)];
     is(listed("$backups-0.2"), '2 1', 'a backup of the past by 0.2.0 is recognized');

@@ -12,6 +12,7 @@ use Cairn::Cluster qw(bin free_ports run_command);
 use Cairn::Mount qw(write_bytes);
 use Cairn::Past;
 use Cairn::Postgres;
+use Cairn::Upgrade qw(released_path);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -105,9 +106,9 @@ END
     $postgres->destroy;
 };
 
-my $released = ($ENV{BUILD} // 'build') . '/released/030688dd/build/bin';
+my $released = released_path('0.2.0', 'bin');
 SKIP: {
-    skip '030688dd is not built, because the git history is missing', 4 if !-x "$released/cairnd";
+    skip '0.2.0 is not built, because the git history is missing', 4 if !-x "$released/cairnd";
     my $log = (run_command([ "$released/cairn", '--endpoints', $cluster->endpoints, qw(-o json log p/large --by login:ann) ]))[1];
     is(decode_json($log)->[0]{claim}, 'login:ann', 'a client of 0.2.0 selects and sees the plain claim');
 

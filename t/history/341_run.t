@@ -13,6 +13,7 @@ use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Mount qw(names read_bytes write_bytes);
 use Cairn::Past;
 use Cairn::Postgres;
+use Cairn::Upgrade qw(released_path);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -183,9 +184,9 @@ SKIP: {
         like((shell('cairn run -- true'))[2], qr/writes to \Q${\ $blind->root }\E will not be labelled/, 'or named, if the directory is on another');
         $blind->unmount;
     }
-    my $released = ($ENV{BUILD} // 'build') . '/released/030688dd/build/bin/cairn-fuse';
+    my $released = released_path('0.2.0', 'bin/cairn-fuse');
 SKIP: {
-        skip '030688dd is not built, because the git history is missing', 1 if !-x $released;
+        skip '0.2.0 is not built, because the git history is missing', 1 if !-x $released;
         my $old = Cairn::Mount->new(source => $cluster->endpoints . '/w', program => $released);
         $refuses->('cd ' . $old->path('p') . '; cairn run --', 'older than 0\.3\.0', 'a mount of 0.2.0');
     }

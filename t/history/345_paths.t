@@ -11,6 +11,7 @@ use Test::More;
 use Cairn::Cluster qw(bin run_command);
 use Cairn::Mount qw(read_bytes write_bytes);
 use Cairn::Past;
+use Cairn::Upgrade qw(released_path);
 
 plan skip_all => 'needs /dev/fuse and root' unless -e '/dev/fuse' && $> == 0;
 
@@ -145,8 +146,8 @@ subtest 'other mounts of the cluster' => sub {
 };
 
 SKIP: {
-    my $program = abs_path($ENV{BUILD} // 'build') . '/released/030688dd/build/bin/cairn-fuse';
-    skip '030688dd is not built, because the git history is missing', 4 if !-x $program;
+    my $program = released_path('0.2.0', 'bin/cairn-fuse');
+    skip '0.2.0 is not built, because the git history is missing', 4 if !-x $program;
     my $old = Cairn::Mount->new(source => $cluster->endpoints . '/my team/proj', program => $program);
     is(logged('/', $old->path('link')), 'my team/proj/link', 'a mount of 0.2.0');
     my $alias = $cluster->endpoints =~ s/127\.0\.0\.1/localhost/r;

@@ -1,6 +1,6 @@
 #!/usr/bin/perl
 # Shows that caching mounts stay linearizable beside other writers. Three current mounts, two of the
-# release c341629 (one with -o ac), one of each later release, SQL and the command line
+# release 0.1.0 (one with -o ac), one of each later release, SQL and the command line
 # share some keys. Unlike in t/interfaces/530_linearizable.t, they write so rarely that the mounts
 # keep their leases, and most reads come from a cache.
 #
@@ -10,7 +10,6 @@
 use strict;
 use warnings;
 use Test::More;
-use Cwd qw(abs_path);
 use Cairn::Json qw(decode_json);
 use Time::HiRes qw(time);
 use Cairn::Cluster qw(run_command);
@@ -19,10 +18,10 @@ use Cairn::History;
 use Cairn::Mount;
 use Cairn::Postgres;
 use Cairn::Seed;
+use Cairn::Upgrade qw(released_build releases_since);
 
-my $released = abs_path($ENV{BUILD} // 'build') . '/released/c341629/build/bin/cairn-fuse';
+my $released = released_build('0.1.0') . '/bin/cairn-fuse';
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
-plan skip_all => 'c341629 is not built, because the git history is missing' unless -x $released;
 
 my $seed = test_seed;
 note "SEED=$seed";
@@ -30,8 +29,8 @@ my $cluster = Cairn::Cluster->new(nodes => 3, args => ['--partitions', '16']);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
 my @current = map { Cairn::Mount->new(source => $cluster->endpoints, options => 'ac', flags => ['-d']) } 1 .. 3;
 my @old = map { Cairn::Mount->new(source => $cluster->endpoints, options => $_, program => $released) } '', 'ac';
-push @old, Cairn::Mount->new(source => $cluster->endpoints, options => 'ac', program => $released =~ s/c341629/$_/r)
-    for qw(030688dd 17da73e4 97382951);
+push @old, Cairn::Mount->new(source => $cluster->endpoints, options => 'ac',
+    program => released_build($_) . '/bin/cairn-fuse') for releases_since('0.2.0');
 
 # A directory with many recalls loses its lease, so each key has its own.
 my @keys = map { "d$_/key" } 1 .. 6;

@@ -14,9 +14,9 @@ use Cairn::Cluster qw(run_command);
 use Cairn::Mount qw(read_bytes write_bytes);
 use Cairn::Seed;
 use Cairn::Standby qw(must);
-use Cairn::Upgrade qw(counters_of released_build);
+use Cairn::Upgrade qw(counters_of released_build releases_since);
 
-my %RELEASED = map { $_ => released_build($_) } qw(c341629 030688dd 17da73e4 97382951);
+my %RELEASED = map { $_ => released_build($_) } releases_since('0.1.0');
 my $MIB      = 1 << 20;
 my $backup   = tempdir(CLEANUP => 1);
 my @OPTIONS  = (standalone => 1, timeout => '60s', args => [qw(--partitions 16)]);

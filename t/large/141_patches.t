@@ -12,7 +12,7 @@ use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::HistoryAdmin qw(json_of must);
 use Cairn::Upgrade qw(counters_of released_build);
 
-my $released = released_build('17da73e4');
+my $released = released_build('0.3.0');
 my $cluster  = Cairn::Cluster->new(args => [qw(--partitions 16)]);
 my $MiB      = 1 << 20;
 

@@ -57,7 +57,7 @@ write_bytes("$local/again", '');
 wait_until('the daemon that has outlived cairn lock', sub { -e "$local/ended" });
 is(read_bytes($mounts{$_}->path('state')), 'new', "the successor's file is intact: $_") for sort keys %mounts;
 
-my $old = unreadable_mount('old', program => released_build('97382951') . '/bin/cairn-fuse');
+my $old = unreadable_mount('old', program => released_build('0.4.0') . '/bin/cairn-fuse');
 my $warning;
 wait_until('the mount to answer within a second', sub {
     $warning = join '', grep { index($_, $old->root) >= 0 } split /^/, (run_command([ @lock, qw(other -- true) ]))[2];

@@ -24,9 +24,9 @@ use Cairn::Cluster qw(run_command wait_until bin data_root known_level);
 use Cairn::Mount qw(read_bytes names xattr);
 use Cairn::Network;
 use Cairn::Postgres;
-use Cairn::Upgrade qw(wait_level);
+use Cairn::Upgrade qw(release_of wait_level);
 
-our @EXPORT_OK = qw(begin_stop check_same finish_stop releases slurp stop_all);
+our @EXPORT_OK = qw(begin_stop check_same finish_stop recording slurp stop_all);
 
 my $here = dirname(abs_path(__FILE__));
 
@@ -43,8 +43,8 @@ my $http_port = 17819;
 my $lock_port = 17810;
 my $lock;
 
-# Returns the directories of all releases.
-sub releases { return grep { -d } glob "$here/*" }
+# Returns the directory of the release with this version.
+sub recording { return "$here/" . release_of(@_)->{commit} }
 
 sub slurp {
     my ($path) = @_;
@@ -137,7 +137,7 @@ sub wait_for_followers {
     $cluster->wait_caught_up($_) for $cluster->nodes;
 }
 
-# Returns whether the build has an HTTP gateway. Release 98c23db has none.
+# Returns whether the build has an HTTP gateway. Release 0.1.0-alpha has none.
 sub has_http { return (run_command([bin('cairnd'), '--help']))[1] =~ /--http\b/ }
 
 sub printable {

@@ -13,12 +13,13 @@ use lib 't/lib';
 use Cairn::Cluster qw(run_command bin wait_until);
 use Cairn::Mount;
 use Cairn::Tenants;
+use Cairn::Upgrade qw(released_path);
 
 my $shares = 'connections=12,http_connections=6,http_requests=4,watches=20,read_snapshots=3,named_snapshots=5,'
     . 'lease_holders=1,row_locks=7';
 my $site     = Cairn::Tenants->new(standalone => 1, shims => 1, args => [ qw(--partitions 16 --shares), $shares ]);
 my $cluster  = $site->cluster;
-my $released = ($ENV{BUILD} // 'build') . '/released/030688dd/build/bin/cairn';
+my $released = released_path('0.2.0', 'bin/cairn');
 
 sub as_released {
     my ($user, @words) = @_;

@@ -53,7 +53,7 @@ my $days = sub {
 };
 ok(eval { wait_until('the metric', sub { $days->() == 2 }) }, 'the metric has the earliest expiry');
 
-my $old = released_build('17da73e4') . '/bin/cairn';
+my $old = released_build('0.3.0') . '/bin/cairn';
 my $old_pid = open my $watch, '-|', $old, files('root'), '--endpoints', $cluster->endpoints, qw(watch a/) or die "$old: $!";
 END { kill 'TERM', $old_pid if $old_pid }
 ok(eval { wait_until('the old client', sub { (as(qw(root clients --wide)))[1] =~ / 0\.3\.0 / }) }, 'a released client has its version');

@@ -1,9 +1,10 @@
 #!/usr/bin/perl
 # Shows that all features work together, through an upgrade and through faults. Real programs use
 # one site (Soak/Site.pm), and record what they were told (programs/). An operator upgrades it from
-# 0.4.0, and then moves, compacts, undoes and restores, while two faults at a time strike
-# (Soak/Faults.pm). The records must match the cluster, its history, its snapshots, its backups, and
-# at the end the promoted standby. No program may hang, and no resource may keep growing.
+# the latest release, and then moves, compacts, undoes and restores, while two faults at a time
+# strike (Soak/Faults.pm). The records must match the cluster, its history, its snapshots, its
+# backups, and at the end the promoted standby. No program may hang, and no resource may keep
+# growing.
 #
 # By default this runs three pairs of faults. MINUTES=n goes on for that long (`make soak`). A failed
 # run keeps its logs, records and data. t/soak/README.md describes the rules and those files.
@@ -28,7 +29,7 @@ BEGIN {
 use Cairn::Follow qw(state_under);
 use Cairn::Pki qw(files);
 use Cairn::Seed;
-use Cairn::Upgrade qw(released_build);
+use Cairn::Upgrade qw(latest_release released_build);
 use Soak::Faults;
 use Soak::Resources;
 use Soak::Site;
@@ -39,7 +40,7 @@ use constant ROUNDS_MIN => 3;
 
 my ($begin, $owner) = (time, $$);
 my $seconds = 60 * ($ENV{MINUTES} // 0);
-my $site    = Soak::Site->new(released_build('97382951'), $seconds > 0);
+my $site    = Soak::Site->new(released_build(latest_release()), $seconds > 0);
 my ($workloads, $resources, $mixed_time, $has_passed);
 
 END {
@@ -76,7 +77,7 @@ sub wait_for_standby {
 rand for 1 .. 3;    # the first numbers of neighbouring seeds are alike
 note sprintf 'SEED=%d, in %s', test_seed, $site->run;
 
-stage 'the programs work on 0.4.0', sub {
+stage 'the programs work on the latest release', sub {
     $site->start;
     $workloads = Soak::Workloads->new($site);
     $workloads->must('prepare');

@@ -11,6 +11,7 @@ use Cwd qw(abs_path);
 use IPC::Open2 qw(open2);
 use List::Util qw(min);
 use Cairn::Cluster qw(wait_until);
+use Cairn::Upgrade qw(released_path);
 
 delete @ENV{ grep { /^CAIRN_(TOKEN|USER)/ } keys %ENV };
 my $build = abs_path($ENV{BUILD} // 'build');
@@ -91,8 +92,8 @@ subtest 'grants' => sub {
 };
 
 SKIP: {
-    my $released = "$build/released/c341629/build/bin/cairnd";
-    skip 'c341629 is not built, because the git history is missing', 1 if !-x $released;
+    my $released = released_path('0.1.0', 'bin/cairnd');
+    skip '0.1.0 is not built, because the git history is missing', 1 if !-x $released;
     subtest 'a node of 0.1.0' => sub {
         my $mixed = Cairn::Cluster->new(nodes => 3, start => 0, args => [qw(--partitions 16)],
             keeps_partitions => 'released nodes need 16');

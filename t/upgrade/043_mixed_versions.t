@@ -15,6 +15,7 @@ use warnings;
 use lib 't/lib';
 use Test::More;
 use Cairn::Cluster qw(run_command wait_until bin known_level);
+use Cairn::Upgrade qw(released_path);
 use Cwd qw(abs_path);
 
 my $build    = abs_path($ENV{BUILD} // 'build');
@@ -22,11 +23,11 @@ my $next     = "$build/t/cairnd-next";
 my $known    = known_level();
 my $coming   = $known + 1;
 # Each release: its version and feature level, and how it refuses the data of a higher level.
-my @releases = ([ '98c23db', '0.1.0', 1, qr/store of format 4, this build knows 2/ ],
-                [ 'c341629', '0.1.0', 12, qr/the cluster uses feature level $known, and this version of Cairn knows up to 12/ ],
-                [ '030688dd', '0.2.0', 13, qr/the cluster uses feature level $known, but this version of Cairn supports only up to 13/ ],
-                [ '17da73e4', '0.3.0', 14, qr/the cluster uses feature level $known, but this version of Cairn supports only up to 14/ ],
-                [ '97382951', '0.4.0', 15, qr/the cluster uses feature level $known, but this version of Cairn supports only up to 15/ ]);
+my @releases = ([ '0.1.0-alpha', '0.1.0', 1, qr/store of format 4, this build knows 2/ ],
+                [ '0.1.0', '0.1.0', 12, qr/the cluster uses feature level $known, and this version of Cairn knows up to 12/ ],
+                [ '0.2.0', '0.2.0', 13, qr/the cluster uses feature level $known, but this version of Cairn supports only up to 13/ ],
+                [ '0.3.0', '0.3.0', 14, qr/the cluster uses feature level $known, but this version of Cairn supports only up to 14/ ],
+                [ '0.4.0', '0.4.0', 15, qr/the cluster uses feature level $known, but this version of Cairn supports only up to 15/ ]);
 
 my ($version) = (run_command([ bin('cairnd'), '--version' ]))[1] =~ /^cairnd (\S+)/;
 
@@ -118,7 +119,7 @@ sub levels { my ($cluster, $first) = @_; return join ' ', map { (($cluster->log_
 
 for my $release (@releases) { SKIP: {
     my ($commit, $released_version, $level, $refusal) = @$release;
-    my $released = "$build/released/$commit/build/bin/cairnd";
+    my $released = released_path($commit, 'bin/cairnd');
     skip "$commit is not built, because the git history is missing", 1 if !-x $released;
     my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)], start => 0);
     # write_victims waits for an idle flush. A restart ends this option.
@@ -167,7 +168,7 @@ for my $release (@releases) { SKIP: {
     delete $written{$_} for split /\n/, ($cluster->cairn('ls', '-R', 'load/'))[1];
     is(scalar keys %written, 0, 'none is lost') or diag((sort keys %written)[0]);
 
-    my @client = ("$build/released/$commit/build/bin/cairn", '--endpoints', $cluster->endpoints);
+    my @client = (released_path($commit, 'bin/cairn'), '--endpoints', $cluster->endpoints);
     run_command([ @client, 'put', 'client', $commit ]);
     is((run_command([ @client, 'get', 'client' ]))[1], $commit, 'the released client writes and reads');
 

@@ -11,11 +11,11 @@ use File::Temp qw(tempdir);
 use Cairn::Cluster qw(bin known_level run_command wait_until);
 use Cairn::HistoryAdmin qw(json_of must);
 use Cairn::Mount qw(write_bytes);
-use Cairn::Upgrade qw(level_of released_build start_refused wait_level);
+use Cairn::Upgrade qw(level_of release_of released_build releases_since start_refused wait_level);
 
-# The nodes of 0.3.0 and 0.4.0, by their feature levels.
-my %released = (14 => '17da73e4', 15 => '97382951');
-$_ = released_build($_) . '/bin/cairnd' for values %released;
+# The nodes of the releases, by their feature levels.
+my %released =
+    map { release_of($_)->{level} => released_build($_) . '/bin/cairnd' } releases_since('0.3.0');
 my $known   = known_level();
 my @small   = qw(--partitions 16 --reserve-bytes 1MiB);
 my $scratch = tempdir(CLEANUP => 1);

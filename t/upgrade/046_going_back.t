@@ -32,12 +32,12 @@ my @small   = qw(--partitions 16 --reserve-bytes 1MiB);
 # A phase's name is also the prefix of its keys. phase_of says what each one runs.
 my @releases = (
     {   name   => '0.3.0',
-        build  => released_build('17da73e4'),
+        build  => released_build('0.3.0'),
         level  => 14,
         phases => [qw(before trial back again forward)],
     },
     {   name   => '0.4.0',
-        build  => released_build('97382951'),
+        build  => released_build('0.4.0'),
         level  => 15,
         phases => [qw(before trial back forward)],
     },

@@ -7,14 +7,13 @@
 use strict;
 use warnings;
 use Test::More;
-use Cwd qw(abs_path);
 use File::Temp qw(tempdir);
 use lib 't/lib';
 use Cairn::Cluster qw(run_command bin wait_until);
 use Cairn::Short qw(must_run);
+use Cairn::Upgrade qw(released_build);
 
-my $released = abs_path($ENV{BUILD} // 'build') . '/released/c341629/build/bin/cairnd';
-plan skip_all => 'c341629 is not built, because the git history is missing' if !-x $released;
+my $released = released_build('0.1.0') . '/bin/cairnd';
 
 delete @ENV{ grep { /^CAIRN_TLS_/ } keys %ENV };
 my $pki = tempdir('cairn-upgrade-XXXXXX', DIR => '/tmp', CLEANUP => 1);

@@ -9,9 +9,9 @@ use warnings;
 use Test::More;
 use Cairn::Cluster qw(run_command);
 use Cairn::HistoryAdmin qw(must);
-use Cairn::Upgrade qw(released_build);
+use Cairn::Upgrade qw(released_build releases);
 
-my @releases = qw(98c23db c341629 030688dd 17da73e4 97382951);
+my @releases = releases();
 my %bin      = map { $_ => released_build($_) . '/bin' } @releases;
 my @options  = (keeps_partitions => 'released nodes need 16', args => [qw(--reserve-bytes 1MiB)]);
 
@@ -29,18 +29,18 @@ for my $partitions (1, 2) {
             'and lists them');
     }
     my ($exit, undef, $error) = run_command(
-        [ "$bin{'17da73e4'}/cairn", qw(--timeout 60s --endpoints), $cluster->endpoints, 'txn' ],
+        [ "$bin{'0.3.0'}/cairn", qw(--timeout 60s --endpoints), $cluster->endpoints, 'txn' ],
         input => join('', map {"put n/$_ x\n"} 0 .. 400_000 * $partitions), timeout => 120);
     like("$exit $error", qr/^[1-9].*limit/, 'over 400,000 keys in a partition are refused');
     is(must($cluster, qw(ls n/)), '', 'and none is written or locked');
     next if $partitions == 1;
-    $cluster->program(2, "$bin{'17da73e4'}/cairnd");
+    $cluster->program(2, "$bin{'0.3.0'}/cairnd");
     $cluster->join_node(2);
     is($cluster->reap(2, 60), 1, 'a node of 0.3.0 cannot join');
     like($cluster->log_text(2), qr/supports feature level 14, but the cluster uses/, 'and says why');
 }
 
-for my $case ([ '0.3.0', "$bin{'17da73e4'}/cairnd" ], [ 'a cap', undef, qw(--feature-level-max 14) ]) {
+for my $case ([ '0.3.0', "$bin{'0.3.0'}/cairnd" ], [ 'a cap', undef, qw(--feature-level-max 14) ]) {
     my ($name, $program, @cap) = @$case;
     my $cluster = Cairn::Cluster->new(@options, nodes => 2, start => 0);
     $cluster->program(2, $program);

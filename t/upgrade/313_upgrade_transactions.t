@@ -10,12 +10,11 @@ use List::Util qw(sum);
 use POSIX ();
 use Test::More;
 use Cairn::Cluster qw(run_command wait_until known_level);
+use Cairn::Upgrade qw(release_of released_build releases_since);
 
 my $build    = $ENV{BUILD} // 'build';
 my $driver   = "$build/t/past_reads";
-my %levels   = (c341629 => 12, '030688dd' => 13, '17da73e4' => 14, '97382951' => 15);
-plan skip_all => "$_ is not built, because the git history is missing"
-    for grep { !-x "$build/released/$_/build/bin/cairnd" } keys %levels;
+my %released = map { $_ => released_build($_) . '/bin/cairnd' } releases_since('0.1.0');
 
 my ($cluster, @tellers);
 END { kill 'TERM', map { -$_ } @tellers }
@@ -23,10 +22,10 @@ END { kill 'TERM', map { -$_ } @tellers }
 sub balances { return ($cluster->cairn(qw(--timeout 30s scan bank/)))[1]; }
 sub await_transfer { my $before = balances(); wait_until('a transfer', sub { balances() ne $before }); }
 
-for my $release (sort keys %levels) {
+for my $release (sort keys %released) {
     note "from $release";
     $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)], start => 0);
-    $cluster->program($_, "$build/released/$release/build/bin/cairnd"), $cluster->start($_) for $cluster->nodes;
+    $cluster->program($_, $released{$release}), $cluster->start($_) for $cluster->nodes;
     $cluster->wait_ready;
     $cluster->cairn('put', "bank/$_", 0) for 0 .. 11;
 
@@ -50,7 +49,7 @@ for my $release (sort keys %levels) {
     }
     my $level = known_level();
     wait_until('the level to rise', sub { !grep { $cluster->log_text($_) !~ /event=feature_level now=$level/ } 1 .. 3 })
-        if $level > $levels{$release};
+        if $level > release_of($release)->{level};
     await_transfer();
     open my $file, '>', $end or die "$end: $!";
     close $file;

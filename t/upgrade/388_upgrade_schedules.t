@@ -6,13 +6,12 @@
 use strict;
 use warnings;
 use Test::More;
-use Cwd qw(abs_path);
 use File::Temp qw(tempdir);
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::HistoryAdmin qw(must fails json_of);
+use Cairn::Upgrade qw(released_build);
 
-my $released = abs_path($ENV{BUILD} // 'build') . '/released/030688dd/build/bin';
-plan skip_all => '030688dd is not built, because the git history is missing' if !-x "$released/cairnd";
+my $released = released_build('0.2.0') . '/bin';
 
 my $folder  = tempdir(CLEANUP => 1);
 my $cluster = Cairn::Cluster->new(args => [qw(--partitions 16)], start => 0);

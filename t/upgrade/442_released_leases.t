@@ -6,14 +6,13 @@
 use strict;
 use warnings;
 use Test::More;
-use Cwd qw(abs_path);
 use Cairn::Cluster qw(bin wait_until);
 use Cairn::Mount qw(error_of read_bytes);
 use Cairn::Scale qw(counter make_tree);
+use Cairn::Upgrade qw(released_build);
 
-my $released = abs_path($ENV{BUILD} // 'build') . '/released/030688dd/build/bin';
+my $released = released_build('0.2.0') . '/bin';
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
-plan skip_all => '030688dd is not built, because the git history is missing' if !-x "$released/cairnd";
 
 sub share_on {
     my ($cairnd) = @_;

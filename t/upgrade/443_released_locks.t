@@ -1,8 +1,8 @@
 #!/usr/bin/perl
 # Shows that a mount of 0.3.0 and a current one take turns with locks, in a cluster at the newest
 # feature level and in one that is held at level 14. It covers flock and ranges, tables with a
-# waiter's line, a shared counter, and living and dead holders on either side. A mount of 0.4.0
-# does the same at level 15, without the cases of a waiter's line.
+# waiter's line, a shared counter, and living and dead holders on either side. A mount of each later
+# release does the same at its own level, without the cases of a waiter's line.
 # t/mount/basics/551_mount_released.t covers older releases, renames and appends.
 #
 # Tier: slow
@@ -16,12 +16,12 @@ use Time::HiRes qw(sleep time);
 use Cairn::Cluster qw(known_level wait_until);
 use Cairn::Mount qw(error_of read_bytes write_bytes);
 use Cairn::Scale qw(in_parallel);
-use Cairn::Upgrade qw(level_of released_build);
+use Cairn::Upgrade qw(level_of release_of released_build releases_since);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
 # The released mount at each level.
-my %released = (14 => '17da73e4', 15 => '97382951', known_level() => '17da73e4');
+my %released = (known_level() => '0.3.0', map { release_of($_)->{level} => $_ } releases_since('0.3.0'));
 $_ = released_build($_) . '/bin/cairn-fuse' for values %released;
 my %other    = (released => 'current', current => 'released');
 my @sides    = sort keys %other;
@@ -187,7 +187,7 @@ for my $level (@levels) {
     for my $kind (@kinds) {
         subtest "level $level, $kind" => sub {
             exclusion($level, $kind, $_) for @sides;
-            waiter_line($level, $kind, $_) for $level == 15 ? () : @sides;
+            waiter_line($level, $kind, $_) for $released{$level} eq $released{14} ? @sides : ();
             counter($level, $kind);
         };
     }

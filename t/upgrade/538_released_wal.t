@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that a mount of 0.3.0 and a current one take turns with an SQLite database in WAL mode, and
-# that neither can write while the other has it open. A mount of 0.4.0 and a current one respect
-# each other's ownership.
+# that neither can write while the other has it open. A mount of any later release and a current
+# one respect each other's ownership.
 #
 # Tier: slow
 use strict;
@@ -11,14 +11,13 @@ use Time::HiRes qw(sleep);
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Mount qw(can_mount);
 use Cairn::Sqlite qw(sql_once);
-use Cairn::Upgrade qw(released_build);
+use Cairn::Upgrade qw(released_build releases_since);
 
 plan skip_all => 'no /dev/fuse here' unless can_mount();
 
 my $cluster  = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 16)]);
 my $current  = Cairn::Mount->new(source => $cluster->endpoints);
-my $released = Cairn::Mount->new(source => $cluster->endpoints, program => released_build('17da73e4') . '/bin/cairn-fuse');
-my $later    = Cairn::Mount->new(source => $cluster->endpoints, program => released_build('97382951') . '/bin/cairn-fuse');
+my $released = Cairn::Mount->new(source => $cluster->endpoints, program => released_build('0.3.0') . '/bin/cairn-fuse');
 my ($new, $old) = map { $_->path('db') } $current, $released;
 my ($insert, $count) = ('insert into t values (1)', 'select count(*) from t');
 
@@ -57,18 +56,26 @@ rename "$old-wal", "$old-wal.away" or die "rename: $!";
 isnt($owner->run($insert), 'ok', 'and commits nothing after the released one has renamed its log');
 $owner->finish;
 
-for my $case ([ '0.4.0', $later, $current ], [ 'current', $current, $later ]) {
-    my ($name, @mounts) = @$case;
+sub respects_owner {
+    my ($name, @mounts) = @_;
     my ($here, $there)  = map { $_->path("$name.db") } @mounts;
     $owner = connected($here);
     is($owner->run("pragma journal_mode=wal; create table t (x); $insert"), 'wal',
-        "the $name mount owns a database");
+        "$name: the first mount owns a database");
     $other = Cairn::Sqlite->new($there);
     is($other->run($insert), 'database is locked', 'the other one is refused');
     $_->finish for $other, $owner;
     $other = connected($there);
     is($other->run("$insert; $count; pragma integrity_check"), '2 ok', 'until the owner closes it');
     $other->finish;
+}
+
+for my $release (releases_since('0.4.0')) {
+    my $program = released_build($release) . '/bin/cairn-fuse';
+    my $later   = Cairn::Mount->new(source => $cluster->endpoints, program => $program);
+    respects_owner("$release, then current", $later,   $current);
+    respects_owner("current, then $release", $current, $later);
+    is($later->unmount, 0, 'umount');
 }
 
 done_testing;

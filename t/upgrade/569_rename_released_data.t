@@ -20,7 +20,7 @@ use Cairn::Mount qw(error_of names read_bytes write_bytes);
 use Cairn::Upgrade qw(released_build wait_level);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
-my $released = released_build('17da73e4') . '/bin';
+my $released = released_build('0.3.0') . '/bin';
 my $files    = $ENV{RENAME_FILES} // 160;
 my $size     = 1 + int(($ENV{RENAME_MIB} // 80) * 2**20 / $files);
 my $cluster  = Cairn::Cluster->new(nodes => $ENV{RENAME_MIB} ? 3 : 1, start => 0, timeout => '60s',

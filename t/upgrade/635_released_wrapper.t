@@ -8,10 +8,10 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster qw(bin);
 use Cairn::Postgres;
+use Cairn::Upgrade qw(released_build);
 use Test::More;
 
-my $released = ($ENV{BUILD} // 'build') . '/released/030688dd/build';
-plan skip_all => '030688dd is not built, because the git history is missing' if !-f "$released/pgext/cairn_fdw.so";
+my $released = released_build('0.2.0');
 
 my $cluster = Cairn::Cluster->new(standalone => 1, start => 0);
 my $new = Cairn::Postgres->new(endpoints => $cluster->endpoints);

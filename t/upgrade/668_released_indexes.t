@@ -11,7 +11,7 @@ use Cairn::Postgres;
 use Cairn::Upgrade qw(released_build);
 use Test::More;
 
-my $released = released_build('17da73e4');
+my $released = released_build('0.3.0');
 my $cluster  = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]);
 my @server   = (endpoints => $cluster->endpoints, options => "timeout '60s'");
 my %columns  = (padded => 'v char(4)', added => 'v text', plain => 'v varchar(4)');

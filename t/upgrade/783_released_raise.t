@@ -9,16 +9,16 @@ use warnings;
 use Test::More;
 use Cairn::Cluster qw(bin known_level run_command wait_until);
 use Cairn::HistoryAdmin qw(must fails);
-use Cairn::Upgrade qw(released_build wait_level);
+use Cairn::Upgrade qw(released_build releases releases_since wait_level);
 
-my @releases = qw(98c23db c341629 030688dd 17da73e4 97382951);
+my @releases = releases();
 my %bin      = map { $_ => released_build($_) . '/bin' } @releases;
 my $cluster  = Cairn::Cluster->new(nodes => 5, start => 0, timeout => '30s',
     keeps_partitions => 'released nodes need 16', args => [qw(--partitions 16 --reserve-bytes 1MiB)]);
 
 sub released { return ("$bin{$_[0]}/cairn", qw(--timeout 30s --endpoints), $cluster->endpoints) }
 
-$cluster->program(5, "$bin{'17da73e4'}/cairnd");
+$cluster->program(5, "$bin{'0.3.0'}/cairnd");
 $cluster->start($_) for $cluster->nodes;
 $cluster->wait_healthy(60);
 like(fails($cluster, qw(topology replicas 5 --force)), qr/needs feature level 15|upgrade the node/,
@@ -31,7 +31,7 @@ $cluster->wait_healthy(60);
 
 my (%watches, @pids);
 END { local $?; kill 'KILL', @pids }
-for my $release (grep { $_ ne '98c23db' } @releases) {    # that one has no watches
+for my $release (releases_since('0.1.0')) {    # the alpha has no watches
     push @pids, open($watches{$release}, '-|', released($release), qw(watch told -o jsonl)) || die;
     like(scalar readline $watches{$release}, qr/"ready"/, "$release watches");
 }

@@ -15,12 +15,10 @@ use Cairn::Damage qw(flip losses);
 use Cairn::Follow qw(one_cycle);
 use Cairn::Mount qw(can_mount);
 use Cairn::Standby qw(must);
-use Cairn::Upgrade qw(released_build);
+use Cairn::Upgrade qw(released_build releases_since);
 
 plan skip_all => 'no /dev/fuse here' unless can_mount();
-my %releases =
-    ('0.1.0' => 'c341629', '0.2.0' => '030688dd', '0.3.0' => '17da73e4', '0.4.0' => '97382951');
-$_ = released_build($_) . '/bin/cairn' for values %releases;
+my %releases = map { $_ => released_build($_) . '/bin/cairn' } releases_since('0.1.0');
 my $top = tempdir(CLEANUP => 1);
 use constant MIB => 1 << 20;
 
@@ -60,8 +58,8 @@ must($cluster, qw(backup --keep 1), "$top/padded");
 my $target = new_cluster();
 like((released($_, $target, 'restore', "$top/padded"))[2], qr/written by a newer version/, "$_ refuses a merged layer")
     for qw(0.1.0 0.2.0);
-for my $case ([ '0.3.0', $target ], [ '0.4.0', new_cluster() ]) {
-    my ($release, $at) = @$case;
+for my $release (releases_since('0.3.0')) {
+    my $at = $release eq '0.3.0' ? $target : new_cluster();
     is((released($release, $at, 'restore', "$top/padded"))[0], 0, "$release restores it");
     ok(must($at, qw(scan k/)) eq must($cluster, qw(scan k/)), 'exactly');
     $at->destroy;
@@ -110,8 +108,13 @@ for my $release (qw(0.1.0 0.2.0 0.3.0)) {
     unlike((released($release, $target, 'verify', "$top/holes"))[1], qr/delete|damaged/, 'and does not call them damage');
 }
 is(must($target, 'ls'), '', 'they have written nothing');
-is((released('0.4.0', $target, 'restore', "$top/holes"))[0], 0, '0.4.0 restores holes');
-is(digests($target), digests($cluster), 'with the right bytes');
+$target->destroy;
+for my $release (releases_since('0.4.0')) {
+    my $at = new_cluster();
+    is((released($release, $at, 'restore', "$top/holes"))[0], 0, "$release restores holes");
+    is(digests($at), digests($cluster), 'with the right bytes');
+    $at->destroy;
+}
 
 one_cycle($cluster, "$top/follow");
 write_at('large', 8 * MIB);

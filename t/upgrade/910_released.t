@@ -9,12 +9,13 @@ use warnings;
 use FindBin;
 use lib "$FindBin::Bin/../released";
 use Test::More;
-use Released qw(begin_stop check_same finish_stop releases slurp);
+use Cairn::Upgrade qw(releases);
+use Released qw(begin_stop check_same finish_stop recording slurp);
 
 Released::take_ports();    # may start this test again
 
-for my $release (releases()) {
-    my ($name) = $release =~ m{([^/]+)$};
+for my $name (@ARGV ? @ARGV : releases()) {
+    my $release = recording($name);
     my %clusters = map { $_ => Released::open_folder($release, $_) } Released::kinds($release);
     for my $kind (sort keys %clusters) {
         my $cluster = $clusters{$kind};

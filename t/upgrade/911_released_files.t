@@ -13,8 +13,8 @@ use File::Temp qw(tempdir);
 use Cairn::Cluster qw(wait_until);
 use Cairn::Follow qw(one_cycle);
 use Cairn::HistoryAdmin qw(fails must);
-use Cairn::Upgrade qw(counters_of);
-use Released qw(begin_stop check_same finish_stop releases slurp stop_all);
+use Cairn::Upgrade qw(counters_of releases);
+use Released qw(begin_stop check_same finish_stop recording slurp stop_all);
 
 Released::take_ports();    # may start this test again
 
@@ -80,8 +80,8 @@ sub check_restart {
     is(stop_all($cluster), 0, 'the restarted nodes stop in order');
 }
 
-for my $release (releases()) {
-    my ($name) = $release =~ m{([^/]+)$};
+for my $name (@ARGV ? @ARGV : releases()) {
+    my $release = recording($name);
     # For the other kinds, 910_released.t has checked all that there is.
     my @kinds = grep { /killed|damaged/ || -e "$release/$_.tree" } Released::kinds($release);
     my %clusters =

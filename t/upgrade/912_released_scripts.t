@@ -11,7 +11,8 @@ use lib "$FindBin::Bin/../released";
 use Test::More;
 use File::Temp qw(tempdir);
 use Cairn::Cluster qw(wait_until);
-use Released qw(check_same releases slurp stop_all);
+use Cairn::Upgrade qw(released_path releases);
+use Released qw(check_same recording slurp stop_all);
 
 Released::take_ports();    # may start this test again
 my $scratch = tempdir('cairn-released-XXXXXX', DIR => '/tmp', CLEANUP => 1);
@@ -32,7 +33,7 @@ sub check_members {
 
 sub check_clients {
     my ($release, $name, $cluster) = @_;
-    my $build = ($ENV{BUILD} // 'build') . "/released/$name/build";
+    my $build = released_path($name);
     SKIP: {
         skip "$name is not built, because the git history is missing", 3 if !-x "$build/bin/cairn";
         check_same(Released::run_script("$release/$_.sh", $cluster, $scratch, $build),
@@ -44,8 +45,8 @@ sub check_clients {
     }
 }
 
-for my $release (releases()) {
-    my ($name) = $release =~ m{([^/]+)$};
+for my $name (@ARGV ? @ARGV : releases()) {
+    my $release = recording($name);
     my $cluster = Released::open_folder($release, 'clean', qw(--scrub-interval-ms 1000));
     Released::wait_open($cluster);
     $cluster->wait_back;    # the scripts use n1's HTTP gateway

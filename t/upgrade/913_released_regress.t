@@ -1,19 +1,18 @@
 #!/usr/bin/perl
 # The wrapper's pg_regress suite passes against a node of 0.1.0-alpha. That release has no watches and
 # no expiry, so their tests are left out. It has no transactions, which a notice says, and no read
-# snapshots, which would cost a round trip. Against a node of 0.4.0, the whole suite passes.
+# snapshots, which would cost a round trip. Against the latest release, the whole suite passes.
 #
 # Tier: slow
 use strict;
 use warnings;
 use lib 't/lib';
 use Cairn::Regress qw(regress);
-use Cairn::Upgrade qw(released_build);
+use Cairn::Upgrade qw(latest_release released_build);
 use Test::More;
 
-my $released = ($ENV{BUILD} // 'build') . '/released/98c23db/build/bin/cairnd';
-plan skip_all => 'release 0.1.0-alpha is not built, because there is no git history' if !-x $released;
-my $latest = released_build('97382951') . '/bin/cairnd';
+my $released = released_build('0.1.0-alpha') . '/bin/cairnd';
+my $latest   = released_build(latest_release()) . '/bin/cairnd';
 
 my ($exit, $out, $err) = regress(program => $released, without => 'changes expires');
 my $notice = qr/NOTICE:  transaction over several keys of .* is not applied atomically/;
@@ -24,6 +23,6 @@ is(join("\n", @others), '', 'pg_regress passes, but for that notice') or diag $o
 like($out, qr/^(test|(not )?ok \d+ +-) function /m, 'all tests were run') or diag $out;
 
 ($exit, $out, $err) = regress(program => $latest);
-is($exit, 0, 'pg_regress passes against 0.4.0') or diag $out, $err;
+is($exit, 0, 'pg_regress passes against the latest release') or diag $out, $err;
 like($out, qr/All \d+ tests passed/, 'all tests were run') or diag $out;
 done_testing;

@@ -11,7 +11,7 @@ use Cairn::Postgres;
 use Cairn::Upgrade qw(released_build);
 use Test::More;
 
-my $released = released_build('17da73e4');
+my $released = released_build('0.3.0');
 my $cluster  = Cairn::Cluster->new(standalone => 1, start => 0, args => [qw(--partitions 16)]);
 my @servers  = map { Cairn::Postgres->new(endpoints => $cluster->endpoints) } 1, 2;
 my ($writer, $other) = map { $_->select->session } @servers;

@@ -1,6 +1,6 @@
 #!/usr/bin/perl
 # Shows that SELECT and UPDATE by key take no more round trips than with the wrappers of 0.3.0 and
-# 0.4.0: on a plain table, on a published one, and on an imported copy.
+# later: on a plain table, on a published one, and on an imported copy.
 #
 # Tier: slow
 use strict;
@@ -8,14 +8,11 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster;
 use Cairn::Postgres;
-use Cairn::Upgrade qw(released_build);
+use Cairn::Upgrade qw(release_of released_build releases_since);
 use List::Util qw(min);
 use Test::More;
 
-my @releases = (
-    { name => '0.3.0', build => released_build('17da73e4'), extension => '1.4' },
-    { name => '0.4.0', build => released_build('97382951'), extension => '1.5' },
-);
+my @releases = map { +{ %{ release_of($_) }, build => released_build($_) } } releases_since('0.3.0');
 my $cluster = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]);
 
 my @tables = qw(plain published imported.published);
@@ -59,9 +56,9 @@ sub round_trips {
 my $new = start_postgres('new');
 for my $release (@releases) {
     local $ENV{BUILD} = $release->{build};
-    my $old = $release->{postgres} = start_postgres('old' . $release->{name} =~ tr/.//dr);
+    my $old = $release->{postgres} = start_postgres('old' . $release->{version} =~ tr/.//dr);
     is($old->value("SELECT extversion FROM pg_extension WHERE extname = 'cairn_fdw'"),
-        $release->{extension}, "a server has the wrapper of $release->{name}");
+        $release->{extension}, "a server has the wrapper of $release->{version}");
 }
 
 for my $table (@tables) {
@@ -72,7 +69,7 @@ for my $table (@tables) {
             my @before = round_trips($release->{postgres}, $sql);
             cmp_ok($now[0], '<=', $before[0], "$table, the first $name: $now[0] round trips");
             ok(10 <= $now[1] && $now[1] <= $before[1],
-                "$table, the next ten: $now[1] round trips, and $before[1] in $release->{name}");
+                "$table, the next ten: $now[1] round trips, and $before[1] in $release->{version}");
         }
     }
 }

@@ -6,7 +6,6 @@
 use strict;
 use warnings;
 use Test::More;
-use Cwd qw(abs_path);
 use Fcntl;
 use File::Temp qw(tempdir);
 use JSON::PP qw(decode_json encode_json);
@@ -14,6 +13,7 @@ use Cairn::Cluster qw(free_ports run_command wait_until);
 use Cairn::Mount qw(error_of read_bytes write_bytes);
 use Cairn::Postgres;
 use Cairn::Standby qw(must);
+use Cairn::Upgrade qw(released_path);
 
 delete @ENV{ grep {/^CAIRN_(TOKEN|USER)/} keys %ENV };
 my $folder  = tempdir(CLEANUP => 1);
@@ -162,8 +162,8 @@ subtest 'SQL' => sub {
 };
 
 SKIP: {
-    my $released = abs_path($ENV{BUILD} // 'build') . '/released/030688dd/build/bin/cairn';
-    skip '030688dd is not built, because the git history is missing', 3 if !-x $released;
+    my $released = released_path('0.2.0', 'bin/cairn');
+    skip '0.2.0 is not built, because the git history is missing', 3 if !-x $released;
     for my $call ([ [qw(put b/new x)] ], [ ['mput'], "b/new\t1\nb/new2\t1\n" ], [ ['txn'], "put b/new 1\n" ]) {
         my @result = run_command([ $released, '--endpoints', $cluster->endpoints, @{ $call->[0] } ], input => $call->[1]);
         like("$result[0] $result[2]", qr/^5 .*ERR_STORE_FULL/s, "a released client's $call->[0][0] finds the store full");

@@ -72,7 +72,7 @@ subtest 'du' => sub {
     $sum += $_->{stored_bytes} for values %$du;
     is($sum, $all->{stored_bytes}, 'the lines add up');
     like(must($cluster, qw(du --wide)), qr/ \(unattributed\)\n.* \(all keys\)\n\z/, 'the wide table shows the rest');
-    my @released = (released_build('17da73e4') . '/bin/cairn', '--endpoints', $cluster->endpoints);
+    my @released = (released_build('0.3.0') . '/bin/cairn', '--endpoints', $cluster->endpoints);
     ok(wait_until('equal tables', sub { must($cluster, qw(du -b)) eq (run_command([ @released, qw(du -b) ]))[1] }),
         'the plain one is that of 0.3.0');
 };

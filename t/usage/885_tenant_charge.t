@@ -17,7 +17,7 @@ plan skip_all => 'needs /dev/fuse and root' unless -e '/dev/fuse' && $> == 0;
 my $KiB  = 1 << 10;
 my $site = Cairn::Tenants->new(standalone => 1, args => [qw(--partitions 16 --flush-bytes 1MiB --map-bytes 32MiB)]);
 my %mounts = map {
-    $_ => Cairn::Mount->new(source => $site->cluster->endpoints . "/$_", program => released_build('17da73e4') . '/bin/cairn-fuse',
+    $_ => Cairn::Mount->new(source => $site->cluster->endpoints . "/$_", program => released_build('0.3.0') . '/bin/cairn-fuse',
         options => 'timeout=60s,credentials=' . $site->token_file($_))
 } qw(alice bob);
 

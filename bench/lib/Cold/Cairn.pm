@@ -8,13 +8,15 @@ use JSON::PP qw(decode_json);
 use List::Util qw(sum0);
 use Bench::Process qw(run_text);
 use Cairn::Cluster qw(wait_until);
+use Cairn::Releases qw(latest_release release_of);
 use Figures::Common qw(output_of progress);
 
 my ($MIB, $LARGE_VALUES) = (1 << 20, 4);
 
-# 0.4.0 reads no higher feature level, and does not fit its buffers to its memory. The small flushes
-# also scatter the pages of the keys that are loaded in random order, as age does.
-my @OPTIONS = qw(--feature-level-max 15 --flush-bytes 16MiB --overlay-bytes 48MiB --watch-bytes 4MiB);
+# The previous release reads no higher feature level, and both builds get the same buffers. The small
+# flushes also scatter the pages of the keys that are loaded in random order, as age does.
+my @OPTIONS = ('--feature-level-max', release_of(latest_release())->{level},
+    qw(--flush-bytes 16MiB --overlay-bytes 48MiB --watch-bytes 4MiB));
 
 sub client   { return ("$_[0]{programs}/bin/cairn", '--endpoints', $_[1] // $_[0]->endpoints) }
 sub in_shell { return join ' ', map {quotemeta} $_[0]->client }

@@ -205,7 +205,7 @@ each row, the page cache is emptied, those keys are read, and their idle latency
 the client's requests and the work's commands. The disk's figures are those of all three nodes.
 
 Control groups limit each node's memory, including its page cache, and its read operations, but not
-their size. Both releases use the same data and options, at feature level 15. The backup that runs
+their size. Both releases use the same data, options and feature level. The backup that runs
 beside the client begins with the ordered keys. A scan lists keys, and a filter returns one row in a
 hundred. Gets come from 32 clients, and an index lookup returns 100 rows; both use the keys that
 were loaded in random order. The scrub runs without pauses between replicas. In the repair, one node

@@ -1,6 +1,7 @@
 package Cairn::Upgrade;
 
-# Helpers for the tests of feature levels. Most take a Cairn::Cluster first.
+# Finds the programs of the releases, and has helpers for the tests of feature levels. Most of those
+# take a Cairn::Cluster first.
 use strict;
 use warnings;
 use Cwd qw(abs_path);
@@ -11,14 +12,24 @@ use Test::More;
 use Cairn::Bytes qw(file_digest);
 use Cairn::Cluster qw(wait_until);
 use Cairn::HistoryAdmin qw(json_of);
+use Cairn::Releases qw(latest_release release_of releases releases_since);
 
-our @EXPORT_OK = qw(released_build checksums counters_of level_of wait_level start_refused);
+our @EXPORT_OK = qw(latest_release release_of releases releases_since released_build released_path
+    checksums counters_of level_of wait_level start_refused);
 
-# Returns the build directory of a release (mk/released.mk), or skips the whole test.
+# Returns the build directory of a release (mk/released.mk), or a path in it. Without the git
+# history it does not exist, and the caller skips the checks that need it.
+sub released_path {
+    my ($version, @path) = @_;
+    my $commit = release_of($version)->{commit};
+    return join '/', abs_path($ENV{BUILD} // 'build'), "released/$commit/build", @path;
+}
+
+# Returns the build directory of a release, or skips the whole test.
 sub released_build {
-    my ($commit) = @_;
-    my $build = abs_path($ENV{BUILD} // 'build') . "/released/$commit/build";
-    plan skip_all => "$commit is not built, because the git history is missing"
+    my ($version) = @_;
+    my $build = released_path($version);
+    plan skip_all => "$version is not built, because the git history is missing"
         if !-x "$build/bin/cairnd";
     return $build;
 }

@@ -6,16 +6,14 @@
 use strict;
 use warnings;
 use Test::More;
-use Cwd qw(abs_path);
 use Fcntl qw(:DEFAULT :flock);
 use IO::Handle;
 use Cairn::Cluster;
 use Cairn::Mount qw(read_bytes write_bytes error_of);
+use Cairn::Upgrade qw(released_build releases_since);
 
-my %programs = map { $_ => abs_path($ENV{BUILD} // 'build') . "/released/$_/build/bin/cairn-fuse" }
-    qw(c341629 030688dd 17da73e4 97382951);
+my %programs = map { $_ => released_build($_) . '/bin/cairn-fuse' } releases_since('0.1.0');
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
-plan skip_all => "$_ is not built, because the git history is missing" for grep { !-x $programs{$_} } keys %programs;
 
 my $cluster = Cairn::Cluster->new(nodes => 1);
 

@@ -17,7 +17,7 @@ plan skip_all => 'no /dev/fuse here' unless can_mount();
 
 my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 4)]);
 my @mounts  = map { Cairn::Mount->new(source => $cluster->endpoints, options => 'ac,hard', @$_) } [],
-    [ program => released_build('97382951') . '/bin/cairn-fuse' ];
+    [ program => released_build('0.4.0') . '/bin/cairn-fuse' ];
 my ($insert, $count) = ('insert into t values (1)', 'select count(*) from t');
 my $current = Cairn::Sqlite->new($mounts[0]->path('db'));
 $current->run('create table t (x)') eq 'ok' or die 'no database';

@@ -8,6 +8,7 @@ use strict;
 use warnings;
 use Test::More;
 use Cairn::Cluster qw(run_command);
+use Cairn::Upgrade qw(released_path);
 
 my $build = $ENV{BUILD} // 'build';
 
@@ -27,9 +28,9 @@ $cluster->start($_) for $cluster->nodes;
 $cluster->wait_ready;
 check('notes survive a restart', 'file_ids', $cluster->endpoints, 'kept');
 
-my $old = "$build/released/c341629/build/bin";
+my $old = released_path('0.1.0', 'bin');
 SKIP: {
-    skip 'c341629 is not built, because the git history is missing', 4 if !-x "$old/cairnd";
+    skip '0.1.0 is not built, because the git history is missing', 4 if !-x "$old/cairnd";
     my @released = ("$old/cairn", '--endpoints', $cluster->endpoints);
     my ($exit, $out, $err) = run_command([ @released, 'ls', '-l' ]);
     is_deeply([ $exit, $out ], [ 0, ($cluster->cairn('ls', '-l'))[1] ],

@@ -9,11 +9,11 @@ use warnings;
 use Test::More;
 use IO::Handle;
 use POSIX ();
-use Cwd qw(abs_path);
 use Time::HiRes qw(time sleep);
 use Cairn::Cluster qw(run_command bin wait_until);
 use Cairn::Mount qw(read_bytes write_bytes names error_of);
 use Cairn::Short qw(transcript);
+use Cairn::Upgrade qw(released_path);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -374,7 +374,7 @@ is($_->unmount, 0, 'umount') for $mount, $other;
 
 # --- Nodes are upgraded before mounts
 SKIP: {
-    my $released = abs_path($ENV{BUILD} // 'build') . '/released/98c23db/build/bin/cairnd';
+    my $released = released_path('0.1.0-alpha', 'bin/cairnd');
     skip 'the released build is not there', 2 unless -x $released;
     my $old = Cairn::Cluster->new(nodes => 3, start => 0, args => ['--partitions', '16'],
         keeps_partitions => 'released nodes need 16');

@@ -12,12 +12,12 @@ use IO::Handle;
 use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Mount qw(error_of read_bytes write_bytes xattr);
-use Cairn::Upgrade qw(released_build);
+use Cairn::Upgrade qw(released_build releases_since);
 use Cairn::Short qw(opened);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
-my $released = released_build('c341629') . '/bin';    # 0.1.0
-my @later    = map { released_build($_) . '/bin' } qw(17da73e4 97382951);    # 0.3.0 and 0.4.0
+my $released = released_build('0.1.0') . '/bin';
+my @later    = map { released_build($_) . '/bin' } releases_since('0.3.0');
 my $cluster  = Cairn::Cluster->new(nodes => 1, timeout => '60s', args => [qw(--partitions 16)]);
 my %token    = map { $_ => $cluster->folder . "/$_.token" } qw(root ann);
 
@@ -49,7 +49,7 @@ my ($H, $T, $O, @L) = map { $_->root } $here, $there, @old;
 
 # --- The directory. The oldest and largest records are converted first.
 my %bytes = map { $_ => substr "$_ 0123456789\n" x 100_000, 0, 1_000_000 }
-    qw(attributes plain own-log log old-log later-log own-edit edit locked linked);
+    qw(attributes plain own-log log own-edit edit locked linked), map {"old-log$_"} keys @L;
 mkdir "$H/a" or die "mkdir: $!";
 write_bytes("$H/a/$_", $bytes{$_}) for grep { $_ ne 'plain' } sort keys %bytes;
 as(qw(ann put ann/a/plain --ttl 1h), { input => $bytes{plain} });
@@ -82,8 +82,7 @@ ok($before->[0][-2] && $before->[1][-1], 'one file has an extended attribute, an
 my %open = (
     'own-log' => opened("$H/a/own-log", O_WRONLY | O_APPEND),
     'log'     => opened("$T/a/log",     O_WRONLY | O_APPEND),
-    'old-log' => opened("$L[0]/a/old-log", O_WRONLY | O_APPEND),
-    'later-log' => opened("$L[1]/a/later-log", O_WRONLY | O_APPEND),
+    (map { ("old-log$_" => opened("$L[$_]/a/old-log$_", O_WRONLY | O_APPEND)) } keys @L),
     (map { $_ => opened("$T/a/$_", O_RDWR) } qw(edit locked tail)),
     'own-edit' => opened("$H/a/own-edit", O_RDWR),
 );

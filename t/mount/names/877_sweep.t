@@ -137,7 +137,7 @@ sub end_hold {
 
 subtest 'a released mount' => sub {
     my $old = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=60s',
-        program => released_build('17da73e4') . '/bin/cairn-fuse');
+        program => released_build('0.3.0') . '/bin/cairn-fuse');
     my $file = make_tmpfile($old, 'old');
     is(sweep($cluster, 4), 'freed=0 waiting=0 held=yes', 'holds the sweep back');
     link_tmpfile($file, $old->path('old'));

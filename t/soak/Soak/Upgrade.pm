@@ -1,6 +1,6 @@
 package Soak::Upgrade;
 
-# Upgrades the site from 0.4.0 as docs/guides/upgrade.md says. The nodes restart one by one while
+# Upgrades the site as docs/guides/upgrade.md says. The nodes restart one by one while
 # the programs work. The programs are then stopped for the upgrade of the clients.
 use strict;
 use warnings;
@@ -9,7 +9,7 @@ use Time::HiRes qw(time);
 use Cairn::Cluster qw(bin known_level run_command);
 use Cairn::Seed;
 
-# Returns a time at which only one node still ran 0.4.0.
+# Returns a time at which only one node still ran the latest release.
 sub upgrade_nodes {
     my ($site, $workloads) = @_;
     my ($live, $standby) = ($site->live, $site->standby);
@@ -37,7 +37,7 @@ sub stop_node {
     my ($workloads, $cluster, $n) = @_;
     $cluster->signal($n, 'TERM');
     my $exit = $cluster->reap($n, $workloads->HANG_SECONDS);
-    die "crash\tn$n of 0.4.0 has stopped with $exit\n" if $exit ne '0';
+    die "crash\tthe released n$n has stopped with $exit\n" if $exit ne '0';
     $cluster->program($n, undef);
 }
 

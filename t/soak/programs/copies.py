@@ -116,7 +116,7 @@ def before_upgrade():
 
 def after_upgrade(mixed_time):
     [op] = operations("before-upgrade", "old snapshot")
-    judge("the snapshot of 0.4.0", op.begin, "--at", "before-upgrade", end=op.end)
+    judge("the old snapshot", op.begin, "--at", "before-upgrade", end=op.end)
     judge_history(op.begin)
     judge_history(mixed_time)
     cairn("snapshot", "remove", "before-upgrade")

@@ -10,6 +10,7 @@ use Cairn::Cluster;
 use Cairn::Mount qw(write_bytes);
 use Cairn::Postgres;
 use Cairn::Short qw(sql);
+use Cairn::Upgrade qw(release_of releases);
 use Test::More;
 
 my $cluster  = Cairn::Cluster->new(nodes => 1, args => ['--partitions', 16]);
@@ -263,7 +264,7 @@ is(sql("SELECT cairn_snapshot_remove('first')", "SELECT cairn_history_stop('user
 
 my $FUNCTIONS = "SELECT string_agg(oid::regprocedure::text, ' ' ORDER BY oid::regprocedure::text) FROM pg_proc WHERE proname LIKE 'cairn%'";
 my $fresh = sql($FUNCTIONS);
-for my $version (qw(1.0 1.1 1.2 1.3 1.4 1.5 1.6)) {
+for my $version ('1.1', map { release_of($_)->{extension} } releases()) {    # no release had 1.1
     is(sql('DROP EXTENSION cairn_fdw CASCADE', "CREATE EXTENSION cairn_fdw VERSION '$version'", 'ALTER EXTENSION cairn_fdw UPDATE', $FUNCTIONS),
         $fresh, "an update from $version gives the functions of a new installation");
 }

@@ -8,6 +8,7 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster qw(run_command);
 use Cairn::Postgres;
+use Cairn::Upgrade qw(release_of releases);
 use File::Temp qw(tempdir);
 use Test::More;
 
@@ -268,7 +269,7 @@ subtest 'an importer with rights only on the rows' => sub {
 };
 
 subtest 'older versions of the extension' => sub {
-    for my $version (qw(1.0 1.1 1.2 1.3 1.4 1.5 1.6)) {
+    for my $version ('1.1', map { release_of($_)->{extension} } releases()) {    # no release had 1.1
         is(far_sql('DROP EXTENSION cairn_fdw CASCADE', "CREATE EXTENSION cairn_fdw VERSION '$version'",
             "CREATE SERVER cairn FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '${\ $cluster->endpoints}')",
             table('t', 'v int'), 'ALTER TABLE t ADD a int NOT NULL DEFAULT 1', 'TABLE t LIMIT 1',

@@ -10,6 +10,7 @@ use lib 't/lib';
 use POSIX ();
 use Cairn::Cluster;
 use Cairn::Postgres;
+use Cairn::Upgrade qw(released_path);
 use Test::More;
 
 # A node that a busy machine stalls must not count as failed, because validations fail during an
@@ -163,8 +164,8 @@ SQL
 };
 
 SKIP: {
-    my $released = ($ENV{BUILD} // 'build') . '/released/030688dd/build/bin/cairnd';
-    skip '030688dd is not built, because the git history is missing', 2 if !-x $released;
+    my $released = released_path('0.2.0', 'bin/cairnd');
+    skip '0.2.0 is not built, because the git history is missing', 2 if !-x $released;
     $cluster->destroy;
     $cluster = Cairn::Cluster->new(standalone => 1, start => 0);
     $cluster->program(1, $released);

@@ -9,6 +9,7 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster qw(run_command wait_until free_ports);
 use Cairn::Postgres;
+use Cairn::Upgrade qw(released_path);
 use File::Temp qw(tempdir);
 use JSON::PP qw(decode_json);
 use Test::More;
@@ -213,7 +214,7 @@ subtest 'a node has died' => sub {
 };
 
 SKIP: {
-    my $released = "$build/released/c341629/build/bin/cairnd";
+    my $released = released_path('0.1.0', 'bin/cairnd');
     skip 'the released build needs the git history', 3 if !-x $released;
     $cluster->destroy;
     $cluster = Cairn::Cluster->new(standalone => 1, start => 0);

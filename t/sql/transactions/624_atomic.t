@@ -12,7 +12,7 @@ use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Postgres;
 use Cairn::Seed;
 use Cairn::Timing qw(timing_ok);
-use Cwd qw(abs_path);
+use Cairn::Upgrade qw(released_path);
 use Test::More;
 use Time::HiRes qw(time sleep);
 
@@ -145,7 +145,7 @@ subtest 'many megabytes' => sub {
 $cluster->stop($_) for $cluster->nodes;
 
 subtest 'a cluster of the released build' => sub {
-    my $released = abs_path($ENV{BUILD} // 'build') . '/released/98c23db/build/bin/cairnd';
+    my $released = released_path('0.1.0-alpha', 'bin/cairnd');
     plan skip_all => "$released isn't built (no history)" if !-x $released;
     my $old = Cairn::Cluster->new(standalone => 1, start => 0, keeps_partitions => 'released nodes need 16');
     $old->program(1, $released);

@@ -10,9 +10,9 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster;
 use Cairn::Postgres;
+use Cairn::Upgrade qw(released_path);
 use Test::More;
 
-my $build    = $ENV{BUILD} // 'build';
 my $cluster  = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
 is($postgres->value(<<"SQL"), '', 'tables');
@@ -234,8 +234,8 @@ subtest 'SERIALIZABLE' => sub {
 };
 
 SKIP: {
-    my $released = "$build/released/c341629/build/bin/cairnd";
-    skip 'c341629 is not built, because the git history is missing', 3 if !-x $released;
+    my $released = released_path('0.1.0', 'bin/cairnd');
+    skip '0.1.0 is not built, because the git history is missing', 3 if !-x $released;
     my $old = Cairn::Cluster->new(standalone => 1, start => 0, args => [qw(--partitions 16)]);
     $old->program(1, $released);
     $old->start(1);
