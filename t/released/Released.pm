@@ -7,7 +7,7 @@ package Released;
 #   Released::take_ports();                                    # must come first
 #   my $cluster = Released::open_folder($release, 'clean');    # a cluster on a copy of the data
 #   is(Released::digest($cluster), …);
-#   my %texts = Released::use_as_written($release, $cluster, $scratch, 'src/client');
+#   my %texts = Released::use_as_written($release, $cluster, $scratch, $checkout);
 use strict;
 use warnings;
 use Carp;
@@ -235,6 +235,13 @@ sub settings {
     return "$text${out}exit $exit\n";
 }
 
+# Returns the reports of failed backups and copies, without the host and the directory that they name.
+sub failures {
+    my ($cluster) = @_;
+    my $text = columns($cluster, [qw(backups list)], qw(failed copy name state_at reported_at cause));
+    return $text =~ s/^backups 0 .*\n//mgr =~ s{\S*/cairn-record-\w+/}{}gr;
+}
+
 # --- Scripts and programs written for the release
 
 # Returns the paths of all members of a JSON document.
@@ -273,6 +280,19 @@ sub run_program {
     return "$out${err}exit $exit\n";
 }
 
+# Python cannot load a library with sanitizers.
+sub has_python { return -e "$_[0]/python.py" && ($ENV{BUILD} // '') !~ /san-/ }
+
+# Runs python.py with the package of $checkout, and the library of the build under test.
+sub run_python {
+    my ($release, $cluster, $checkout) = @_;
+    require Cairn::Python;
+    no warnings 'once';
+    local @ENV{qw(PYTHONPATH CAIRN_ENDPOINTS)} = ("$checkout/python", $cluster->endpoints);
+    my ($exit, $out, $err) = run_command([ $Cairn::Python::PYTHON, "$release/python.py" ], timeout => 180);
+    return "$out${err}exit $exit\n";
+}
+
 # The script uses the programs of $build, by default those of the build under test.
 sub run_script {
     my ($path, $cluster, $scratch, $build) = @_;
@@ -295,13 +315,14 @@ sub run_sql {
 }
 
 # Runs a release's scripts, program and SQL. Returns a hash from the name of each file with expected
-# output to the actual output.
+# output to the actual output. cairn.h and the Python package come from $checkout.
 sub use_as_written {
-    my ($release, $cluster, $scratch, $include) = @_;
+    my ($release, $cluster, $scratch, $checkout) = @_;
     return (
         'commands.out' => run_script("$release/commands.sh", $cluster, $scratch),
         -e '/dev/fuse' ? ('files.out' => run_script("$release/files.sh", $cluster, $scratch)) : (),
-        'program.out' => run_program($release, $cluster, $scratch, $include),
+        'program.out' => run_program($release, $cluster, $scratch, "$checkout/src/client"),
+        has_python($release) ? ('python.out' => run_python($release, $cluster, $checkout)) : (),
         'tables.out' => run_sql("$release/tables.sql", $cluster),
     );
 }

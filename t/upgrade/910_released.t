@@ -24,6 +24,8 @@ for my $name (@ARGV ? @ARGV : releases()) {
             "$name, $Released::folders{$kind}{what}: every key is as it was");
         check_same(Released::settings($cluster), slurp("$release/$kind.settings"),
             'and so are its indexes, quotas and schedules') if -e "$release/$kind.settings";
+        check_same(Released::failures($cluster), slurp("$release/$kind.failures"),
+            'and its reports of failed backups') if -e "$release/$kind.failures";
         begin_stop($cluster);
     }
     for my $kind (sort keys %clusters) {

@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# Shows that the scripts, the C program and the SQL that were written for each release give the same
+# Shows that the scripts, the programs and the SQL that were written for each release give the same
 # results today, on that release's data. From 0.2.0 on, they also run with the release's own command
 # line, mount and extension against the current nodes. t/released/README.md describes these files.
 #
@@ -11,7 +11,7 @@ use lib "$FindBin::Bin/../released";
 use Test::More;
 use File::Temp qw(tempdir);
 use Cairn::Cluster qw(wait_until);
-use Cairn::Upgrade qw(released_path releases);
+use Cairn::Upgrade qw(release_of released_path releases);
 use Released qw(check_same recording slurp stop_all);
 
 Released::take_ports();    # may start this test again
@@ -31,6 +31,15 @@ sub check_members {
     is(join("\n", sort keys %missing), '', "$name: JSON has all members that it had");
 }
 
+# A package that pip has installed stays as it is when the system's library is upgraded.
+sub check_package {
+    my ($release, $name, $cluster) = @_;
+    my ($commit, $checkout) = (release_of($name)->{commit}, tempdir(DIR => $scratch));
+    system("git archive $commit python | tar -x -C $checkout") == 0 or die 'git archive failed';
+    check_same(Released::run_python($release, $cluster, $checkout), slurp("$release/python.out"),
+        "$name: its own Python package gives the same with the current library");
+}
+
 sub check_clients {
     my ($release, $name, $cluster) = @_;
     my $build = released_path($name);
@@ -39,6 +48,7 @@ sub check_clients {
         check_same(Released::run_script("$release/$_.sh", $cluster, $scratch, $build),
             slurp("$release/$_.out"), "$name: its own programs give the same for $_")
             for qw(commands files);
+        check_package($release, $name, $cluster) if Released::has_python($release);
         local $ENV{BUILD} = $build;
         check_same(Released::run_sql("$release/tables.sql", $cluster), slurp("$release/tables.out"),
             "$name: its own extension gives the same for tables");
@@ -51,8 +61,7 @@ for my $name (@ARGV ? @ARGV : releases()) {
     Released::wait_open($cluster);
     $cluster->wait_back;    # the scripts use n1's HTTP gateway
     check_members($release, $name, $cluster);
-    my %came =
-        Released::use_as_written($release, $cluster, $scratch, "$FindBin::Bin/../../src/client");
+    my %came = Released::use_as_written($release, $cluster, $scratch, "$FindBin::Bin/../..");
     check_same($came{$_}, slurp("$release/$_"), "$name: $_ is as it was") for sort keys %came;
     check_clients($release, $name, $cluster) if -e "$release/clean.past" && -e '/dev/fuse';
     is(stop_all($cluster), 0, 'the nodes behind them stop in order');

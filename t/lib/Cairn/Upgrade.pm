@@ -7,6 +7,7 @@ use warnings;
 use Cwd qw(abs_path);
 use Exporter 'import';
 use File::Find;
+use IO::Handle;
 use Cairn::Json qw(decode_json);
 use Test::More;
 use Cairn::Bytes qw(file_digest);
@@ -15,7 +16,7 @@ use Cairn::HistoryAdmin qw(json_of);
 use Cairn::Releases qw(latest_release release_of releases releases_since);
 
 our @EXPORT_OK = qw(latest_release release_of releases releases_since released_build released_path
-    checksums counters_of level_of wait_level start_refused);
+    checksums counters_of level_of wait_level start_refused rechunk);
 
 # Returns the build directory of a release (mk/released.mk), or a path in it. Without the git
 # history it does not exist, and the caller skips the checks that need it.
@@ -43,6 +44,26 @@ sub wait_level {
     my ($cluster, $level) = @_;
     $cluster->wait_log($_, qr/event=feature_level now=$level /, 60)
         for grep { $cluster->pid($_) } $cluster->nodes;
+}
+
+# Rewrites one byte in each MiB of a large file on a mount, for at most that many rounds. Returns
+# whether the mount has rechunked the file, whose chunks are then too small for chunk files.
+sub rechunk {
+    my ($cluster, $path, $rounds) = @_;
+    my $logged = sub { $cluster->wait_caught_up(1); counters_of($cluster, 1)->{log_chunk_files} };
+    my $is_rechunked = 0;
+    open my $file, '+<:raw', $path or die "$path: $!";
+    while (!$is_rechunked && $rounds-- > 0) {
+        my $before = $logged->();
+        for (my $at = 0; $at < -s $file; $at += 1 << 20) {
+            sysseek $file, $at, 0 and sysread $file, my $byte, 1 or die "$path: $!";
+            sysseek $file, $at, 0 and syswrite $file, $byte or die "$path: $!";
+        }
+        $file->sync or die "$path: $!";
+        $is_rechunked = $logged->() == $before;
+    }
+    close $file or die "$path: $!";
+    return $is_rechunked;
 }
 
 # Returns the checksums of a directory's files. LMDB's lock file holds no data.

@@ -1,7 +1,7 @@
 package Soak::Site;
 
 # The site of the soak: five nodes in three zones, three mounts, two PostgreSQL servers, a continuous
-# backup and a standby. It starts with the programs of 0.4.0. A third cluster, the drill, takes
+# backup and a standby. It starts with the latest release. A third cluster, the drill, takes
 # restores. All use TLS, and each client has its own user.
 #
 # Everything is below the directory `run`. Each node and the backup have a disk of their own. The
@@ -189,12 +189,12 @@ sub start_follower {
         qw(--timeout 60s restore --follow), $self->backup);
 }
 
-# The words of `cairn lock` on a host, up to the lock's name. That of 0.4.0 cannot fence mounts.
+# The words of `cairn lock` on a host, up to the lock's name.
 sub lock_command {
     my ($self, $host, $is_old) = @_;
     return (qw(unshare --mount), abs_path('t/soak/on-host'), $self->mount($host)->root,
         $is_old ? "$self->{old_build}/bin/cairn" : bin('cairn'), '--endpoints', $self->live->endpoints,
-        files("host-$host"), 'lock', $is_old ? () : '--fence-mounts');
+        files("host-$host"), qw(lock --fence-mounts));
 }
 
 # Writes site.json, for the programs.
