@@ -56,7 +56,7 @@ enum {
  *   reports of mounts                   verb 72                tbl/verbs.def
  *   gathered primaries                  field 70 of Topology   proto/control.proto
  *
- * Add each new format to the table of t/upgrade/046_going_back.t. */
+ * Add each new format to the table of t/lib/Cairn/GoingBack.pm. */
 
 /* Returns the format number (base/format.h) to write at `level`: `first` at level 1, and `format`
  * from LEVEL_STATE on. A format of LEVEL_0_6 needs a further step here, because the lower levels
