@@ -22,7 +22,7 @@ use Cairn::Follow qw(one_cycle);
 use Cairn::HistoryAdmin qw(fails json_of must);
 use Cairn::Mount qw(read_bytes write_bytes xattr);
 use Cairn::Postgres;
-use Cairn::Upgrade qw(counters_of level_of release_of released_build start_refused wait_level);
+use Cairn::Upgrade qw(counters_of level_of rechunk release_of released_build start_refused wait_level);
 
 our @EXPORT_OK = qw(try_from);
 
@@ -32,6 +32,7 @@ my @small   = qw(--partitions 16 --reserve-bytes 1MiB);
 
 my ($cluster, $scratch);           # of the present release
 my ($level, $mount, $postgres);    # of the present phase
+my %level_in;                      # by the name of each phase so far
 
 # More than the 8 MiB that a record holds inline.
 sub large_value { return join '', map { "$_[0] $_ " . '.' x 1000 . "\n" } 1 .. 8600 }
@@ -46,6 +47,17 @@ sub listed {
 
 sub write_file { my $result = write_bytes(@_); $result eq '1' or die "$_[0]: $result" }
 sub sql { my ($exit, $out, $err) = $postgres->run(@_); return $exit eq '0' ? $out : die $err }
+
+# Runs statements with the temporary server `app`, which owns a directory of that phase.
+sub as_owner {
+    my ($p, $statements) = @_;
+    return sql(<<"SQL");
+CREATE SERVER app FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '${\ $cluster->endpoints}',
+    owns '$p/owned/', timeout '60s', commit_timeout '60s');
+$statements
+DROP SERVER app CASCADE;
+SQL
+}
 
 # --- The formats
 #
@@ -89,6 +101,18 @@ my @formats = (
             is(@files > 0, $level >= 15, 'there are chunk files only from level 15');
         },
         check => sub { is(counters_of($cluster, 1)->{chunk_files_refused} // 0, 0, 'none refused') },
+    },
+    {   name  => 'rechunked files, from level 16',    # the check of 'large values' reads them
+        write => sub {
+            return if $level < 16;
+            my $path = $mount->path("$_[0]/large");
+            ok(!rechunk($cluster, $path, 1), 'a write into the large value costs a full chunk');
+            ok(rechunk($cluster, $path, 20), 'until it is rechunked');
+        },
+        check => sub {
+            return pass('none below level 16') if $level_in{ $_[0] } < 16;
+            ok(rechunk($cluster, $mount->path("$_[0]/large"), 1), 'a write costs a small chunk');
+        },
     },
     {   name          => 'writes in place',    # from level 15, the log holds them as patches
         is_in_backups => 1,
@@ -316,7 +340,27 @@ DROP SCHEMA copy CASCADE;
 SQL
         },
     },
-
+    {   name  => 'owned SQL tables, from level 16',
+        write => sub {
+            my ($p) = @_;
+            return if $level < 16;
+            as_owner($p, <<"SQL");
+CREATE FOREIGN TABLE items (id bigserial OPTIONS (key '1'), code text) SERVER app;
+CREATE UNIQUE INDEX items_code ON items (code);
+INSERT INTO items (code) VALUES ('a'), ('b');
+ALTER TABLE items ADD stock int NOT NULL DEFAULT 5;
+SQL
+        },
+        check => sub {
+            my ($p) = @_;
+            return pass('none below level 16') if $level_in{$p} < 16;
+            is(as_owner($p, <<"SQL"), "1\n1|a|5\n2|b|5\n", 'a server joins, and obeys the index');
+SELECT cairn_join('app');
+INSERT INTO items (code) VALUES ('a') ON CONFLICT (code) DO NOTHING;
+SELECT * FROM items ORDER BY id;
+SQL
+        },
+    },
     {   name           => 'failed backups, from level 16',
         is_overwritten => 1,
         write          => sub {
@@ -328,7 +372,8 @@ SQL
         check => sub {
             my ($record) = grep { $_->{name} =~ /failing$/ } @{ json_of($cluster, qw(backups list)) };
             ok($record->{state_at}, 'the good backup stays on record');
-            like($record->{cause} // '', $_[0] eq 'forward' ? qr/Is a directory/ : qr/^$/, 'the cause');
+            like($record->{cause} // '', $level_in{ $_[0] } >= 16 ? qr/Is a directory/ : qr/^$/,
+                'the cause');
         },
     },
 
@@ -448,7 +493,7 @@ sub run_phases {
     for my $phase (@phases) {
         note "phase '$phase->{name}'";
         restart_nodes($phase) if @written;
-        $level = $phase->{level};
+        $level = $level_in{ $phase->{name} } = $phase->{level};
         wait_level($cluster, $known) if $level == $known;
 
         # This selects the command line, the mount and the extension.
