@@ -38,7 +38,7 @@ mkdir $current[0]->path($_) or die "mkdir: $!" for 'shared', map { 'shared/' . s
 $cluster->wait_settled;
 
 my $doors = Cairn::Doors->start(folder => $cluster->folder, prefix => 'shared/', keys => \@keys, seed => $seed, write_gap_s => 0.3,
-    files => [map { $_->path('shared') } @current, @old], sql => 1, commands => [$cluster]);
+    write_gap_reads => 30, files => [map { $_->path('shared') } @current, @old], sql => 1, commands => [$cluster]);
 my $end = time + ($ENV{FAULTS_SECONDS} // 0);
 do { $doors->wait_each(15, 'put') } while time < $end && sleep 1;
 my $said = $doors->stop;

@@ -16,7 +16,8 @@ package Cairn::Doors;
 # line. `keys` is a number, or a list of names below the prefix.
 #
 # With `write_gap_s`, a client only reads for so long after each write. Every value then has a
-# length of its own, so that stat counts as a read too.
+# length of its own, so that stat counts as a read too. With `write_gap_reads`, a file client also
+# reads at least that often between its writes, however slow the machine is.
 #
 # A file is read by open, read and close. It is written in three ways that programs use: by `>`, by
 # renaming a new file over it, and by `>` in a process that starts a child between open and write.
@@ -49,7 +50,7 @@ sub start {
     for my $kind ((map { [files => \&use_file, $_] } @{ $options{files} // [] }), (map { [sql => \&use_row] } 1 .. $options{sql} // 0),
         (map { [command => \&use_command, $_] } @{ $options{commands} // [] })) {
         my ($name, $use, $root) = @$kind;
-        my $client = { name => $name . $number, kind => $name, number => $number, root => $root, %options{qw(prefix keys write_gap_s)}, file => "$options{folder}/$name$number.history" };
+        my $client = { name => $name . $number, kind => $name, number => $number, root => $root, %options{qw(prefix keys write_gap_s write_gap_reads)}, file => "$options{folder}/$name$number.history" };
         my $pid = fork // die "fork: $!";
         if ($pid == 0) {
             srand $options{seed} + $number;
@@ -72,16 +73,17 @@ sub run_client {
     $out->autoflush(1);
     $client->{session} = Cairn::Postgres->session if $client->{kind} eq 'sql';
     my @keys = ref $client->{keys} ? @{ $client->{keys} } : 0 .. $client->{keys} - 1;
-    my ($writes, $next_write_ns) = (0, 0);
+    my ($writes, $next_write_ns, $reads_due) = (0, 0, 0);
     until ($is_stopping) {
         my $key = $client->{prefix} . $keys[rand @keys];
         my $call = now_ns();
-        my $dice = rand($call < $next_write_ns ? READ_PERCENT : 100);
+        my $dice = rand($reads_due-- > 0 || $call < $next_write_ns ? READ_PERCENT : 100);
         my $value = $client->{write_gap_s} ? value_of_length(1 + $client->{number} + $writes * CLIENTS_MAX) : "$client->{name}.$writes";
         my %op = (condition => '-', value => '-', version => '-', $use->($client, $key, $value, $dice));
         if ($dice >= READ_PERCENT) {
             $writes++;
             $next_write_ns = now_ns() + 1e9 * ($client->{write_gap_s} // 0);
+            $reads_due = $client->{write_gap_reads} // 0 if $client->{kind} eq 'files';
         }
         print $out "# $op{why}\n" if $op{why};
         print $out join(' ', $client->{name}, $op{kind}, $key, @op{qw(condition value version)}, $call, now_ns(), $op{outcome}), "\n";
