@@ -24,6 +24,7 @@ END
 my %samples = (
     passes  => 'pass',
     dies    => 'pass; die "gave up"',
+    early   => 'pass; exit',
     late    => '$cluster->destroy; subtest inner => sub { fail }',
     stopped => 'kill TERM => $$; sleep 60',
     fails   => 'Cairn::Mount->new(source => $cluster->endpoints, flags => ["-d"])->unmount;
@@ -37,7 +38,7 @@ sub kept { return join ' ', map { basename $_ } glob "$directory/logs/$_[0]-*/*"
 
 is(kept('passes'), '', 'a test that passes keeps nothing');
 is(kept('fails'), 'cluster1-n1.log mount1-log postgres1-server.log', 'a failed check keeps the log of every server');
-for my $name (qw(dies fails late stopped)) {
+for my $name (qw(dies early fails late stopped)) {
     my ($place) = glob "$directory/logs/$name-*";
     my $log     = read_bytes("$place/cluster1-n1.log");
     my ($end)   = $log =~ /^(.{1,100}).*\n\z/m;

@@ -29,6 +29,12 @@ my (@logs, %uses);
 
 sub has_failed_check { return $INC{'Test/Builder.pm'} && !Test::Builder->new->is_passing }
 
+# Test::More notices a missing or unmet plan only after this module's END block.
+sub has_ended_early {
+    my $builder = $INC{'Test/Builder.pm'} && Test::Builder->new or return 0;
+    return $builder->current_test != $builder->expected_tests;
+}
+
 # A name that is used again gets a number.
 sub keep_log_text {
     my ($name, $text) = @_;
@@ -73,7 +79,7 @@ sub ends {
 
 # This runs after the END blocks of the modules that use this one.
 END {
-    if ($$ == $owner && @logs && ($? || has_failed_check())) {
+    if ($$ == $owner && @logs && ($? || has_failed_check() || has_ended_early())) {
         my $directory = "$root/$test-$$";
         my $where     = eval { save($directory) } ? "kept in $directory" : 'not kept: ' . $@ =~ s/\n//gr;
         print STDERR map {"$LOG_MARK$_\n"} ends(), $where;
