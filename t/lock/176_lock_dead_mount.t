@@ -1,7 +1,8 @@
 #!/usr/bin/perl
 # Shows that `cairn lock --fence-mounts` ends its command and gives up the lock when its mount dies,
 # also if a new mount has replaced it unnoticed. The service ignores errors and SIGTERM, and has a
-# daemon outside its process group. Neither may write beside the successor.
+# daemon outside its process group. Neither may write beside the successor. No command starts
+# beside a dead mount that may be of its cluster.
 #
 # Tier: slow
 use strict;
@@ -96,6 +97,22 @@ for my $name (qw(killed replaced several)) {
     my (undef, $last) = $cluster->cairn(qw(lock --fence-mounts --wait 25s), $name, qw(-- sh -c),
         "echo successor >>$log; sleep 0.5; tail -n 1 $log");
     is($last, "successor\n", "$name: a successor gets the lock, and writes alone");
+}
+
+my $other = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 1)]);
+for ([ 'the same endpoints', 1, source => $cluster->endpoints . '/app' ], [ 'only a prefix', 1, source => ':/app' ],
+    [ 'a name', 1, source => $cluster->endpoints, options => 'fsname=data' ], [ 'other endpoints', 0, source => $other->endpoints ])
+{
+    my ($name, $is_refused, @arguments) = @$_;
+    local $ENV{CAIRN_ENDPOINTS} = $cluster->endpoints;
+    my $dead = Cairn::Mount->new(@arguments);
+    kill 'KILL', $dead->pid;
+    $dead->reap;
+    my $outcome = $is_refused ? qr/125\|\|.*not started, because/ : qr/0\|ran\n\|.*warning:/;
+    like(join('|', $cluster->cairn(qw(lock --fence-mounts --ttl 5m beside -- echo ran))),
+        qr/\A$outcome \Q@{[ $dead->root ]}\E has lost its cairn-fuse/, "a start beside a dead mount with $name");
+    is(join('|', $cluster->cairn(qw(lock --wait 0s beside -- echo ran))), "0|ran\n|", 'the lock is free, and a plain command starts');
+    Cairn::Mount::detach($dead->root, 1);
 }
 
 $pid = start(qw(paused --fence-mounts --ttl 6s));

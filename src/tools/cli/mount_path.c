@@ -170,8 +170,7 @@ void mount_path_table_fini(struct mount_path_table *table)
 
 /* --- A mount's source */
 
-/* Whether the text begins with "HOST:PORT", as a SOURCE does and a name from `-o fsname` does not. */
-static bool is_source(const char *text)
+bool mount_path_is_source(const char *text)
 {
     size_t size = strcspn(text, ",/");
     const char *colon = memrchr(text, ':', size);
@@ -189,7 +188,7 @@ static enum mount_path_status read_source(const struct mount_path_entry *mount,
     ssize_t size =
         getxattr(mount->mountpoint, MOUNT_SOURCE_XATTR, source, MOUNT_SOURCE_BYTES_MAX - 1);
     source[size > 0 ? size : 0] = '\0';
-    if (is_source(source)) {
+    if (mount_path_is_source(source)) {
         return MOUNT_PATH_OK;
     }
     if (!mount->is_cairn) {
@@ -197,7 +196,7 @@ static enum mount_path_status read_source(const struct mount_path_entry *mount,
     }
     bool is_default = strcmp(mount->source, "cairn") == 0; /* no SOURCE, and so no prefix */
     snprintf(source, MOUNT_SOURCE_BYTES_MAX, "%s", is_default ? "" : mount->source);
-    return is_default || is_source(source) ? MOUNT_PATH_OK : MOUNT_PATH_UNKNOWN_PREFIX;
+    return is_default || mount_path_is_source(source) ? MOUNT_PATH_OK : MOUNT_PATH_UNKNOWN_PREFIX;
 }
 
 /* Moves the prefix from the source into the mapping, which leaves the endpoints. */

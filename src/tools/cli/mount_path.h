@@ -74,6 +74,8 @@ bool mount_path_has_working_directory(const struct mount_path_table *table);
 /* The same for the text of an absolute path, or else for the working directory. */
 bool mount_path_begins_on_mount(const struct mount_path_table *table, const char *path);
 
+/* Whether the text begins with "HOST:PORT", as a SOURCE does and a name from `-o fsname` does not. */
+bool mount_path_is_source(const char *text);
 /* Whether the mount's line has ":/PREFIX", and so does not show the endpoints. */
 bool mount_path_hides_endpoints(const struct mount_path_entry *mount);
 /* Writes the endpoints of a mount's line. Asks the mount only if the line hides them. */

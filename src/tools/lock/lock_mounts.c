@@ -142,6 +142,11 @@ static bool is_final(int error)
     return error != 0 && error != EAGAIN && error != EIO && error != EINTR && error != ETIMEDOUT;
 }
 
+static bool has_died(const struct courier *courier)
+{
+    return courier->error == ENOTCONN || courier->error == ECONNABORTED;
+}
+
 static bool has_original(const struct lock_mounts *all)
 {
     const struct courier *at = all->couriers;
@@ -157,7 +162,7 @@ static void judge_answer(struct courier *self, struct lock_standing standing)
     struct lock_mounts *all = self->all;
     int error = self->error;
     bool is_taken = error == 0 || error == EAGAIN, was_original = self->is_original;
-    bool is_dead = error == ENOTCONN || error == ECONNABORTED;
+    bool is_dead = has_died(self);
     bool is_gone = error == EACCES || error == EXDEV ||
                    (is_taken && standing.instance != self->standing.instance);
     if (self->is_fencing && (is_dead || is_gone || error == ESTALE)) {
@@ -418,6 +423,24 @@ static bool may_share_cluster(const struct lock_mounts *all, const struct mount_
     return mount_path_hides_endpoints(mount) || path_share_endpoint(endpoints, all->endpoints);
 }
 
+/* Returns whether the command may start. If it needs the dead mount, it would hold the lock without
+ * working. Such a mount cannot name its cluster, and its source has no endpoints if SOURCE was left
+ * out or `-o fsname` replaced it. */
+static bool check_dead(const struct lock_mounts *all, const struct mount_path_entry *mount)
+{
+    if (mount_path_is_source(mount->source) && !may_share_cluster(all, mount)) {
+        ctl_warn(
+            "%s has lost its cairn-fuse process; it is ignored, because it has other endpoints",
+            mount->mountpoint);
+        return true;
+    }
+    ctl_fail(CAIRN_FAILED,
+             "the command was not started, because %s has lost its cairn-fuse process; stop the "
+             "programs that use it, unmount it, and mount again",
+             mount->mountpoint);
+    return false;
+}
+
 bool lock_mounts_check(struct lock_mounts *mounts, bool is_strict)
 {
     bool has_fence = false, has_gap = false;
@@ -430,7 +453,9 @@ bool lock_mounts_check(struct lock_mounts *mounts, bool is_strict)
         at->is_original = at->is_fencing;
         has_fence |= at->is_original;
         const char *reason = at->is_given_up ? explain(at) : NULL;
-        if (reason != NULL && is_strict) { /* other endpoints may still be of this cluster */
+        if (is_strict && has_died(at)) {
+            has_gap |= !check_dead(mounts, at->mount);
+        } else if (reason != NULL && is_strict) { /* other endpoints may still be of this cluster */
             has_gap = true;
             ctl_fail(CAIRN_FAILED, "the command was not started, because %s cannot fence it: %s",
                      at->mount->mountpoint, reason);
