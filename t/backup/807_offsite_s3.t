@@ -87,6 +87,9 @@ deny('s3:DeleteObject');
 like(protect(), qr/\A0 .*warning: the copy to vault: works, but cannot be pruned: [^\n]*delete: AccessDenied.*^All keys/ms,
     'a key that may not delete gives a warning');
 like(said("sudo systemctl --quiet is-active cairn-offsite; $CAIRN health"), qr/\A0 ok/, 'and the service runs');
+deny('s3:GetObject');
+like(protect(), qr/\A0 .*warning: [^\n]*cannot be read: [^\n]*(?:AccessDenied|Forbidden).*neither prune nor restore.*service to read there/s,
+    'a key that may not read gives another warning');
 deny();
 like(protect(), $succeeds, 'the warning ends with its cause');
 like(files_in(''), qr{\A(\S+/current/\S+\n)+\z}, 'and the files of all trials are gone');
@@ -104,6 +107,9 @@ my $first = files_in("$series/current");
 works("mkdir -p old/2020-01-0{1..7}; echo old | tee old/2020-01-0{1..7}/file; rclone copy old vault:$series/removed");
 works("$CAIRN backup --full --keep 1 local");
 my $layers = works('cd local; ls [0-9]*');
+deny('s3:DeleteObject');
+like(said("$SCRIPT prune local vault:"), qr/\A1 .*delete: AccessDenied[^\n]*\n\z/s, 'the last line of a failed pruning has the reason');
+deny();
 like(said("$SCRIPT prune local vault:"), qr/\A0 /, 'the key for one bucket prunes');
 is(files_in("$series/current"), $layers, 'the copy then has the local layers');
 is(files_in("$series/removed") =~ s{^(?!2020)[\d-]+/}{}mgr, join('', map {"2020-01-0$_/file\n"} 2 .. 7) . $first,

@@ -97,7 +97,7 @@ is_refused("$protect --offsite unknown:",          'rclone config');
 my $guide = Cairn::Examples->new('docs/guides/backup.md');
 $guide->run('--offsite', with => \&attempt, check => sub {
     like($_[0], qr{^All keys are backed up.* db1:/backup/cairn to vault:$}ms, 'it shows the backup and the copy');
-    unlike($_[0], qr/cannot be pruned/, 'the trial of pruning succeeds');
+    unlike($_[0], qr/cannot be (?:read|pruned)/, 'the trial of pruning succeeds');
     unlike(works('rclone lsf -R vault:'), qr/trial/, 'and leaves nothing');
 });
 my $state = state_of_cluster();

@@ -128,7 +128,8 @@ static int prepare_offsite(struct protect *protect)
     return exit_code;
 }
 
-/* A key that may not delete can be a deliberate choice, so this is only a warning. */
+/* A key that may not read or delete can be a deliberate choice, so this is only a warning.
+ * cairn-offsite writes "read: REASON" or "pruned: REASON". */
 static void report_trial(struct protect *protect)
 {
     const char *failure = NULL;
@@ -137,10 +138,17 @@ static void report_trial(struct protect *protect)
     setup_read(&protect->files, trial_path, &failure);
     setup_files_act_as(&protect->files, setup_own_account());
     if (failure && failure[0]) {
-        ctl_warn("the copy to %s works, but cannot be pruned: %s", protect->remote,
+        bool is_unreadable = strncmp(failure, "read:", strlen("read:")) == 0;
+        ctl_warn("the copy to %s works, but cannot be %s", protect->remote,
                  ctl_escape(failure, strcspn(failure, "\n"), cause, sizeof cause));
-        fprintf(stderr, "The copy will keep growing, and `cairn health` will report each failed "
-                        "pruning. Allow the service to delete there, and repeat this command.\n");
+        if (is_unreadable) {
+            fprintf(stderr,
+                    "This key cannot read, so it can neither prune nor restore the copy.\n");
+        }
+        fprintf(stderr,
+                "The copy will keep growing, and `cairn health` will report each failed "
+                "pruning. Allow the service to %s there, and repeat this command.\n",
+                is_unreadable ? "read" : "delete");
     }
 }
 
