@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that `cairn import` ends with a clear error if a record does not fit in its memory, in every
 # format. The limit rises until the record fits, so that each copy of it is the one that fails. No
-# limit may cause a crash or a wrong value.
+# limit may cause a crash or a wrong value. --from-line skips such a record.
 #
 # Tier: slow
 use strict;
@@ -57,6 +57,17 @@ for my $name (sort keys %formats) {
         is(get("$name/a"), 1, 'the earlier row is stored') if !$is_export;
     }
     ok($exit eq '0' && get("$name/b") eq $value, "$name: the first success has stored the whole value");
+}
+
+my $huge = $value x 6;
+my ($row, $last) = (qq({"key":"b","value":"$huge"}), '{"key":"c","value":"3"}');
+for ([ 'jsonl', "{}\n$row\n$last\n" ], [ 'first', "$row\r\n\r\n$last" ], [ 'cr', "{}\r{}\r$last\r" ],
+    [ 'csv', qq(key,value\nb,$huge"\nc,3\n) ], [ 'quoted', qq(key,value\nb, "$huge""\nd,4"\nc,3\n) ])
+{
+    my ($name, $text) = @$_;
+    save($text);
+    is(join('|', limited(40, 'import', '--from-line', 3, '--prefix', "skip-$name/", $path), get("skip-$name/c")),
+        "0|1\n||3", "$name: --from-line stores only the last row");
 }
 
 for ([ 'a line of 200 MB', '{"key":"k","value":"', 'x' x 100 ], [ 'a header of many cells', 'key', ',' x 20 ],

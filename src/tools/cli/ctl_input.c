@@ -11,7 +11,6 @@
 enum {
     LINE_BYTES_MAX = 64 << 20, /* enough for an 8 MiB value with every byte escaped */
     READ_BYTES = 64 << 10,
-    INVALID_BYTE = 0xff,
     /* Duplicate members are rejected because the last one would silently win. */
     JSON_FLAGS = JSON_ALLOW_NUL | JSON_REJECT_DUPLICATES,
 };
@@ -37,7 +36,7 @@ static size_t convert(struct input *input, bool is_last, char *out, size_t room)
         }
         /* Mark the invalid byte and skip it. The line will be refused, so the rest of it need not
          * be converted correctly. */
-        *to++ = (char)INVALID_BYTE;
+        *to++ = (char)INPUT_INVALID_BYTE;
         room--;
         from++;
         left--;
@@ -126,8 +125,9 @@ static const char *find_other_kind(struct span begin)
     }
     for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
         size_t offset = kinds[i].offset;
-        if (begin.size > offset && span_has_prefix(span_of(begin.data + offset, begin.size - offset),
-                                                   span_of_string(kinds[i].magic))) {
+        if (begin.size > offset &&
+            span_has_prefix(span_of(begin.data + offset, begin.size - offset),
+                            span_of_string(kinds[i].magic))) {
             return kinds[i].text;
         }
     }
@@ -286,6 +286,31 @@ static int next_line(struct input *input, char **line, size_t *size, struct err 
         --*size;
     }
     return 1;
+}
+
+/* Drops text until the buffer has a CR or LF. It leaves one byte, so that the line still exists. */
+static void drop_line_start(struct input *input)
+{
+    do {
+        const char *begin = input->bytes + input->at;
+        size_t size = input->filled - input->at;
+        if (input->has_cr_lines || memchr(begin, '\n', size) || memchr(begin, '\r', size)) {
+            return;
+        }
+        input->at = input->filled - (size > 0);
+    } while (input_more(input));
+}
+
+int input_skip_to(struct input *input, uint64_t line, struct err *err)
+{
+    int got = 1;
+    while (got == 1 && input->line + 1 < line) {
+        char *rest;
+        size_t size;
+        drop_line_start(input);
+        got = next_line(input, &rest, &size, err);
+    }
+    return got < 0 ? got : 0;
 }
 
 /* Whether the line has only spaces, or is white space that begins with a tab (a spreadsheet's empty

@@ -19,6 +19,8 @@
 #include "base/bytes.h"
 #include "base/err.h"
 
+enum { INPUT_INVALID_BYTE = 0xff };
+
 struct input {
     /* Set by the caller before input_open; all other fields are zero. */
     FILE *file;
@@ -48,6 +50,9 @@ void input_fini(struct input *input);
  * next call, and the caller may modify it. Returns 1, 0 after the last line, or ERR_USAGE if the
  * line is too long. */
 int input_line(struct input *input, char **line, size_t *size, struct err *err);
+/* Skips the lines before number `line`, which need not fit in memory. Returns 0, or an error as
+ * input_line does. */
+int input_skip_to(struct input *input, uint64_t line, struct err *err);
 /* Checks that `text`, which starts on line number `line`, is UTF-8. Returns 0, or ERR_USAGE with a
  * message that names the line and a fix. */
 int input_check_text(struct input *input, struct span text, uint64_t line, struct err *err);

@@ -48,9 +48,20 @@ void csv_begin(struct csv *csv, struct input *input)
     csv->separator = separators[best];
 }
 
+static size_t cell_start(const struct csv *csv)
+{
+    return csv->count > 0 ? csv->ends[csv->count - 1] : 0;
+}
+
+/* A skipped row need not fit in memory, so one byte stands for a cell's text (take_back_spaces). A
+ * failed conversion remains an error, because it can hide the ends of later lines. */
 static void add(struct csv *csv, int byte)
 {
-    *buf_extend(&csv->bytes, 1) = (uint8_t)byte;
+    if (csv->line >= csv->from_line || (byte == INPUT_INVALID_BYTE && csv->input->is_converting)) {
+        *buf_extend(&csv->bytes, 1) = (uint8_t)byte;
+    } else if (byte != ' ' && csv->bytes.size == cell_start(csv)) {
+        *buf_extend(&csv->bytes, 1) = 'x';
+    }
 }
 
 static void end_cell(struct csv *csv)
@@ -96,7 +107,7 @@ static bool take_end(struct csv *csv, int byte)
 /* Called at a quote. If the cell holds only spaces so far, drops them and returns true. */
 static bool take_back_spaces(struct csv *csv)
 {
-    size_t from = csv->count > 0 ? csv->ends[csv->count - 1] : 0;
+    size_t from = cell_start(csv);
     for (size_t i = from; i < csv->bytes.size; i++) {
         if (csv->bytes.data[i] != ' ') {
             return false;
@@ -150,7 +161,7 @@ static bool is_blank(const struct csv *csv)
     return at == csv->bytes.size;
 }
 
-int csv_next(struct csv *csv, struct err *err)
+static int next_row(struct csv *csv, struct err *err)
 {
     do {
         if (peek(csv) == at_end) {
@@ -167,6 +178,15 @@ int csv_next(struct csv *csv, struct err *err)
         code = span_utf8_size(cell) > 0 ? 0 : input_check_text(csv->input, cell, csv->line, err);
     }
     return code ? code : 1;
+}
+
+int csv_next(struct csv *csv, struct err *err)
+{
+    int code = 0;
+    do {
+        code = next_row(csv, err);
+    } while (code == 1 && csv->line < csv->from_line);
+    return code;
 }
 
 void csv_fini(struct csv *csv)

@@ -14,10 +14,11 @@
 struct csv {
     struct input *input;
     char separator;
-    bool skips_spaces; /* set by the caller to drop leading spaces of cells */
-    uint64_t line;     /* line on which the current row starts, from 1 */
-    uint64_t next;     /* line on which the next row starts */
-    size_t count;      /* cells in the row */
+    bool skips_spaces;  /* set by the caller to drop leading spaces of cells */
+    uint64_t from_line; /* set by the caller to skip the rows that start before this line */
+    uint64_t line;      /* line on which the current row starts, from 1 */
+    uint64_t next;      /* line on which the next row starts */
+    size_t count;       /* cells in the row */
     size_t capacity;
     size_t *ends; /* end offset of each cell in `bytes` */
     struct buf bytes;

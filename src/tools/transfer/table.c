@@ -280,6 +280,7 @@ int table_begin(struct table_reader *reader, enum table_format format, struct er
     }
     csv_begin(&reader->csv, &reader->input);
     int code = take_names(reader, err);
+    reader->csv.from_line = reader->from_line;
     return code < 0 ? code : 0;
 }
 
@@ -288,11 +289,12 @@ static int next_object(struct table_reader *reader, json_t **out, struct err *er
 {
     char *line;
     size_t size;
-    int got;
-    do {
-        got = input_line(&reader->input, &line, &size, err);
-        reader->line = reader->input.line;
-    } while (got == 1 && reader->line < reader->from_line);
+    int code = input_skip_to(&reader->input, reader->from_line, err);
+    if (code != 0) {
+        return code;
+    }
+    int got = input_line(&reader->input, &line, &size, err);
+    reader->line = reader->input.line;
     if (got <= 0) {
         return got;
     }
@@ -318,11 +320,8 @@ static bool read_escaped(const struct table_reader *reader, bool *is_escaped)
 static int next_cells(struct table_reader *reader, json_t **out, struct err *err)
 {
     struct csv *csv = &reader->csv;
-    int code = 0;
-    do {
-        code = reader->names ? csv_next(csv, err) : 0;
-        reader->line = csv->line;
-    } while (code == 1 && reader->line < reader->from_line);
+    int code = reader->names ? csv_next(csv, err) : 0;
+    reader->line = csv->line;
     if (code <= 0) {
         return code;
     }
@@ -466,8 +465,7 @@ static bool is_base64(const json_t *value)
 /* Returns why the object looks like an entry of Consul's or etcd's export, or NULL. */
 static const char *describe_entry(const json_t *row)
 {
-    if (json_is_number(json_object_get(row, "flags")) &&
-        is_base64(json_object_get(row, "value"))) {
+    if (json_is_number(json_object_get(row, "flags")) && is_base64(json_object_get(row, "value"))) {
         return "it looks like an entry of a Consul export, whose value is base64; to decode it, "
                "use `cairn import --format consul`, and otherwise remove \"flags\"";
     }
