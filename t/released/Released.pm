@@ -302,7 +302,6 @@ sub run_script {
     local $ENV{SCRATCH} = $scratch;
     local $ENV{PERL5LIB} = "$here:$here/../lib";
     my ($exit, $out, $err) = run_command([ 'bash', '-c', '. "$1"; . "$0"', $path, "$here/prelude.sh" ], timeout => 180);
-    $err =~ s/^cairn: warning: .* it is ignored, because it has other endpoints\n//mg;    # another test's dead mount
     return "$out${err}exit $exit\n";
 }
 

@@ -11,9 +11,11 @@ use lib "$FindBin::Bin/../released";
 use Test::More;
 use File::Temp qw(tempdir);
 use Cairn::Cluster qw(wait_until);
+use Cairn::Mount ();
 use Cairn::Upgrade qw(release_of released_path releases);
 use Released qw(check_same recording slurp stop_all);
 
+Cairn::Mount::hide_others() if $> == 0;    # a paused or dead one would stop cairn lock --fence-mounts
 Released::take_ports();    # may start this test again
 my $scratch = tempdir('cairn-released-XXXXXX', DIR => '/tmp', CLEANUP => 1);
 
