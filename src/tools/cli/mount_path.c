@@ -389,14 +389,6 @@ bool mount_path_hides_endpoints(const struct mount_path_entry *mount)
     return mount->is_cairn && strncmp(mount->source, ":/", 2) == 0;
 }
 
-void mount_path_endpoints(const struct mount_path_entry *mount, char out[MOUNT_SOURCE_BYTES_MAX])
-{
-    if (!mount_path_hides_endpoints(mount) || read_source(mount, out) != MOUNT_PATH_OK) {
-        snprintf(out, MOUNT_SOURCE_BYTES_MAX, "%s", mount->source);
-    }
-    out[strcspn(out, "/")] = '\0';
-}
-
 bool mount_path_cluster(const struct mount_path_entry *mount, char *out, size_t room)
 {
     ssize_t size = getxattr(mount->mountpoint, MOUNT_CLUSTER_XATTR, out, room - 1);

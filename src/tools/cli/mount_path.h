@@ -78,8 +78,6 @@ bool mount_path_begins_on_mount(const struct mount_path_table *table, const char
 bool mount_path_is_source(const char *text);
 /* Whether the mount's line has ":/PREFIX", and so does not show the endpoints. */
 bool mount_path_hides_endpoints(const struct mount_path_entry *mount);
-/* Writes the endpoints of a mount's line. Asks the mount only if the line hides them. */
-void mount_path_endpoints(const struct mount_path_entry *mount, char out[MOUNT_SOURCE_BYTES_MAX]);
 
 /* Asks a mount for its cluster's id, in hexadecimal. Returns false for a mount of 0.2.0. */
 bool mount_path_cluster(const struct mount_path_entry *mount, char *out, size_t room);

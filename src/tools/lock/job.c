@@ -11,6 +11,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <stddef.h>
@@ -36,7 +37,7 @@ static volatile sig_atomic_t was_continued;
 
 static struct {
     pid_t guard;
-    int terminal;                /* -1 if there is no controlling terminal */
+    int terminal;                 /* -1 if there is no controlling terminal */
     _Atomic uint64_t *kill_at_ms; /* when to kill the group; shared with the guard */
     bool is_taken[PASSED_ON];
     bool has_ended, is_paused, is_ending;
@@ -414,4 +415,18 @@ void job_pass_interrupt(void)
         signal(SIGINT, SIG_DFL);
         kill(job.interrupted, SIGINT);
     }
+}
+
+bool job_start_thread(void *(*work)(void *), void *arg)
+{
+    sigset_t blocked, before;
+    pthread_t thread;
+    sigfillset(&blocked);
+    pthread_sigmask(SIG_BLOCK, &blocked, &before);
+    bool is_started = pthread_create(&thread, NULL, work, arg) == 0;
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    if (is_started) {
+        pthread_detach(thread);
+    }
+    return is_started;
 }

@@ -62,4 +62,7 @@ void job_pass_interrupt(void);
 /* CLOCK_BOOTTIME, by which the deadlines count. */
 uint64_t job_now_ms(void);
 
+/* Starts a detached thread. Signals must interrupt the main thread, so the new one blocks them. */
+bool job_start_thread(void *(*work)(void *), void *arg);
+
 #endif

@@ -24,7 +24,6 @@
 #include <limits.h>
 #include <poll.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
@@ -72,21 +71,6 @@ struct lock_mounts {
     uint64_t sent_ms;
     char loss[PATH_MAX + 64]; /* written once */
 };
-
-/* Signals must interrupt the main thread, so the new one blocks them. */
-static bool start_thread(void *(*run)(void *), void *arg)
-{
-    sigset_t blocked, before;
-    pthread_t thread;
-    sigfillset(&blocked);
-    pthread_sigmask(SIG_BLOCK, &blocked, &before);
-    bool is_started = pthread_create(&thread, NULL, run, arg) == 0;
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
-    if (is_started) {
-        pthread_detach(thread);
-    }
-    return is_started;
-}
 
 /* Returns 0 or an errno. A mount names its cluster even while it waits for it, which an open may
  * not. The ioctl comes before the report's attribute, because mounts of 0.4.0 know only that. */
@@ -227,7 +211,7 @@ static void add_courier(struct lock_mounts *all, const struct mount_path_entry *
     courier->is_given_up = all->is_checked;
     courier->mount = all->is_checked ? NULL : mount;
     all->couriers = courier;
-    if (!start_thread(run_courier, courier)) {
+    if (!job_start_thread(run_courier, courier)) {
         courier->error = ENOMEM;
     }
 }
@@ -305,7 +289,7 @@ void lock_mounts_close_output(struct lock_mounts *mounts)
         return;
     }
     atomic_store(&mounts->is_closing, true);
-    if (!start_thread(close_output, mounts)) {
+    if (!job_start_thread(close_output, mounts)) {
         close_output(mounts);
     }
 }

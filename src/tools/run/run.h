@@ -9,6 +9,7 @@ struct run {
     struct ctl *ctl;
     char label[CAIRN_LABEL_BYTES_MAX + 1];
     struct mount_path_table mounts;
+    struct run_probe *probes; /* one for each of `mounts`, from run_register on */
     bool is_on_mount;
     struct mount_path directory; /* the working directory, if is_on_mount */
     bool names_endpoints;        /* the commands that it prints need --endpoints */
@@ -21,7 +22,7 @@ struct run {
 bool run_find_directory(struct run *run);
 /* Registers this process with the host's mounts of the cluster. Only a failure with the working
  * directory's mount is an error; others are warnings. */
-bool run_register(const struct run *run);
+bool run_register(struct run *run);
 /* Waits until those mounts have stored what their programs were not made to wait for. */
 bool run_settle(const struct run *run);
 

@@ -1,17 +1,33 @@
 /* Which cluster a run uses, and its registration with the host's mounts.
  *
- * Besides the working directory's mount, it registers only with mounts whose line in the mount table
- * has an endpoint of the cluster. A mount of another cluster is never touched: the undo could not cover it, and it may
- * be hung. The exception is a line without endpoints (":/PREFIX"): that mount is asked for them. */
+ * A mount belongs to the cluster if its line in the mount table has one of the cluster's endpoints.
+ * Every other mount is asked for its cluster's id, by a thread, because it may be hung. The run
+ * starts without those that do not answer in time. A mount through which the command has written has
+ * answered by the end, so the warning is left until then. */
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "base/mem.h"
+#include "client/file_access.h"
 #include "fsformat/run_ioctl.h"
 #include "tools/history/ctl_path.h"
+#include "tools/lock/job.h"
 #include "tools/run/run.h"
+
+enum { PROBE_WAIT_MS = 2000 };
+enum probe_answer { PROBE_OTHER, PROBE_SILENT, PROBE_OURS };
+
+struct run_probe {
+    struct mount_path_entry mount; /* only a copy of the mountpoint */
+    char cluster[FILE_ACCESS_CLUSTER_BYTES];
+    _Atomic enum probe_answer answer;
+    bool is_used; /* it was known to be of the cluster before the command started */
+};
 
 /* Whether a `cairn` command without options would use this cluster. */
 static bool are_default(const char *endpoints)
@@ -75,16 +91,58 @@ static const char *explain(int error)
     }
 }
 
-static bool is_of_cluster(const struct run *run, const struct mount_path_entry *mount)
+static bool shows_endpoint(const struct run *run, const struct mount_path_entry *mount)
 {
     char endpoints[MOUNT_SOURCE_BYTES_MAX];
-    mount_path_endpoints(mount, endpoints);
-    return mount->is_cairn &&
+    snprintf(endpoints, sizeof endpoints, "%.*s", (int)strcspn(mount->source, "/"), mount->source);
+    return !mount_path_hides_endpoints(mount) &&
            (path_share_endpoint(endpoints, run->ctl->endpoints) ||
             (run->is_on_mount && path_share_endpoint(endpoints, run->directory.endpoints)));
 }
 
-bool run_register(const struct run *run)
+static void *ask_for_cluster(void *arg)
+{
+    struct run_probe *probe = arg;
+    char its[FILE_ACCESS_CLUSTER_BYTES];
+    bool is_ours =
+        mount_path_cluster(&probe->mount, its, sizeof its) && strcmp(its, probe->cluster) == 0;
+    probe->answer = is_ours ? PROBE_OURS : PROBE_OTHER;
+    return NULL;
+}
+
+static void probe_mounts(struct run *run)
+{
+    static struct run_probe *volatile probes; /* never freed: a thread may wait until the exit */
+    run->probes = probes = mem_zalloc((run->mounts.count + 1) * sizeof *probes);
+    for (size_t i = 0; i < run->mounts.count; i++) {
+        const struct mount_path_entry *mount = &run->mounts.entries[i];
+        struct run_probe *probe = &probes[i];
+        if (!mount->is_cairn) {
+            continue;
+        }
+        if (shows_endpoint(run, mount) ||
+            (run->is_on_mount && mount->device == run->directory.mount->device)) {
+            probe->answer = PROBE_OURS;
+            continue;
+        }
+        probe->mount.mountpoint = mem_printf("%s", mount->mountpoint);
+        file_access_cluster(ctl_open(run->ctl), probe->cluster);
+        probe->answer = PROBE_SILENT;
+        if (!job_start_thread(ask_for_cluster, probe)) {
+            ctl_warn("writes to %s will not be labelled: cannot start a thread", mount->mountpoint);
+            probe->answer = PROBE_OTHER;
+        }
+    }
+    uint64_t until_ms = job_now_ms() + PROBE_WAIT_MS;
+    for (size_t i = 0; i < run->mounts.count; i++) {
+        while (probes[i].answer == PROBE_SILENT && job_now_ms() < until_ms) {
+            poll(NULL, 0, 1);
+        }
+        probes[i].is_used = probes[i].answer == PROBE_OURS;
+    }
+}
+
+bool run_register(struct run *run)
 {
     const struct mount_path_entry *own = run->is_on_mount ? run->directory.mount : NULL;
     int error = own ? register_at(".", run->label) : 0;
@@ -96,9 +154,10 @@ bool run_register(const struct run *run)
     if (own && path_check_cluster(run->ctl, &run->directory) != 0) {
         return false;
     }
+    probe_mounts(run);
     for (size_t i = 0; i < run->mounts.count; i++) {
         const struct mount_path_entry *mount = &run->mounts.entries[i];
-        if (!is_of_cluster(run, mount) || (own && mount->device == own->device)) {
+        if (!run->probes[i].is_used || (own && mount->device == own->device)) {
             continue;
         }
         error = register_at(mount->mountpoint, run->label);
@@ -116,10 +175,14 @@ bool run_settle(const struct run *run)
     bool is_settled = true;
     for (size_t i = 0; i < run->mounts.count; i++) {
         const struct mount_path_entry *mount = &run->mounts.entries[i];
+        if (!run->probes[i].is_used && run->probes[i].answer == PROBE_OURS) {
+            ctl_warn("writes to %s were not labelled: it did not answer when the run began",
+                     mount->mountpoint);
+        }
         /* The command may have removed the working directory, so this asks at the mountpoint. Other
          * errors than a timeout or a signal come from a mount that is older, gone or private. */
         int error =
-            is_of_cluster(run, mount) ? ask_mount(mount->mountpoint, RUN_IOCTL_SETTLE, NULL) : 0;
+            run->probes[i].is_used ? ask_mount(mount->mountpoint, RUN_IOCTL_SETTLE, NULL) : 0;
         if (error == EIO || error == EINTR) {
             ctl_warn("%s has not stored all changes yet; to wait for them, run: sync %s",
                      mount->mountpoint, mount->mountpoint);
