@@ -108,7 +108,7 @@ subtest 'only what git may need is kept' => sub {
     shell('echo mine > g; touch store/mine; git log; git -C in tag v1');
     my @kept = grep { $_->{key} !~ m{/$} } @{ decode_json(shell("$undo --dry-run -o json"))->{kept} };
     like(join('', map {"$_->{cause} $_->{key}\n"} @kept), qr{\A(git p/\d+/in/\.git/objects/\w\w/\w+\n){3}\z}, 'JSON lists the three objects');
-    like(shell($undo), qr/^keep +\d+ keys of git/m, 'the text counts them');
+    like(shell($undo), qr/^keep +git's object files.*\(\d+ keys\)/m, 'the text counts them');
     is(files('.git'), $before, 'a repository that nobody else has changed is as before');
     ok(!-e "$directory/store/objects", 'so is a directory that only resembles one');
     like(shell($undo), qr/^nothing to undo/m, 'the undo can be repeated');

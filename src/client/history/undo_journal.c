@@ -250,7 +250,13 @@ static int note_entry(struct undo *undo, const struct cairn_log_entry *entry)
         return status ? status : note_internal(undo, record, entry);
     }
     if (!is_own) {
-        undo_git_note_other(&undo->plan, key);
+        status = undo_git_note_other(&undo->plan, key);
+        if (status != 0) {
+            return status;
+        }
+        if (record && record->log.is_selected && entry->kind == CAIRN_LOG_DELETE) {
+            record->others.is_packed |= undo_git_may_be_packed(&undo->plan, key);
+        }
         if (record && entry->kind == CAIRN_LOG_DELETE && entry->other_key_size > 0) {
             record->others.is_moved_out |=
                 !undo_is_in_scope(&undo->options, span_of(entry->other_key, entry->other_key_size));

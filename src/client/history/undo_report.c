@@ -23,7 +23,7 @@ static struct cairn_undo_item item_of(const struct undo_record *record)
                                     .is_outside = record->log.is_outside,
                                     .user = "",
                                     .claim = "" };
-    if (record->plan->is_conflict) {
+    if (record->plan->is_conflict || undo_git_is_stuck(record)) {
         item.cause = (uint8_t)record->plan->conflict.cause;
         item.commit = record->plan->conflict.change.commit;
         item.user = record->plan->conflict.change.user;
@@ -80,11 +80,17 @@ static size_t collect(const struct undo *undo, struct cairn_undo_item *out, size
         if (is_in_plan != (i < planned)) {
             continue;
         }
-        if (out) {
-            out[count] = item;
+        /* A stuck git ref can be both a conflict and a kept key. */
+        bool is_both = is_in_plan && item.is_conflict && undo_git_is_stuck(record);
+        for (int left = is_both ? 2 : 1; left > 0; left--) {
+            if (out) {
+                out[count] = item;
+            }
+            count++;
+            *bytes += item.key_size + strlen(item.user) + strlen(item.claim) + 3;
+            item.action = 0;
+            item.is_conflict = false;
         }
-        count++;
-        *bytes += item.key_size + strlen(item.user) + strlen(item.claim) + 3;
     }
     return count;
 }

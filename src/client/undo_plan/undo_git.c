@@ -14,6 +14,10 @@
  * Everything within a ".git/" is shared together, because a commit also refers to the objects of
  * its submodules, which are in .git/modules/.
  *
+ * A ref without a file has the value that packed-refs gives it. If the author created the file, and
+ * others have packed it since, its absence no longer means the old value. Such a ref is *stuck*: it
+ * is always kept, and is also a conflict unless those are overwritten.
+ *
  * The table of repositories has only hashes of their keys. A collision can only keep more. */
 #include "base/err.h"
 #include "base/hash.h"
@@ -86,9 +90,9 @@ static struct repository *find_repository(const struct undo_plan *plan, struct s
 }
 
 /* Finds or creates it. Returns NULL if out of memory. */
-static struct repository *add_repository(struct undo_plan *plan, struct span directory)
+static struct repository *add_entry(struct undo_plan *plan, uint64_t hash, bool is_shared)
 {
-    struct repository *repository = find_repository(plan, directory);
+    struct repository *repository = hashtab_find(&plan->repositories, hash);
     if (repository) {
         return repository;
     }
@@ -96,11 +100,16 @@ static struct repository *add_repository(struct undo_plan *plan, struct span dir
     if (!repository || !hashtab_try_reserve(&plan->repositories, plan->arena.gate)) {
         return NULL;
     }
+    *repository = (struct repository){ .owner = repository, .is_shared = is_shared };
+    hashtab_put(&plan->repositories, hash, repository);
+    return repository;
+}
+
+static struct repository *add_repository(struct undo_plan *plan, struct span directory)
+{
     /* The log of a narrower prefix does not show what others have done to the repository. */
     bool is_unseen = plan->options->prefix_size > directory.size && ends_with(directory, ".git/");
-    *repository = (struct repository){ .owner = repository, .is_shared = is_unseen };
-    hashtab_put(&plan->repositories, hash_bytes(directory.data, directory.size), repository);
-    return repository;
+    return add_entry(plan, hash_bytes(directory.data, directory.size), is_unseen);
 }
 
 int undo_git_note_selected(struct undo_plan *plan, struct span key)
@@ -123,7 +132,7 @@ int undo_git_note_selected(struct undo_plan *plan, struct span key)
     return 0;
 }
 
-void undo_git_note_other(struct undo_plan *plan, struct span key)
+static void note_sharing(struct undo_plan *plan, struct span key)
 {
     /* Even a command that changes nothing creates a lock file, and so touches a directory. */
     if (plan->repositories.count == 0 || key_is_directory(key) || ends_with(key, ".lock")) {
@@ -137,6 +146,39 @@ void undo_git_note_other(struct undo_plan *plan, struct span key)
             repository->owner->is_shared = true;
         }
     }
+}
+
+/* An entry under this hash says that others have changed the directory's packed-refs. It is apart
+ * from the repository's entry, because a new branch needs no new object. */
+static uint64_t packing_hash(struct span directory)
+{
+    return ~hash_bytes(directory.data, directory.size);
+}
+
+int undo_git_note_other(struct undo_plan *plan, struct span key)
+{
+    note_sharing(plan, key);
+    bool is_packing = plan->options->by && has_name(key, "packed-refs");
+    return is_packing && !add_entry(plan, packing_hash(undo_parent(key)), false) ? ERR_NO_MEMORY
+                                                                                 : 0;
+}
+
+bool undo_git_may_be_packed(const struct undo_plan *plan, struct span key)
+{
+    if (plan->repositories.count == 0 || key_is_directory(key) || ends_with(key, ".lock")) {
+        return false;
+    }
+    for (struct span refs = key; (refs = find_upwards(undo_parent(refs), "refs/")).size > 0;) {
+        if (hashtab_find(&plan->repositories, packing_hash(undo_parent(refs)))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool undo_git_is_stuck(const struct undo_record *record)
+{
+    return record->others.is_packed && !record->old.exists && !record->is_hidden;
 }
 
 static bool is_needed(const struct undo_plan *plan, struct span key)
@@ -156,10 +198,11 @@ void undo_git_keep(struct undo_plan *plan)
 {
     for (size_t i = 0; plan->repositories.count > 0 && i < plan->count; i++) {
         const struct undo_record *record = plan->records[i];
-        if (record->plan->write == UNDO_DELETE && !record->log.is_outside &&
-            is_needed(plan, record->key)) {
+        bool is_stuck = undo_git_is_stuck(record);
+        if (is_stuck || (record->plan->write == UNDO_DELETE && !record->log.is_outside &&
+                         is_needed(plan, record->key))) {
             record->plan->write = UNDO_NOTHING;
-            record->plan->conflict.exists = false;
+            record->plan->conflict.exists = is_stuck;
             record->plan->is_kept = true;
         }
     }

@@ -185,6 +185,13 @@ void undo_judge_database(const struct undo_record *record, const struct undo_dat
     }
 }
 
+/* Whether the selected changes have created and removed the file, and it is still absent. */
+static bool is_temporary(const struct undo_record *record)
+{
+    return record->role == UNDO_KEY && !undo_is_marker(record) && record->log.is_deleted &&
+           !record->old.exists && !record->current.exists;
+}
+
 void undo_apply_conflicts(struct undo_plan *plan)
 {
     bool overwrites = plan->options->on_conflict == CAIRN_CONFLICT_OVERWRITE;
@@ -194,7 +201,9 @@ void undo_apply_conflicts(struct undo_plan *plan)
         struct undo_group *group = &undo_root(plan->records[i])->plan->group;
         own->write = own->chosen;
         own->has_keys = false;
-        group->is_wanted |= own->write != UNDO_NOTHING;
+        group->is_wanted |= own->write != UNDO_NOTHING || undo_git_is_stuck(plan->records[i]);
+        group->is_explained |= own->conflict.exists && plan->records[i]->role == UNDO_KEY &&
+                               !undo_is_marker(plan->records[i]) && !is_temporary(plan->records[i]);
         if (own->conflict.exists && (!group->blocker || own->conflict.change.commit.time >
                                                             group->blocker->change.commit.time)) {
             group->blocker = &own->conflict;
@@ -205,6 +214,13 @@ void undo_apply_conflicts(struct undo_plan *plan)
         const struct undo_group *group = &undo_root(plan->records[i])->plan->group;
         if (!group->blocker || !group->is_wanted) {
             continue;
+        }
+        if (undo_git_is_stuck(plan->records[i])) {
+            own->is_conflict = !overwrites;
+            continue;
+        }
+        if (group->is_explained && is_temporary(plan->records[i])) {
+            continue; /* it has no write, and the report has the group's conflict without it */
         }
         own->is_kept &= overwrites; /* otherwise its whole group stays */
         own->is_conflict = own->write != UNDO_NOTHING || (own->conflict.exists && !own->is_kept);

@@ -122,10 +122,14 @@ const struct undo_record *undo_destination(const struct undo_record *record);
 
 /* --- undo_git.c */
 
-/* The caller passes the key of each change in the main log to one of these, oldest first. The first
- * returns 0 or ERR_NO_MEMORY. */
+/* The caller passes the key of each change in the main log to one of these, oldest first. They
+ * return 0 or ERR_NO_MEMORY. */
 int undo_git_note_selected(struct undo_plan *plan, struct span key);
-void undo_git_note_other(struct undo_plan *plan, struct span key);
+int undo_git_note_other(struct undo_plan *plan, struct span key);
+/* Whether the key is a ref of a repository whose packed-refs others have changed so far. */
+bool undo_git_may_be_packed(const struct undo_plan *plan, struct span key);
+/* Whether the record is a ref that no write of its own key can restore. */
+bool undo_git_is_stuck(const struct undo_record *record);
 /* Cancels the deletes that could damage a git repository that others have changed too. */
 void undo_git_keep(struct undo_plan *plan);
 

@@ -55,6 +55,7 @@ struct undo_others {
     bool has_lasting_conflict; /* that counts even if it is as the selected changes left it */
     bool is_touched;           /* of a marker: others have changed only its attributes */
     bool is_moved_out;         /* another author has renamed its file to an outside key */
+    bool is_packed;            /* of a git ref: others have moved it into packed-refs */
     bool is_busy;              /* it keeps changing, and the undo has stopped waiting for it */
     uint32_t changed_attempt;  /* it has changed during this attempt, counted from 1; or 0 */
     /* The commit time of the only change by others so far, if that has changed just attributes. */
@@ -165,9 +166,10 @@ enum undo_tie {
 
 /* Records that are undone together or not at all. */
 struct undo_group {
-    const struct undo_record *parent;    /* union-find; the root has the other two fields */
+    const struct undo_record *parent;    /* union-find; the root has the other fields */
     const struct undo_conflict *blocker; /* the latest conflict of a member */
     bool is_wanted;                      /* some member would be written */
+    bool is_explained;                   /* a key that is not temporary has its own conflict */
 };
 
 /* The references of the plan's records to an internal one. */

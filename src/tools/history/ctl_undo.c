@@ -1,5 +1,6 @@
 /* `cairn undo`: reads the options, calls cairn_undo once for each target, and explains its report. */
 #include <inttypes.h>
+#include <limits.h>
 #include <stdlib.h>
 
 #include "base/internal_key.h"
@@ -183,6 +184,22 @@ static int keep_way_back(struct ctl *ctl, struct job *job)
     return ctl_option(ctl, "to") && !job->options.is_dry_run ? way_back_begin(&job->way_back) : 0;
 }
 
+/* Whether a kept key is a branch or tag that git has packed since (undo_git.c). No other kept key
+ * names a change. */
+static bool is_packed_ref(const struct cairn_undo_item *kept)
+{
+    return !kept->is_outside && kept->commit.time != 0;
+}
+
+static size_t count_packed_refs(const struct cairn_undo_report *report)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < report->kept_count; i++) {
+        count += is_packed_ref(&report->kept[i]);
+    }
+    return count;
+}
+
 static json_t *id_json(struct cairn_commit commit)
 {
     char id[CAIRN_COMMIT_ID_BYTES];
@@ -233,7 +250,8 @@ static void add_json(struct job *job, int status, const struct cairn_undo_report
         json_t *object = json_object();
         ctl_json_bytes(object, "key", report->kept[i].key, report->kept[i].key_size);
         if (!report->kept[i].is_outside) {
-            json_object_set_new(object, "cause", json_string("git"));
+            json_object_set_new(object, "cause",
+                                json_string(is_packed_ref(&report->kept[i]) ? "git_ref" : "git"));
         }
         json_array_append_new(json_object_get(job->json, "kept"), object);
     }
@@ -324,15 +342,20 @@ static void print_kept(const struct cairn_undo_report *report, size_t most)
             printf("%-10s  ", "keep");
             ctl_print_escaped(report->kept[i].key, report->kept[i].key_size);
             puts("  (outside; moving it back would lose its present state)");
+        } else if (is_packed_ref(&report->kept[i])) {
+            printf("%-10s  ", "keep");
+            ctl_print_escaped(report->kept[i].key, report->kept[i].key_size);
+            puts("  (not restored; git has moved it into packed-refs)");
         }
     }
     if (outside > most) {
         printf("... and %zu more to keep\n", outside - most);
     }
-    size_t of_git = report->kept_count - outside;
+    size_t of_git = report->kept_count - outside - count_packed_refs(report);
     if (of_git > 0) {
-        printf("%-10s  %zu key%s of git  (others' later changes may need these objects)\n", "keep",
-               of_git, past_plural(of_git));
+        printf("%-10s  git's object files, which later commits, branches "
+               "or tags may need (%zu key%s)\n",
+               "keep", of_git, past_plural(of_git));
     }
 }
 
@@ -373,7 +396,7 @@ static void print_result(struct ctl *ctl, struct job *job, const struct cairn_un
     print_changes(report, files, most);
     print_kept(report, most);
     print_conflicts(report, files);
-    if (report->item_count == 0) {
+    if (report->item_count == 0 && count_packed_refs(report) == 0) {
         print_nothing(ctl, options);
         return;
     }
@@ -417,6 +440,33 @@ static bool has_conflict_of_git_index(const struct cairn_undo_report *report)
     return false;
 }
 
+static bool has_conflict_of_packed_refs(const struct cairn_undo_report *report)
+{
+    for (size_t i = 0; i < report->item_count; i++) {
+        const char *key = report->items[i].key, *slash = strrchr(key, '/');
+        if (report->items[i].is_conflict && strcmp(slash ? slash + 1 : key, "packed-refs") == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns the exit code of an undo that has otherwise succeeded. */
+static int explain_packed_refs(const struct job *job, const struct cairn_undo_report *report)
+{
+    size_t count = count_packed_refs(report);
+    if (count == 0) {
+        return 0;
+    }
+    ctl_warn("no option restores a branch or tag that git has since moved into packed-refs (%zu "
+             "listed); after the undo, find its old commit with `git log`, and run `git update-ref "
+             "refs/heads/NAME COMMIT`, or delete it if it is new",
+             count);
+    return job->options.on_conflict == CAIRN_CONFLICT_OVERWRITE
+               ? ctl_fail(CAIRN_FAILED, "the undo covers only the other keys")
+               : 0;
+}
+
 static int fail(struct ctl *ctl, int status, const struct job *job,
                 const struct cairn_undo_report *report)
 {
@@ -442,6 +492,17 @@ static int fail(struct ctl *ctl, int status, const struct job *job,
               stderr);
     }
     if (status == CAIRN_CONDITION_FAILED && report) {
+        explain_packed_refs(job, report);
+        const char *place = ctl->literal_from == INT_MAX ? "" : "; put the option before the --";
+        if (has_conflict_of_packed_refs(report)) {
+            return ctl_fail(
+                status,
+                "git's packed-refs has a conflict%s; that file holds everybody's branches and "
+                "tags, so overwriting it deletes or resets the later ones; first save them with "
+                "`git show-ref > ~/refs`, then add --overwrite-conflicts, which discards all "
+                "listed changes, and then run `git update-ref NAME COMMIT` for each one to keep%s",
+                has_committed ? "" : ", so nothing was undone", place);
+        }
         if (has_conflict_of_git_index(report)) {
             fputs("cairn: even `git status` rewrites git's index; if nobody has staged or "
                   "committed anything since, that conflict is safe to overwrite\n",
@@ -450,10 +511,10 @@ static int fail(struct ctl *ctl, int status, const struct job *job,
         return ctl_fail(status,
                         "%zu key%s%s; --overwrite-conflicts undoes all keys and discards the "
                         "listed changes; --skip-conflicts undoes only the other keys, which can "
-                        "leave related files inconsistent",
+                        "leave related files inconsistent%s",
                         report->conflict_count,
                         report->conflict_count == 1 ? " has a conflict" : "s have conflicts",
-                        has_committed ? "" : ", so nothing was undone");
+                        has_committed ? "" : ", so nothing was undone", place);
     }
     if (status == CAIRN_NOT_FOUND && options->to == 0) {
         return ctl_fail(status,
@@ -522,7 +583,9 @@ static int undo_target(struct ctl *ctl, struct job *job, size_t index)
     if (report && (options.to != 0 || ctl_flag(ctl, "last")) && job->scope.key.size == 0) {
         filter_note_skipped(ctl, job->scope.prefix);
     }
-    int exit_code = status ? fail(ctl, status, job, report) : 0;
+    int exit_code = status   ? fail(ctl, status, job, report)
+                    : report ? explain_packed_refs(job, report)
+                             : 0;
     job->has_undone |= status == 0;
     free(report);
     return exit_code;
