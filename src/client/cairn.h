@@ -2117,7 +2117,7 @@ struct cairn_undo_report {
     const struct cairn_commit *commits;  /* the transactions that the undo has committed */
     size_t commit_count;
     uint32_t restarts;                   /* how often it started again, because keys had changed */
-    const struct cairn_undo_item *kept;  /* outside keys and git objects, sorted; `action` is 0 */
+    const struct cairn_undo_item *kept;  /* outside keys, git objects and refs; `action` is 0 */
     size_t kept_count;
 };
 
