@@ -79,6 +79,7 @@ struct operation {
     /* What follows is written before it is read, and need not be cleared. */
     uint64_t id;                /* in the space NOTES: the file's id, */
     struct span ancestors;      /* and those above it, in the request's arena */
+    uint32_t slice_offset, slice_size; /* in the space CHUNKS: as in GetRequest */
     struct replica_write write; /* while WRITING */
     struct replica_read read;   /* while READING */
     struct record record;         /* if has_record: gets, what another node answered (arena), or is read at the end */

@@ -7,6 +7,7 @@
 #include "request/verb_kv_private.h"
 #include "store/history/store_history.h"
 #include "store/large/store_freeing.h"
+#include "wire/slice.h"
 
 /* --- Reading */
 
@@ -540,6 +541,28 @@ static void hide_version(struct request *request, struct operation *operation)
     }
 }
 
+/* Replaces a chunk by the slice that was asked for. Reading and verifying the whole chunk is most
+ * of the work, so all of it counts toward the limits on reads. */
+static void cut_slice(struct request *request, struct operation *operation)
+{
+    struct span chunk = operation->record.value;
+    size_t size = (size_t)operation->slice_size + SLICE_PROOF_BYTES;
+    if (!operation->was_read_here) { /* the other node has cut it, if it can */
+        if (chunk.size == size && size < CHUNK_BYTES) {
+            outflow_count_skipped(request, CHUNK_BYTES - size);
+        }
+        return;
+    }
+    uint8_t *slice = slice_is_useful(chunk, operation->slice_offset, operation->slice_size)
+                         ? arena_try_alloc(&request->arena, size)
+                         : NULL;
+    if (slice) {
+        slice_pack(chunk, operation->slice_offset, operation->slice_size, slice);
+        operation->record.value = span_of(slice, size);
+        outflow_count_skipped(request, chunk.size - size);
+    }
+}
+
 static void settle(struct request *request, struct bulk_work *work)
 {
     if (request->unfinished > 0 || !pass_locks(request)) {
@@ -554,6 +577,9 @@ static void settle(struct request *request, struct bulk_work *work)
         hide_version(request, &request->operations[i]);
         if (kv_is_follow(&request->operations[i]) && request->operations[i].has_record) {
             kv_follow_hide(request, &request->operations[i]);
+        }
+        if (kv_is_slice_read(&request->operations[i]) && request->operations[i].has_record) {
+            cut_slice(request, &request->operations[i]);
         }
     }
     refuse_names(request);

@@ -38,6 +38,10 @@ static Operation *remake_operation(const struct operation *operation, struct rem
         out->ancestors = (ProtobufCBinaryData){ operation->ancestors.size,
                                                 (uint8_t *)operation->ancestors.data };
     }
+    if (kv_is_slice_read(operation)) {
+        out->slice_offset = operation->slice_offset;
+        out->slice_size = operation->slice_size;
+    }
     if (!operation->command) {
         return out;
     }

@@ -28,6 +28,13 @@ static inline bool kv_is_notes_read(const struct operation *operation)
            span_has_prefix(operation->key, span_of(no_upload, sizeof no_upload));
 }
 
+/* See wire/slice.h. */
+static inline bool kv_is_slice_read(const struct operation *operation)
+{
+    return operation->space == CAIRN__V1__SPACE__CHUNKS && operation->slice_size > 0 &&
+           operation->kind == CAIRN__V1__OPERATION__KIND__GET && !kv_is_notes_read(operation);
+}
+
 /* Its snapshot's id stands in max_staleness_ms. */
 static inline bool kv_is_snapshot_read(const struct operation *operation)
 {

@@ -327,6 +327,8 @@ static void take_operation(struct request *request, struct operation *operation,
     operation->guards_xattrs = from->guards_xattrs;
     operation->space = from->space;
     operation->id = from->version;
+    operation->slice_offset = from->slice_offset;
+    operation->slice_size = from->slice_size;
     operation->ancestors = span_of(from->ancestors.data, from->ancestors.len);
     int status = judge_operation(request, from, value);
     if (begin_operation(request, operation, from, value, status) && !kv_is_read(operation)) {
@@ -403,6 +405,8 @@ static bool take_single(struct request *request, const struct frame *frame, Oper
             out->space = get->space;
             out->version = get->id;
             out->ancestors = get->ancestors;
+            out->slice_offset = get->slice_offset;
+            out->slice_size = get->slice_size;
         }
         return get != NULL && take_tickets(request, get->tickets, get->lock_place);
     }

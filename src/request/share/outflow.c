@@ -183,6 +183,18 @@ void outflow_count(const struct request *request, size_t size)
     enlist(outflow, origin, now_us);
 }
 
+void outflow_count_skipped(const struct request *request, size_t size)
+{
+    struct outflow *outflow = outflow_of(request);
+    if (!request->origin || !request->origin->outflow.is_paced) {
+        return;
+    }
+    uint64_t now_us = env_now_us(request->host->env);
+    outflow->turn_bytes += size;
+    charge(request, size, now_us);
+    enlist(outflow, request->origin, now_us);
+}
+
 /* A request's own bytes do not count against it, or one with many parts could never succeed. */
 bool outflow_keep_fetched(struct request *request, size_t size)
 {

@@ -88,6 +88,8 @@ bool outflow_wait(struct request *request);
 bool outflow_may_send_page(struct request *request);
 /* Counts an answer of more than OUTFLOW_TINY_BYTES that is about to be sent. */
 void outflow_count(const struct request *request, size_t size);
+/* O1, O4. Counts bytes that were read for an answer, but are not part of it. */
+void outflow_count_skipped(const struct request *request, size_t size);
 
 /* O6. Returns whether the request may keep so many bytes of another node's answer. */
 bool outflow_keep_fetched(struct request *request, size_t size);
