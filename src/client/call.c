@@ -283,6 +283,8 @@ int call_submit_question(struct core *core, const struct core_question *question
         call->operations[0].is_unguarded = question->is_unguarded;
         call->operations[0].space = (uint8_t)question->space;
         call->operations[0].is_bulk |= question->space == CAIRN__V1__SPACE__CHUNKS;
+        call->operations[0].slice_offset = question->slice_offset;
+        call->operations[0].slice_size = question->slice_size;
         call->operations[0].group = question->group;
         call->done_one = done;
         call->arg = arg;

@@ -442,6 +442,7 @@ struct operation {
     uint8_t space;
     bool is_reference;
     bool is_name; /* a name is wanted itself, not what it names */
+    uint32_t slice_offset, slice_size; /* of a chunk's get: as in GetRequest */
     struct gathering *gathering;
     struct following *following;
     struct {
@@ -542,6 +543,7 @@ struct core_question {
     uint8_t verb;
     bool is_patient, is_staged, is_unguarded;
     Cairn__V1__Space space; /* with CAIRN_GET and CAIRN_PUT */
+    uint32_t slice_offset, slice_size; /* of a chunk's get: as in GetRequest */
     bool is_stale_read;
     struct span key, value;
     const char *claim; /* with CORE_TXN */

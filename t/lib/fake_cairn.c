@@ -14,6 +14,7 @@
 #include "base/file_id.h"
 #include "base/internal_key.h"
 #include "base/patch.h"
+#include "client/large/content_expect.h"
 #include "client/file_access.h"
 #include "client/capacity.h"
 #include "client/trouble.h"
@@ -1674,6 +1675,11 @@ int64_t cairn_content_try_write(struct cairn_content *content, uint64_t offset, 
     }
     memcpy(content->bytes + offset, data, size);
     return (int64_t)size;
+}
+
+/* All bytes are in memory, so there is nothing to read ahead. */
+void content_expect(struct cairn_content *content, uint64_t start, uint64_t end)
+{
 }
 
 int64_t cairn_content_try_read(struct cairn_content *content, uint64_t offset, void *out,

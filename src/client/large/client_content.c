@@ -9,6 +9,7 @@
 #include "base/level.h"
 #include "client/client_private.h"
 #include "client/large/content.h"
+#include "client/large/content_expect.h"
 
 struct cairn_content {
     struct cairn *cairn;
@@ -102,6 +103,11 @@ int cairn_content_submit(struct cairn_content *content, const struct cairn_reque
     sockets_touch(content->cairn->sockets);
     core_content_guard(content->content, content->cairn->guard);
     return core_content_store(content->content, put, done, arg);
+}
+
+void content_expect(struct cairn_content *content, uint64_t start, uint64_t end)
+{
+    core_content_expect(content->content, start, end);
 }
 
 void content_local_use_shelf(struct cairn_content *content, const struct content_shelf *shelf)

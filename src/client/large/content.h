@@ -60,6 +60,9 @@ int core_content_rename(struct core_content *content, struct span key);
  * effect. */
 void core_content_forget(struct core_content *content);
 
+/* See content_expect.h. */
+void core_content_expect(struct core_content *content, uint64_t start, uint64_t end);
+
 /* See content_local.h. */
 void core_content_use_shelf(struct core_content *content, const struct content_shelf *shelf);
 struct content_chunks core_content_chunks(const struct core_content *content);

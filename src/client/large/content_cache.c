@@ -1,8 +1,8 @@
 /* Keeps the bytes of a content's cells in memory or on its shelf (content_local.h). Its state is
  * struct content_cache. It sends no request.
  *
- * Dirty cells stay in memory until they are sent. Only a few clean cells stay, and the least
- * recently used one makes room for the next.
+ * Dirty cells stay in memory until they are sent. Clean cells and slices share a budget of a few
+ * chunks, and the least recently used ones make room for the next.
  *
  * Invariants
  * C4  If a cell has bytes in memory, they are valid. A loading cell gets its buffer only when the
@@ -13,7 +13,7 @@
 
 /* Counts are for full chunks; see content_split_of. */
 enum {
-    CLEAN_CELLS_MAX = 8, /* clean cells cached for later reads */
+    CLEAN_CELLS_MAX = 8, /* the budget of clean cells and slices */
 };
 
 bool content_make_cells(struct core_content *content, uint32_t count)
@@ -44,8 +44,33 @@ void content_unstage(struct core_content *content, uint32_t first, uint32_t end)
     }
 }
 
+static bool is_slice_of(const struct slice *slice, const struct cell *cell)
+{
+    return memcmp(slice->key, cell->key, sizeof cell->key) == 0;
+}
+
+static void free_slice(struct core_content *content, struct slice *slice)
+{
+    content->cache.slice_bytes -= slice->size;
+    list_remove(&slice->link);
+    mem_free(slice);
+}
+
+/* Frees the slices of a cell's chunk, or all slices if `cell` is NULL. */
+static void free_slices(struct core_content *content, const struct cell *cell)
+{
+    LIST_FOR_SAFE(link, &content->cache.slices)
+    {
+        struct slice *slice = container_of(link, struct slice, link);
+        if (!cell || is_slice_of(slice, cell)) {
+            free_slice(content, slice);
+        }
+    }
+}
+
 void content_free_cells(struct core_content *content)
 {
+    free_slices(content, NULL);
     content_unstage(content, 0, content->count);
     for (uint32_t i = 0; i < content->cache.resident_count; i++) {
         mem_free(content->cells[content->cache.resident[i]].bytes);
@@ -82,8 +107,8 @@ uint32_t content_place_of(const struct core_content *content, uint32_t index)
     return place;
 }
 
-/* Evicts the least recently used clean cell if no more of them may be resident. */
-static void evict_clean(struct core_content *content)
+/* Makes room for `size` bytes, which are at most a chunk. So it evicts at most one cell. */
+static void evict_clean(struct core_content *content, size_t size)
 {
     uint32_t clean = 0, oldest = 0;
     for (uint32_t i = 0; i < content->cache.resident_count; i++) {
@@ -94,15 +119,74 @@ static void evict_clean(struct core_content *content)
             clean++;
         }
     }
-    if (clean >= (content_is_lean(content) ? 1 : CLEAN_CELLS_MAX) * content_split_of(content)) {
-        content_evict_cell(content, oldest);
+    size_t budget = (size_t)(content_is_lean(content) ? 1 : CLEAN_CELLS_MAX) *
+                    content_split_of(content) * content->chunk_bytes;
+    size_t needed = (size_t)clean * content->chunk_bytes + size;
+    uint64_t used = clean > 0 ? content->cells[content->cache.resident[oldest]].used : UINT64_MAX;
+    struct list *link = content->cache.slices.prev;
+    while (needed + content->cache.slice_bytes > budget) {
+        if (link == &content->cache.slices || container_of(link, struct slice, link)->used > used) {
+            CHECK(clean > 0);
+            content_evict_cell(content, oldest);
+            return;
+        }
+        struct slice *slice = container_of(link, struct slice, link);
+        link = link->prev;
+        free_slice(content, slice);
     }
+}
+
+bool content_keep_slice(struct core_content *content, const uint8_t key[CHUNK_KEY_BYTES],
+                        uint32_t offset, struct span bytes)
+{
+    CHECK(bytes.size > 0 && offset + bytes.size <= content->chunk_bytes);
+    evict_clean(content, bytes.size);
+    struct slice *slice = mem_try_alloc(content->core->gate, sizeof *slice + bytes.size);
+    if (!slice) {
+        return false;
+    }
+    *slice = (struct slice){ .offset = offset,
+                             .size = (uint32_t)bytes.size,
+                             .used = ++content->cache.uses };
+    memcpy(slice->key, key, sizeof slice->key);
+    memcpy(slice->bytes, bytes.data, bytes.size);
+    list_prepend(&content->cache.slices, &slice->link);
+    content->cache.slice_bytes += bytes.size;
+    return true;
+}
+
+const struct slice *content_find_slice(struct core_content *content, const struct cell *cell,
+                                       uint32_t offset)
+{
+    LIST_FOR(link, &content->cache.slices)
+    {
+        struct slice *slice = container_of(link, struct slice, link);
+        if (offset >= slice->offset && offset < slice->offset + slice->size &&
+            is_slice_of(slice, cell)) {
+            slice->used = ++content->cache.uses;
+            list_remove(link);
+            list_prepend(&content->cache.slices, link);
+            return slice;
+        }
+    }
+    return NULL;
+}
+
+uint32_t content_count_slices(const struct core_content *content, const struct cell *cell)
+{
+    uint32_t count = 0;
+    LIST_FOR(link, &content->cache.slices)
+    {
+        count += is_slice_of(container_of(link, struct slice, link), cell);
+    }
+    return count;
 }
 
 bool content_make_resident(struct core_content *content, uint32_t index)
 {
     struct cell *cell = &content->cells[index];
-    evict_clean(content);
+    free_slices(content, cell);
+    evict_clean(content, content->chunk_bytes);
     size_t capacity = mem_try_grow(
         content->core->gate, &content->cache.resident, content->cache.resident_capacity,
         content->cache.resident_count + 1, sizeof content->cache.resident[0]);

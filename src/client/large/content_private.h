@@ -7,6 +7,8 @@
  *      ▲                                              │    ▲                 │
  *      └───────────────────evicted────────────────────┘    └──sent as chunk──┘
  *
+ * A read may load only a slice (wire/slice.h) of the chunk. The cell is then stored again.
+ *
  * A cell with neither a chunk nor bytes in memory reads as zeroes. The last cell may have a *tail*:
  * bytes after its chunk that are stored in the reference, so an append sends only what it adds. */
 #ifndef CLIENT_CONTENT_PRIVATE_H
@@ -33,11 +35,22 @@ struct cell {
     bool is_staged; /* it has a chunk that is not published */
 };
 
+/* A cached part of a chunk. By C1, it is never out of date. */
+struct slice {
+    struct list link;
+    uint8_t key[CHUNK_KEY_BYTES];
+    uint32_t offset, size;
+    uint64_t used; /* as in struct cell */
+    uint8_t bytes[];
+};
+
 /* A request in flight: a chunk read or write, a reservation, or a hard link lookup. */
 struct transfer {
     struct list link;
     struct core_content *content;
     uint32_t cell, number, checksum, size;
+    uint8_t key[CHUNK_KEY_BYTES];      /* of a read: its chunk */
+    uint32_t slice_offset, slice_size; /* of a read; size 0: the whole chunk */
     uint64_t request;
     struct write_guard guard; /* with is_for_upload */
     uint64_t sent_time;       /* of a reservation: the cluster's time at its first attempt */
@@ -67,12 +80,22 @@ struct content_cache {
     uint32_t *resident;
     uint32_t resident_count, resident_capacity;
     uint64_t uses;                     /* counts the accesses to cells */
+    struct list slices;                /* most recently used first */
+    size_t slice_bytes;
     const struct content_shelf *shelf; /* may be NULL */
 };
 
+/* Bytes that were asked for in order. */
+struct read_run {
+    uint64_t start, end;
+    uint64_t last; /* the offset of the read that reached `end` */
+};
+
+enum { READ_RUNS_MAX = 16 }; /* sequential readers of one content that are told apart */
+
 struct content_reader {
-    uint64_t next_read;          /* the offset at which the last read ended */
-    uint64_t run_bytes;          /* that were read in order, up to next_read */
+    struct read_run runs[READ_RUNS_MAX];   /* most recently used first; unused if `end` is 0 */
+    uint64_t expected_start, expected_end; /* see content_expect.h */
     bool is_reader, reads_ahead; /* see content_is_lean */
 };
 
@@ -179,6 +202,13 @@ uint32_t content_place_of(const struct core_content *content, uint32_t index);
 bool content_make_resident(struct core_content *content, uint32_t index);
 /* Makes a cell resident from its copy, if it has one. If that fails, the nodes are asked. */
 void content_take_from_shelf(struct core_content *content, uint32_t index);
+/* Caches a copy of a chunk's bytes from `offset` on. Returns false if out of memory. */
+bool content_keep_slice(struct core_content *content, const uint8_t key[CHUNK_KEY_BYTES],
+                        uint32_t offset, struct span bytes);
+/* Returns a slice that has this byte of the cell's chunk, and marks it as used; or NULL. */
+const struct slice *content_find_slice(struct core_content *content, const struct cell *cell,
+                                       uint32_t offset);
+uint32_t content_count_slices(const struct core_content *content, const struct cell *cell);
 
 /* --- content_read.c */
 
@@ -188,6 +218,8 @@ bool content_is_lean(const struct core_content *content);
 /* Starts reading a cell's chunk. Chunks never change, so a stale read from any replica is
  * correct. */
 void content_load(struct core_content *content, uint32_t index, bool is_stale);
+/* As core_content_read, with full read-ahead. It does not affect what other readers have earned. */
+int64_t content_read_in_order(struct core_content *content, uint64_t offset, void *out, size_t size);
 
 /* --- content_write.c */
 

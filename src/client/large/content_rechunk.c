@@ -68,9 +68,7 @@ static int64_t copy_piece(struct core_content *content)
         !(content_is_last(content, index) && content->tail.size > 0)) {
         return cell->size - (uint32_t)(content->rechunker.copied % content->chunk_bytes);
     }
-    content->reader.next_read =
-        content->rechunker.copied; /* reads ahead, whatever other readers do */
-    int64_t got = core_content_read(content, content->rechunker.copied, piece, sizeof piece);
+    int64_t got = content_read_in_order(content, content->rechunker.copied, piece, sizeof piece);
     return got < 0 ? got
                    : core_content_write(content->rechunker.successor, content->rechunker.copied,
                                         piece, (size_t)got);

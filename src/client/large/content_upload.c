@@ -235,7 +235,7 @@ static void sent(void *arg, struct cairn_result *result)
             cell->is_staged = true;
             /* A new value that is only being written does not need its full cells again. During a
              * store they stay, which spares their copies. */
-            if (!content->publisher.has_base && content->reader.next_read == 0 &&
+            if (!content->publisher.has_base && content->reader.runs[0].end == 0 &&
                 !content_is_last(content, transfer->cell) &&
                 !(content->publisher.done && content->cache.shelf)) {
                 content_evict_cell(content, content_place_of(content, transfer->cell));

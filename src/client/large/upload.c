@@ -205,6 +205,7 @@ static int open_contents(struct upload *upload)
         if (status != 0) {
             return status;
         }
+        core_content_expect(upload->from, 0, UINT64_MAX);
     } else {
         upload->unsent = value;
     }

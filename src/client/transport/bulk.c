@@ -48,7 +48,8 @@
  *   flight. So the number of chunks in flight is adjusted until a chunk takes about QUEUE_US.
  *
  * The window starts with two chunks for each value, and grows to six for reading and eight for
- * writing. Below about 30 Mbit/s, one chunk is in flight.
+ * writing. Below about 30 Mbit/s, one chunk is in flight. A slice never widens the window, because
+ * it is quick even on a slow network.
  *
  * Invariants
  *   B1  A bulk link belongs to one ordinary link, has its address, and is in no list of links.
@@ -264,7 +265,8 @@ void bulk_note_answer(struct core *core, const struct flight *flight)
     uint64_t window = bulk_window(core);
     if (took_us > target_us && bulk_is_congested(core)) {
         window = window * target_us / took_us;
-    } else if (took_us < target_us / 2 || !bulk_is_congested(core)) {
+    } else if (operation->slice_size == 0 &&
+               (took_us < target_us / 2 || !bulk_is_congested(core))) {
         window *= 2;
     }
     core->bulk.window = window < 1 ? 1 : window > WINDOW_MAX ? WINDOW_MAX : (uint32_t)window;

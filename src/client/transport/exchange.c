@@ -132,6 +132,8 @@ static void send_special_read(struct core *core, struct link *link, struct frame
     get.consistency = (Cairn__V1__Consistency)sent_consistency(core, operation);
     get.space = (Cairn__V1__Space)operation->space;
     get.id = operation->id;
+    get.slice_offset = operation->slice_offset;
+    get.slice_size = operation->slice_size;
     get.ancestors = binary(operation->ancestors);
     get.meta_only = operation->verb == CAIRN_GET_META;
     get.max_staleness_ms = operation->max_staleness_ms;

@@ -11,6 +11,7 @@
  * value. The state of a transfer is in exchange->state and is freed before the response ends. */
 #include "base/check.h"
 #include "base/mem.h"
+#include "client/large/content_expect.h"
 #include "door/door_private.h"
 #include "door/rest/rest.h"
 
@@ -120,6 +121,7 @@ void rest_send_content(struct exchange *exchange, int status, const struct cairn
     sending->status = status;
     sending->at = from;
     sending->end = from + size;
+    content_expect(sending->content, from, sending->end);
     exchange->state = sending;
     exchange->content_size = (size_t)size;
     go_on(sending);

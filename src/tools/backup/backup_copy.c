@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "base/name.h"
 #include "base/reference.h"
+#include "client/large/content_expect.h"
 #include "cluster/standby.h"
 #include "tools/backup/backup_damage.h"
 #include "tools/cli/ctl_broken.h"
@@ -100,6 +101,7 @@ static int copy_range(struct copying *copying, struct cairn_content *content, st
                       struct layer_range range)
 {
     int status = 0;
+    content_expect(content, range.offset, range.offset + range.size);
     for (uint64_t done = 0; done < range.size && status == 0; done += sizeof copying->chunk) {
         uint64_t left = range.size - done;
         size_t size = left < sizeof copying->chunk ? left : sizeof copying->chunk;

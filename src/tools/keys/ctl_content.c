@@ -14,6 +14,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "client/large/content_expect.h"
 #include "tools/cli/ctl.h"
 #include "tools/cli/ctl_warnings.h"
 
@@ -282,6 +283,7 @@ int ctl_write_content(struct ctl *ctl, struct cairn_request *request, char *last
     int exit_code = range ? parse_range(range, to, &from, &to) : 0;
     char *piece = malloc(PIECE_BYTES);
     int64_t got = piece ? 1 : CAIRN_NO_MEMORY;
+    content_expect(content, from, to);
     while (exit_code == 0 && from < to && got > 0) {
         size_t most = to - from < PIECE_BYTES ? (size_t)(to - from) : PIECE_BYTES;
         got = cairn_content_read(content, from, piece, most);

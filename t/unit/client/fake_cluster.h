@@ -22,6 +22,7 @@
 #include "proto/client.pb-c.h"
 #include "wire/frame.h"
 #include "wire/gets_page.h"
+#include "wire/slice.h"
 #include "wire/key_shape.h"
 #include "wire/scan_page.h"
 
@@ -97,6 +98,8 @@ struct fake {
     uint64_t scan_staleness_ms; /* of the next pages */
     size_t counts_at_once; /* nodes count keys for who names a shape, so many a page; 0: as older builds, they don't */
     size_t multi_bytes_max;
+    bool cuts_slices; /* otherwise a get of a slice returns the whole chunk */
+    void (*on_slice)(struct fake *fake, uint8_t *answer, size_t size); /* may change the answer */
     int (*operation_rule)(struct fake *fake, struct span key);
     void (*on_operation)(struct fake *fake, struct span key, bool is_write);
     void (*on_watch)(struct fake *fake, uint64_t link, int node, const struct frame *frame);
@@ -401,6 +404,27 @@ static void fake_meta(const struct fake_key *record, Cairn__V1__Meta *meta)
     meta->time = hlc_from_us(1000000 + record->version);
 }
 
+/* Returns the slice that the get asks for, in `room`, or else the whole value. */
+static struct span fake_cut(struct fake *fake, const struct frame *request, struct span value,
+                            struct buf *room)
+{
+    if (!fake->cuts_slices) {
+        return value;
+    }
+    Cairn__V1__GetRequest *get =
+        cairn__v1__get_request__unpack(NULL, request->message.size, request->message.data);
+    if (slice_is_useful(value, get->slice_offset, get->slice_size)) {
+        slice_pack(value, get->slice_offset, get->slice_size,
+                   buf_extend(room, get->slice_size + SLICE_PROOF_BYTES));
+        value = buf_span(room);
+        if (fake->on_slice) {
+            fake->on_slice(fake, room->data, room->size);
+        }
+    }
+    cairn__v1__get_request__free_unpacked(get, NULL);
+    return value;
+}
+
 static void fake_answer_single(struct fake *fake, uint64_t link, int node,
                                const struct frame *request, const struct fake_operation *operation)
 {
@@ -420,8 +444,13 @@ static void fake_answer_single(struct fake *fake, uint64_t link, int node,
         get.meta = &meta;
         get.hint = fake->leaders[group] == node ? NULL : &hint; /* as nodes do */
         bool has_value = operation->kind == CAIRN__V1__OPERATION__KIND__GET;
-        fake_answer(fake, link, request, 0, 0, &get.base,
-                    span_of(outcome.record->value, has_value ? outcome.record->value_size : 0));
+        struct span value =
+            span_of(outcome.record->value, has_value ? outcome.record->value_size : 0);
+        struct buf slice = { 0 };
+        value = fake_cut(fake, request, value, &slice);
+        meta.size = has_value ? value.size : meta.size;
+        fake_answer(fake, link, request, 0, 0, &get.base, value);
+        buf_fini(&slice);
     } else if (request->verb == VERB_DELETE) {
         Cairn__V1__DeleteResponse delete = CAIRN__V1__DELETE_RESPONSE__INIT;
         delete.version = outcome.version;

@@ -154,7 +154,7 @@ static void the_tail_is_read_while_its_chunk_is_on_its_way(void **state)
     struct core_content *content = open_sample(fake);
     size_t last = core_content_size(content) - 1;
     uint8_t byte;
-    assert_int_equal(core_content_read(content, 0, &byte, 1), ERR_BUSY); /* also reads ahead */
+    assert_int_equal(core_content_read(content, 2UL * CELL, &byte, 1), ERR_BUSY);
     assert_int_equal(read_byte(fake, content, last), byte_at(last));
     core_content_close(content);
     fake_free(fake);

@@ -120,6 +120,7 @@ static void begin_with(uint64_t seed, uint32_t chunk_bytes, uint32_t level)
     scene = (struct scene){ .fake = fake_new() };
     struct fake *fake = scene.fake;
     fake->random = seed << 32;
+    fake->cuts_slices = seed % 2 == 1;
     fake->topology->feature_level = level;
     fake->core->whole_bytes = CELL;
     fake->core->chunk_bytes = chunk_bytes;
