@@ -3,7 +3,10 @@
  *   get the reference → read the value → write what differs → store
  *
  * If another client changes the key meanwhile, or the cluster abandons the upload, nothing is
- * stored. The put then starts again, until its deadline. */
+ * stored. The put then starts again, until its deadline.
+ *
+ * In a third of the runs, an edit first reads a *sample*: a random range, in small steps and through
+ * a content of its own. That fetches slices, which must agree with the whole chunks. */
 #include "sim/workloads/session_content.h"
 
 #include "base/check.h"
@@ -12,6 +15,8 @@
 
 enum {
     EDIT_PERCENT = 50,
+    SAMPLE_STEPS = 4,
+    SAMPLE_STEP_BYTES = 40, /* at most */
 };
 
 struct content_put {
@@ -23,6 +28,9 @@ struct content_put {
     uint64_t until_us;
     size_t at;
     bool is_reading, is_edit;
+    struct core_content *sampled; /* NULL unless the sample is being read */
+    uint8_t sample[SAMPLE_STEPS * SAMPLE_STEP_BYTES];
+    size_t sample_at, sample_size, sample_step;
     cairn_done done;
 };
 
@@ -66,7 +74,7 @@ static void open_content(struct content_put *put, const struct cairn_result *fro
     bool is_reference = from && from->meta.attributes.form == CAIRN_LARGE;
     core_content_close(put->content);
     put->content = NULL;
-    put->at = 0;
+    put->at = put->sample_size = 0;
     put->is_edit = put->is_reading = from != NULL;
     buf_clear(&put->old);
     int status = core_content_open(put->session->caller->core, buf_span(&put->key),
@@ -97,6 +105,10 @@ static int read_old(struct content_put *put)
     int64_t got;
     while ((got = core_content_read(put->content, put->old.size, piece, sizeof piece)) > 0) {
         buf_append(&put->old, piece, (size_t)got);
+    }
+    if (got == 0 && put->sample_size > 0) {
+        CHECK(put->sample_at + put->sample_size <= put->old.size);
+        CHECK(memcmp(put->old.data + put->sample_at, put->sample, put->sample_size) == 0);
     }
     return got == 0 ? 1 : (int)got;
 }
@@ -154,6 +166,38 @@ static void go_on(void *arg)
     }
 }
 
+static void read_sample(void *arg)
+{
+    struct content_put *put = arg;
+    if (!put->session->caller->core) {
+        return;
+    }
+    int64_t got = 1;
+    while (got > 0 && put->sample_size <= (SAMPLE_STEPS - 1) * put->sample_step) {
+        got = core_content_read(put->sampled, put->sample_at + put->sample_size,
+                                put->sample + put->sample_size, put->sample_step);
+        put->sample_size += got > 0 ? (size_t)got : 0;
+    }
+    if (got == ERR_BUSY) {
+        core_content_fetch(put->sampled, read_sample, put);
+        return;
+    }
+    core_content_close(put->sampled);
+    put->sampled = NULL;
+    go_on(put);
+}
+
+static void begin_sample(struct content_put *put, struct span reference)
+{
+    struct random *random = &put->session->part->workload->chunked;
+    int status = core_content_open(put->session->caller->core, span_of(NULL, 0), reference, true,
+                                   &put->sampled);
+    CHECK(status == 0);
+    put->sample_at = random_below(random, core_content_size(put->sampled) + 1);
+    put->sample_step = random_between(random, 1, SAMPLE_STEP_BYTES);
+    read_sample(put);
+}
+
 static void looked(void *arg, struct cairn_result *result)
 {
     struct content_put *put = arg;
@@ -161,7 +205,12 @@ static void looked(void *arg, struct cairn_result *result)
         return;
     }
     open_content(put, result->status == 0 ? result : NULL);
-    go_on(put);
+    if (result->status == 0 && result->meta.attributes.form == CAIRN_LARGE &&
+        put->session->part->workload->config.chunk_bytes % 3 == 0) {
+        begin_sample(put, span_of(result->value, result->value_size));
+    } else {
+        go_on(put);
+    }
 }
 
 void content_put(struct session *session, const struct cairn_request *request, cairn_done done)
@@ -198,7 +247,8 @@ void content_puts_close(struct workload *workload)
     {
         struct content_put *put = container_of(link, struct content_put, link);
         core_content_close(put->content);
-        put->content = NULL;
+        core_content_close(put->sampled);
+        put->content = put->sampled = NULL;
     }
 }
 
