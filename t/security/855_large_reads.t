@@ -87,6 +87,11 @@ subtest 'every way to read waits for the share' => sub {
     cmp_ok(time - $began, '>', 0.99, 'a watch waits too');
     $site->end($watcher);
 
+    $began = time;
+    $site->must(qw(bob put bob/active x));
+    $site->must(qw(alice get alice/large --range 0-99)) for 1 .. 3;
+    cmp_ok(time - $began, '>', 0.99, 'a slice counts as its whole chunk');
+
     $site->must(qw(alice put alice/0), { input => 'd' x (4 * $MIB) });
     my @deaf = map { $site->begin('alice', 'deaf', 500) } 1 .. 3;
     is(length $site->must(qw(alice get alice/0)), 4 * $MIB, 'clients that do not read delay no other');
