@@ -164,8 +164,10 @@ const struct slice *content_find_slice(struct core_content *content, const struc
         if (offset >= slice->offset && offset < slice->offset + slice->size &&
             is_slice_of(slice, cell)) {
             slice->used = ++content->cache.uses;
-            list_remove(link);
-            list_prepend(&content->cache.slices, link);
+            if (link != content->cache.slices.next) {
+                list_remove(link);
+                list_prepend(&content->cache.slices, link);
+            }
             return slice;
         }
     }
