@@ -14,7 +14,7 @@ use Cairn::Slices qw($MIB $VALUE costs);
 use Cairn::Upgrade qw(counters_of released_build);
 
 Cairn::Network->unshare_or_skip;
-my %RELEASED = map { $_ => released_build($_) } qw(c341629 030688dd 17da73e4 97382951 3e889ac3);
+my %RELEASED = map { $_ => released_build($_) } qw(0.1.0 0.2.0 0.3.0 0.4.0 0.5.0);
 my @starts   = map { $_ * $MIB - 50 } 1, 3, 5, 7, 9, 11;    # together in all chunks
 my $parts    = join '', map { substr $VALUE, $_, 100 } @starts;
 
@@ -40,12 +40,12 @@ sub start {
 
 my $network = Cairn::Network->new(2);
 my @hide    = (qw(iif lo to 10.77.2.2 ipproto tcp unreachable));
-for my $builds ([qw(new new)], [qw(new 3e889ac3)], [qw(3e889ac3 new)]) {
+for my $builds ([qw(new new)], [qw(new 0.5.0)], [qw(0.5.0 new)]) {
     my $cluster = start($builds, nodes => 2, network => $network,
         args => [qw(--insecure --replicas 1 --partitions 8 --reserve-bytes 1MiB)]);
     system(qw(ip rule add), @hide) == 0 or die 'ip rule add';
     my $before = counters_of($cluster, 1)->{requests_forwarded};
-    ok(get_parts($cluster, $_) eq $parts, "client $_, nodes @$builds") for qw(new 3e889ac3);
+    ok(get_parts($cluster, $_) eq $parts, "client $_, nodes @$builds") for qw(new 0.5.0);
     cmp_ok(counters_of($cluster, 1)->{requests_forwarded}, '>', $before, 'gets were forwarded');
     if ("@$builds" eq 'new new') {
         costs($cluster->pid($_), 0.5, "node $_ sends slices", $parts, sub { get_parts($cluster, 'new') }) for 1, 2;
