@@ -233,7 +233,8 @@ static struct drop *drop_new(struct mount *mount, struct knode *knode, uint64_t 
 void pages_drop(struct mount *mount, struct knode *knode)
 {
     knode->new_padding_size = 0;
-    notifier_drop_pages(mount->notifier, knode->number, dropped, drop_new(mount, knode, 0));
+    notifier_drop_pages(mount->notifier, knode->inode, knode->number, dropped,
+                        drop_new(mount, knode, 0));
 }
 
 static bool may_be_below(const struct knode *knode, uint64_t size)
@@ -278,7 +279,7 @@ static void reload(struct knode *knode, struct data *data)
     if (may_be_below(knode, size) && read_last_byte(data, size, &last) == 0) {
         knode->size = size > knode->size ? size : knode->size;
         knode->has_other_size &= knode->lacks_appends;
-        notifier_grow(data->mount->notifier, knode->number, size, last, dropped,
+        notifier_grow(data->mount->notifier, knode->inode, knode->number, size, last, dropped,
                       drop_new(data->mount, knode, size));
     }
 }
@@ -327,7 +328,7 @@ void pages_note_commit(struct data *data)
     }
 }
 
-/* The notifier works in order, and no knode has the number 0. */
+/* The notifier keeps the order within a file, and no knode has the number 0. */
 void op_await_pages(struct op *op, const struct inode *inode, op_step step)
 {
     if (inode->page_drops == 0) {
@@ -335,7 +336,7 @@ void op_await_pages(struct op *op, const struct inode *inode, op_step step)
         return;
     }
     op_wait(op, step, OP_UNTIL_KILLED, NULL, NULL);
-    notifier_drop_pages(op->mount->notifier, 0, op_wake, op);
+    notifier_drop_pages(op->mount->notifier, inode, 0, op_wake, op);
 }
 
 /* --- Opening */

@@ -8,6 +8,8 @@
 #include "gate.h"
 #include "handlers.h"
 
+enum { BACKGROUND_REQUESTS_MAX = 1024 };
+
 static void ops_init(void *arg, struct fuse_conn_info *connection)
 {
     /* Kernel write-back shows values that others changed cut at their old size. Pages are dropped
@@ -29,6 +31,9 @@ static void ops_init(void *arg, struct fuse_conn_info *connection)
                         (FUSE_CAP_READDIRPLUS | FUSE_CAP_ASYNC_READ | FUSE_CAP_ATOMIC_O_TRUNC |
                          FUSE_CAP_PARALLEL_DIROPS | FUSE_CAP_POSIX_LOCKS | FUSE_CAP_FLOCK_LOCKS);
     connection->max_write = 1 << 20;
+    /* Read-ahead and RELEASE share these places, of which the kernel has 12 by default. Reads that
+     * wait for a lost partition must leave some to the other files. */
+    connection->max_background = BACKGROUND_REQUESTS_MAX;
     connection->time_gran = 1000;
 }
 

@@ -230,7 +230,8 @@ static bool is_in_use(const struct mount *mount, const struct knode *knode)
             return true;
         }
     }
-    return knode_is_timed(knode); /* a protected knode must not be */
+    /* Invalidations keep their order only within one file. A protected knode must not be timed. */
+    return knode->drops > 0 || knode_is_timed(knode);
 }
 
 static void successor_loaded(struct op *op, int error)

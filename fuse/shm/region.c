@@ -206,7 +206,7 @@ static void drop_pages(struct ownership *self)
 static void probe(struct ownership *self)
 {
     drop_pages(self);
-    notifier_drop_pages(self->mount->notifier, 0, probed, ownership_ref(self));
+    notifier_drop_pages(self->mount->notifier, self->memory->inode, 0, probed, ownership_ref(self));
 }
 
 /* --- Faults (R1) */

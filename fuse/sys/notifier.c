@@ -1,5 +1,8 @@
-/* Pages, names, visits and events each have a thread, which works in the order of submission. So an
- * open never waits for the lock of some directory, and a recall never waits for an event. */
+/* Pages, names, visits and events each have a worker, which keeps the order of submission. So an
+ * open never waits for the lock of some directory, and a recall never waits for an event.
+ *
+ * For pages, that order holds only within a file, and each busy file has a thread. A read keeps its
+ * pages locked while it waits for a chunk, which lasts as long as the chunk's partition is lost. */
 #include "notifier.h"
 
 #define FUSE_USE_VERSION 314
@@ -23,8 +26,11 @@
 #include "event_call.h"
 #include "submounts.h"
 
+enum { PAGE_THREADS_MAX = 256 }; /* further files wait for one of them */
+
 struct job {
     struct list link;
+    const struct inode *file; /* whose pages it changes; only compared */
     uint64_t number; /* of the inode, or of the name's directory */
     notifier_done done;
     void *arg;
@@ -39,7 +45,8 @@ struct job {
 struct worker {
     struct notifier *notifier;
     pthread_cond_t has_jobs;
-    struct list jobs;
+    struct list jobs, running;
+    unsigned thread_count, running_count;
     _Atomic pid_t child; /* 0: none */
     struct job *_Atomic child_job;
 };
@@ -47,7 +54,7 @@ struct worker {
 struct notifier {
     struct fuse_session *session;
     int event_fd;
-    pthread_mutex_t lock; /* protects the lists */
+    pthread_mutex_t lock; /* protects the lists, and the counts of the workers */
     struct worker pages, names, visits, events;
     const char *mountpoint;
     struct list finished;
@@ -106,21 +113,65 @@ static void call_in_child(struct worker *worker, struct job *job)
     }
 }
 
-static struct job *await_job(struct worker *worker)
+static void *work(void *arg);
+
+static bool add_thread(struct worker *worker)
 {
-    struct list *link;
-    pthread_mutex_lock(&worker->notifier->lock);
-    while ((link = list_take_first(&worker->jobs)) == NULL) {
-        pthread_cond_wait(&worker->has_jobs, &worker->notifier->lock);
-    }
-    CHECK(worker->jobs.next != link);
-    pthread_mutex_unlock(&worker->notifier->lock);
-    return container_of(link, struct job, link);
+    pthread_t thread;
+    bool is_started = pthread_create(&thread, NULL, work, worker) == 0;
+    worker->thread_count += is_started;
+    return is_started;
 }
 
-static void finish_job(struct notifier *notifier, struct job *job)
+static bool is_busy(const struct worker *worker, const struct inode *file)
 {
+    LIST_FOR(link, &worker->running)
+    {
+        if (container_of(link, struct job, link)->file == file) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static struct job *find_ready_job(const struct worker *worker)
+{
+    LIST_FOR(link, &worker->jobs)
+    {
+        struct job *job = container_of(link, struct job, link);
+        if (!is_busy(worker, job->file)) {
+            return job;
+        }
+    }
+    return NULL;
+}
+
+/* Any job may block, so the last idle thread for pages starts another before it begins one. */
+static struct job *await_job(struct worker *worker)
+{
+    struct job *job;
+    pthread_mutex_lock(&worker->notifier->lock);
+    while ((job = find_ready_job(worker)) == NULL) {
+        pthread_cond_wait(&worker->has_jobs, &worker->notifier->lock);
+    }
+    list_remove(&job->link);
+    list_append(&worker->running, &job->link);
+    if (++worker->running_count == worker->thread_count && worker == &worker->notifier->pages &&
+        worker->thread_count < PAGE_THREADS_MAX) {
+        add_thread(worker);
+    }
+    pthread_mutex_unlock(&worker->notifier->lock);
+    return job;
+}
+
+static void finish_job(struct worker *worker, struct job *job, bool has_run)
+{
+    struct notifier *notifier = worker->notifier;
     pthread_mutex_lock(&notifier->lock);
+    if (has_run) {
+        list_remove(&job->link);
+        worker->running_count--;
+    }
     list_append(&notifier->finished, &job->link);
     pthread_mutex_unlock(&notifier->lock);
     eventfd_write(notifier->event_fd, 1);
@@ -149,18 +200,17 @@ static void *work(void *arg)
         } else {
             fuse_lowlevel_notify_inval_inode(notifier->session, job->number, 0, 0);
         }
-        finish_job(notifier, job);
+        finish_job(worker, job, true);
     }
     return NULL;
 }
 
 static bool start_worker(struct notifier *notifier, struct worker *worker)
 {
-    pthread_t thread;
     worker->notifier = notifier;
     list_init(&worker->jobs);
-    return pthread_cond_init(&worker->has_jobs, NULL) == 0 &&
-           pthread_create(&thread, NULL, work, worker) == 0;
+    list_init(&worker->running);
+    return pthread_cond_init(&worker->has_jobs, NULL) == 0 && add_thread(worker);
 }
 
 struct notifier *notifier_new(struct fuse_session *session, const char *mountpoint)
@@ -237,7 +287,7 @@ static void submit(struct worker *worker, struct job *job)
 {
     worker->notifier->job_count++;
     if (worker->notifier->is_unmounted) {
-        finish_job(worker->notifier, job);
+        finish_job(worker, job, false);
         return;
     }
     pthread_mutex_lock(&worker->notifier->lock);
@@ -246,16 +296,21 @@ static void submit(struct worker *worker, struct job *job)
     pthread_mutex_unlock(&worker->notifier->lock);
 }
 
-void notifier_drop_pages(struct notifier *notifier, uint64_t number, notifier_done done, void *arg)
+void notifier_drop_pages(struct notifier *notifier, const struct inode *file, uint64_t number,
+                         notifier_done done, void *arg)
 {
-    submit(&notifier->pages, job_new(number, 0, "", 0, done, arg));
+    struct job *job = job_new(number, 0, "", 0, done, arg);
+    job->file = file;
+    submit(&notifier->pages, job);
 }
 
-void notifier_grow(struct notifier *notifier, uint64_t number, uint64_t size, uint8_t last,
-                   notifier_done done, void *arg)
+void notifier_grow(struct notifier *notifier, const struct inode *file, uint64_t number,
+                   uint64_t size, uint8_t last, notifier_done done, void *arg)
 {
     CHECK(size > 0);
-    submit(&notifier->pages, job_new(number, size, (const char *)&last, 1, done, arg));
+    struct job *job = job_new(number, size, (const char *)&last, 1, done, arg);
+    job->file = file;
+    submit(&notifier->pages, job);
 }
 
 void notifier_expire_name(struct notifier *notifier, uint64_t parent, const char *name, size_t size,

@@ -9,6 +9,7 @@
 #include <sys/types.h>
 
 struct fuse_session;
+struct inode;
 struct notifier;
 
 /* Runs in notifier_step, with error 0 except for notifier_raise. */
@@ -29,12 +30,14 @@ void notifier_note_unmount(struct notifier *notifier);
 /* Invalidates an inode's attributes, and those in replies that are still on their way to it. Does
  * not block. Returns 0, or -ENOENT if the kernel does not have the inode. */
 int notifier_drop_attributes(struct notifier *notifier, uint64_t number);
-/* Invalidates an inode's pages and attributes; waits for reads in progress. `done` may be NULL. */
-void notifier_drop_pages(struct notifier *notifier, uint64_t number, notifier_done done, void *arg);
+/* Invalidates an inode's pages and attributes; waits for reads in progress. Calls with the same
+ * `file` complete in order, and do not wait for other files. `done` may be NULL. */
+void notifier_drop_pages(struct notifier *notifier, const struct inode *file, uint64_t number,
+                         notifier_done done, void *arg);
 /* Raises the kernel's size of a file to at least `size`, by storing the last byte in its pages. That
- * happens in order with the invalidations of pages. */
-void notifier_grow(struct notifier *notifier, uint64_t number, uint64_t size, uint8_t last,
-                   notifier_done done, void *arg);
+ * happens in order with the invalidations of its pages. */
+void notifier_grow(struct notifier *notifier, const struct inode *file, uint64_t number,
+                   uint64_t size, uint8_t last, notifier_done done, void *arg);
 /* Makes the kernel look a name up again; waits for the directory's lock. `done` may be NULL. */
 void notifier_expire_name(struct notifier *notifier, uint64_t parent, const char *name, size_t size,
                           notifier_done done, void *arg);

@@ -267,8 +267,11 @@ bool holders_stay_family(pid_t process, pid_t asking)
 
 /* --- notifier.h */
 
+enum { PAGE_THREADS = 2 };
+
 struct notice {
     struct list link;
+    const struct inode *file; /* whose pages it changes; or NULL */
     uint64_t number;
     char name[8 * VFS_NAME_BYTES]; /* or a path to visit */
     pid_t holder;                  /* not 0: visit its descriptor `fd` */
@@ -288,7 +291,7 @@ struct notifier_thread {
 struct notifier {
     struct machine *machine;
     struct vfs *vfs; /* after the daemon's end, the threads finish their work on its kernel */
-    struct notifier_thread pages, names, visits;
+    struct notifier_thread pages[PAGE_THREADS], names, visits;
     struct list finished;
 };
 
@@ -329,7 +332,7 @@ static void notifier_work(struct fiber *fiber)
                 fiber_sleep(fiber, machine->store_delay_us);
             }
             vfs_notify_pages(thread->notifier->vfs, fiber, notice->number);
-        } else if (thread == &thread->notifier->pages) {
+        } else if (notice->file) {
             vfs_notify_pages(thread->notifier->vfs, fiber, notice->number);
         } else {
             vfs_notify_expire(thread->notifier->vfs, fiber, notice->number, notice->name);
@@ -358,7 +361,9 @@ struct notifier *notifier_new(struct fuse_session *session, const char *mountpoi
     notifier->machine = machine_current();
     notifier->vfs = notifier->machine->vfs;
     list_init(&notifier->finished);
-    thread_start(&notifier->pages, notifier);
+    for (int i = 0; i < PAGE_THREADS; i++) {
+        thread_start(&notifier->pages[i], notifier);
+    }
     thread_start(&notifier->names, notifier);
     notifier->visits.process.pid = VISITOR_PID;
     notifier->visits.process.returned = ignore_result;
@@ -391,18 +396,36 @@ static void thread_give(struct notifier_thread *thread, const struct notice *not
     fiber_wake_all(&thread->idle);
 }
 
-void notifier_drop_pages(struct notifier *notifier, uint64_t number, notifier_done done, void *arg)
+/* The thread that has the file's other notices; else an idle one, if there is any. */
+static struct notifier_thread *thread_for_pages(struct notifier *notifier, const struct inode *file)
 {
-    thread_give(&notifier->pages, &(struct notice){ .number = number, .done = done, .arg = arg });
+    struct notifier_thread *chosen = notifier->pages;
+    for (struct notifier_thread *at = notifier->pages; at < notifier->pages + PAGE_THREADS; at++) {
+        LIST_FOR(link, &at->notices)
+        {
+            if (container_of(link, struct notice, link)->file == file) {
+                return at;
+            }
+        }
+        chosen = list_is_empty(&chosen->notices) ? chosen : at;
+    }
+    return chosen;
 }
 
-void notifier_grow(struct notifier *notifier, uint64_t number, uint64_t size, uint8_t last,
-                   notifier_done done, void *arg)
+void notifier_drop_pages(struct notifier *notifier, const struct inode *file, uint64_t number,
+                         notifier_done done, void *arg)
+{
+    struct notice notice = { .file = file, .number = number, .done = done, .arg = arg };
+    thread_give(thread_for_pages(notifier, file), &notice);
+}
+
+void notifier_grow(struct notifier *notifier, const struct inode *file, uint64_t number,
+                   uint64_t size, uint8_t last, notifier_done done, void *arg)
 {
     struct notice notice = {
-        .number = number, .grows_to = size, .last = last, .done = done, .arg = arg
+        .file = file, .number = number, .grows_to = size, .last = last, .done = done, .arg = arg
     };
-    thread_give(&notifier->pages, &notice);
+    thread_give(thread_for_pages(notifier, file), &notice);
 }
 
 void notifier_visit(struct notifier *notifier, const char *path, notifier_done done, void *arg)
