@@ -130,6 +130,7 @@ static int open_content(struct buffer *buffer, const struct cairn_result *from)
         content_local_use_shelf(content, &shelf);
         buffer_clear(buffer);
         buffer->content = content;
+        buffer->content_serial = ++owner->budget->last_content_serial;
         buffer->size = cairn_content_size(content);
     }
     return data_errno(status);

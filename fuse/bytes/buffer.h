@@ -17,6 +17,7 @@
 struct buffer_budget {
     size_t bytes, bytes_max;
     size_t array_bytes_max; /* of one: CAIRN_VALUE_BYTES_MAX, or less in the simulator */
+    uint64_t last_content_serial;
 };
 
 struct buffer_owner {
@@ -38,6 +39,7 @@ struct buffer {
     bool has_hash; /* from the array's first fingerprint on */
     uint64_t hash;
     struct cairn_content *content; /* of a large file */
+    uint64_t content_serial;       /* unique in the mount, unlike the content's address */
     uint8_t *gathered;             /* its first bytes, during buffer_make_small */
     size_t gathered_size;
 };

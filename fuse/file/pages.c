@@ -353,7 +353,7 @@ enum description_caching pages_choose_caching(const struct description *descript
     bool is_resized = inode->resizes > 0 || (inode->resized_us != 0 &&
                                              clock_now_us() < inode->resized_us + SIZE_UNSTABLE_US);
     if (may_use && data->writers == 0 && !data_is_changed(data) && !is_resized &&
-        !inode->is_detached && data->buffer.content == NULL && data_is_current(data)) {
+        !inode->is_detached && data_is_current(data)) {
         return CACHING_KEPT;
     }
     return data->mount->maps_direct || !may_use ? CACHING_DIRECT : CACHING_FRESH;

@@ -30,6 +30,7 @@ struct io {
     uint64_t offset;
     size_t size, done;
     uint8_t *bytes;
+    uint64_t content_serial; /* READ: where the first `done` bytes come from */
     bool is_page;       /* it is for the kernel's pages, or comes from them */
     bool has_refreshed; /* see may_find_newer_chunks */
     bool holds_appends; /* READ */
@@ -123,6 +124,18 @@ static bool meets_appends(const struct description *description, uint64_t end)
            pages_have_reader(description->knode);
 }
 
+/* A read begins again if the file was replaced or cut while it waited for a chunk. */
+static int read_large(struct io *self, struct buffer *buffer)
+{
+    if (self->content_serial != buffer->content_serial ||
+        self->offset + self->done > buffer->size) {
+        self->content_serial = buffer->content_serial;
+        self->done = 0;
+    }
+    self->bytes = self->bytes != NULL ? self->bytes : mem_alloc(self->size);
+    return buffer_read(buffer, self->offset, self->bytes, self->size, &self->done);
+}
+
 static void read_loaded(struct op *op, int error);
 
 /* If an outage has begun meanwhile, the appends count as they are (data_settled_size). So they do
@@ -163,8 +176,7 @@ static void read_loaded(struct op *op, int error)
         return;
     }
     if (error == 0) {
-        self->bytes = self->bytes != NULL ? self->bytes : mem_alloc(self->size);
-        error = buffer_read(&data->buffer, self->offset, self->bytes, self->size, &self->done);
+        error = read_large(self, &data->buffer);
     }
     if (error == EAGAIN) {
         op_data_progress(op, data, read_loaded);
