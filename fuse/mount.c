@@ -458,6 +458,7 @@ static int start(struct daemon *daemon)
         cache_enable(daemon->mount.cache,
                      daemon->options.caching == MOUNT_CACHES_ALWAYS ? UINT32_MAX : 0,
                      CACHE_NAMES_MAX);
+        cache_use_disk(daemon->mount.cache, daemon->options.disk_cache_bytes);
     }
     return 0;
 }
@@ -646,6 +647,7 @@ static void loop(struct daemon *daemon)
         }
         notify_tick(&daemon->mount);
         mount_tick(&daemon->mount);
+        mount_tick_at(&daemon->mount, spill_cache_tick(clock_now_us()));
         has_replied = had_requests && daemon->mount.ops == NULL;
         if (sources & SOURCE_SIGNAL) {
             take_signals(daemon);

@@ -41,9 +41,12 @@ const char mount_options_usage[] =
     "  -o credentials=FILE\n"
     "                   authenticate with the token in FILE, which must be readable only by\n"
     "                   its owner (default: CAIRN_TOKEN_FILE, CAIRN_TOKEN)\n"
-    "  -o noac          cache nothing. By default names, attributes and small files are cached\n"
+    "  -o noac          cache nothing. By default names, attributes and contents are cached\n"
     "                   under leases, which the cluster recalls before a change\n"
     "  -o ac            cache at any distance, even if that slows other hosts' writes\n"
+    "  -o disk_cache=1GiB\n"
+    "                   the most that cached files may take in TMPDIR or /var/tmp; 0 keeps them\n"
+    "                   in memory only\n"
     "  -o stale         without a majority, stay readable: the mount becomes read-only and\n"
     "                   reads from any replica, which may be out of date\n"
     "  -o inplace       truncate files in place, as a disk does (default: a rewritten file "
@@ -427,6 +430,10 @@ static bool parse_option(const char *option, struct mount_options *out, char *er
                 out->rescue_bytes_max >= 1 << 20) ||
                fail(error, "%.64s: not a size of at least 1MiB, such as 4GiB", option);
     }
+    if (strncmp(option, "disk_cache=", 11) == 0) {
+        return units_parse_bytes(option + 11, &out->disk_cache_bytes) ||
+               fail(error, "%.64s: not a size, such as 1GiB or 0", option);
+    }
     if (strcmp(option, "nlink") == 0) {
         out->counts_links = true;
         return true;
@@ -506,7 +513,9 @@ bool mount_options_parse(int argc, char *const *argv, struct mount_options *out,
     bool is_mount_helper = argc > 0 && mount_options_is_helper(argv[0]), is_end = false;
     const char *words[2] = { NULL, NULL };
     int word_count = 0;
-    *out = (struct mount_options){ .timeout_ms = 5000, .rescue_bytes_max = 4ull << 30 };
+    *out = (struct mount_options){ .timeout_ms = 5000,
+                                   .rescue_bytes_max = 4ull << 30,
+                                   .disk_cache_bytes = 1 << 30 };
     for (int i = 1; i < argc; i++) {
         const char *word = argv[i];
         bool takes_value =

@@ -36,6 +36,7 @@ struct mount_options {
     bool notifies;
     char notify_directory[MAPPING_PATH_MAX]; /* in the mount, without a slash at either end */
     enum mount_caching caching;
+    uint64_t disk_cache_bytes;
     uid_t uid;
     gid_t gid;
     mode_t umask;

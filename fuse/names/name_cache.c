@@ -116,6 +116,11 @@ void cache_enable(struct cache *cache, uint32_t round_trip_max_us, size_t names_
     cache_suspend(cache, false);
 }
 
+void cache_use_disk(struct cache *cache, uint64_t bytes_max)
+{
+    values_use_disk(&cache->values, bytes_max);
+}
+
 size_t cache_count(const struct cache *cache)
 {
     return cache->count;

@@ -27,6 +27,8 @@ struct cache *cache_new(struct mount *mount);
 /* round_trip_max_us is as in struct cairn_keep_options. Beyond `names_max` names, the least recently
  * used are evicted. */
 void cache_enable(struct cache *cache, uint32_t round_trip_max_us, size_t names_max);
+/* Lets the contents of files take up to this much of the local disk (values.h). */
+void cache_use_disk(struct cache *cache, uint64_t bytes_max);
 size_t cache_count(const struct cache *cache);
 bool cache_is_enabled(const struct cache *cache);
 /* While reads may be stale, the cache takes nothing in. */

@@ -152,8 +152,8 @@ static void end_write(struct refill *refill, const struct cairn_meta *reply)
         cache_complete(cache, key, refill->turn);
     }
     if (refill->has_value) {
-        values_put_written(&cache->values, key, reply->version,
-                           span_of(key.data + key.size, refill->value_size));
+        values_put(&cache->values, key, reply->version,
+                   span_of(key.data + key.size, refill->value_size));
     } else if (refill->verb != CAIRN_SETATTR) {
         values_drop(&cache->values, key);
     } else if (refill->replaced != 0) {
@@ -208,7 +208,7 @@ int cache_submit(struct cache *cache, const struct cairn_request *request, cairn
 void cache_keep_value(struct cache *cache, struct span key, uint64_t version, struct span bytes)
 {
     if (cache->keep != NULL) {
-        values_put_written(&cache->values, key, version, bytes);
+        values_put(&cache->values, key, version, bytes);
     }
 }
 

@@ -47,6 +47,7 @@ static struct {
     bool is_running, is_closing, has_lost;
 
     atomic_bool is_congested;
+    _Atomic uint64_t unsaved_bytes;
 } state = { .mutex = PTHREAD_MUTEX_INITIALIZER,
             .changed = PTHREAD_COND_INITIALIZER,
             .queue = { &state.queue, &state.queue } };
@@ -146,6 +147,7 @@ static void rescue_free(struct rescue *rescue)
     pthread_mutex_lock(&state.mutex);
     state.memory_bytes -= memory_bytes;
     pthread_mutex_unlock(&state.mutex);
+    state.unsaved_bytes -= rescue->data_bytes;
     mem_free(rescue->ranges);
     mem_free(rescue->path);
     mem_free(rescue->text);
@@ -387,6 +389,8 @@ void rescue_add_slot(struct rescue *rescue, uint64_t offset, struct spill_slot *
 void rescue_end(struct rescue *rescue)
 {
     pthread_t thread;
+    state.unsaved_bytes += rescue->data_bytes;
+    spill_cache_yield(state.unsaved_bytes); /* the directories are usually on one disk */
     pthread_mutex_lock(&state.mutex);
     list_append(&state.queue, &rescue->link);
     pthread_cond_broadcast(&state.changed);

@@ -2,15 +2,20 @@
  * them when it needs the memory. A mapping keeps its file alive, so no descriptor stays open.
  *
  * All slots are in one file. It is never flushed, so most of them live and die in the page cache.
- * The file grows by *blocks* of SPILL_SLOT_BYTES, each of which is divided into slots of one size. */
+ * The file grows by *blocks* of SPILL_SLOT_BYTES, each of which is divided into slots of one size.
+ *
+ * Each cached copy is a file of its own, so that dropping it frees its blocks. The cache leaves more
+ * of the disk free than the slots do, and shrinks before anything else is written. */
 #include "spill.h"
 
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/statfs.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
@@ -24,6 +29,10 @@ enum {
     BLOCKS_RESERVED = 16,       /* at a time */
     SHIFT_MAX = 5,              /* for the smallest chunks */
     FREE_BYTES_MIN = 256 << 20, /* are left on the disk for other programs */
+    CACHE_FREE_BYTES_MIN = 2 * FREE_BYTES_MIN,
+    CACHE_COPIES_MAX = 32768, /* half of the mappings that a process can have */
+    CACHE_CHECK_US = 1000 * 1000,
+    DISK_BLOCK_BYTES = 4096,
 };
 
 struct spill_slot {
@@ -43,6 +52,14 @@ static struct {
     struct spill_slot *blocks[BLOCKS_MAX]; /* the slots of each */
 } slots = { .mutex = PTHREAD_MUTEX_INITIALIZER, .fd = -1 };
 
+static struct {
+    uint64_t bytes, bytes_max;
+    unsigned count;
+    uint64_t check_us;
+    spill_evict evict;
+    void *arg;
+} cache;
+
 void spill_open(void)
 {
     const char *path = getenv("TMPDIR");
@@ -57,6 +74,7 @@ static int create_file(void)
 
 void *spill_map(size_t size)
 {
+    spill_cache_yield(size);
     int fd = create_file();
     if (fd < 0) {
         return NULL;
@@ -128,6 +146,7 @@ static struct spill_slot *take_slot(size_t size)
 
 struct spill_slot *spill_put(const void *bytes, size_t size)
 {
+    spill_cache_yield(size);
     struct spill_slot *slot = size <= SPILL_SLOT_BYTES ? take_slot(size) : NULL;
     if (slot != NULL && pwrite(slots.fd, bytes, size, slot->offset) != (ssize_t)size) {
         spill_unref(slot);
@@ -196,4 +215,86 @@ void spill_unref(struct spill_slot *slot)
         memset(slots.first_free, 0, sizeof slots.first_free);
     }
     pthread_mutex_unlock(&slots.mutex);
+}
+
+/* --- The cache */
+
+void spill_cache_enable(uint64_t bytes_max, spill_evict evict, void *arg)
+{
+    struct statfs disk;
+    bool is_disk =
+        fstatfs(directory, &disk) == 0 && disk.f_type != TMPFS_MAGIC && disk.f_type != RAMFS_MAGIC;
+    cache.bytes_max = is_disk ? bytes_max : 0;
+    cache.evict = evict;
+    cache.arg = arg;
+}
+
+static uint64_t size_on_disk(size_t size)
+{
+    return ((uint64_t)size + DISK_BLOCK_BYTES - 1) / DISK_BLOCK_BYTES * DISK_BLOCK_BYTES;
+}
+
+/* By how much a write of this size would reach into the room that the cache must leave free. */
+static uint64_t disk_shortage(uint64_t size)
+{
+    struct statvfs disk;
+    uint64_t room = fstatvfs(directory, &disk) == 0 ? (uint64_t)disk.f_bavail * disk.f_frsize : 0;
+    return room < size + CACHE_FREE_BYTES_MIN ? size + CACHE_FREE_BYTES_MIN - room : 0;
+}
+
+/* How many bytes must be evicted before the cache can take another copy. */
+static uint64_t cache_shortage(uint64_t size)
+{
+    uint64_t shortage = disk_shortage(size);
+    if (cache.bytes + size > cache.bytes_max + shortage) {
+        shortage = cache.bytes + size - cache.bytes_max;
+    }
+    return shortage == 0 && cache.count == CACHE_COPIES_MAX ? 1 : shortage;
+}
+
+void *spill_cache_put(const void *bytes, size_t size)
+{
+    uint64_t needed = size_on_disk(size);
+    if (needed > cache.bytes_max) {
+        return NULL;
+    }
+    cache.evict(cache.arg, cache_shortage(needed));
+    int fd = cache_shortage(needed) == 0 ? create_file() : -1;
+    if (fd < 0) {
+        return NULL;
+    }
+    void *copy = write(fd, bytes, size) == (ssize_t)size
+                     ? mmap(NULL, size, PROT_READ, MAP_SHARED, fd, 0)
+                     : MAP_FAILED;
+    close(fd);
+    if (copy == MAP_FAILED) {
+        return NULL;
+    }
+    cache.bytes += needed;
+    cache.count++;
+    return copy;
+}
+
+void spill_cache_drop(void *copy, size_t size)
+{
+    CHECK(cache.count > 0 && cache.bytes >= size_on_disk(size));
+    cache.bytes -= size_on_disk(size);
+    cache.count--;
+    munmap(copy, size);
+}
+
+void spill_cache_yield(uint64_t size)
+{
+    if (cache.count > 0) {
+        cache.evict(cache.arg, disk_shortage(size));
+    }
+}
+
+uint64_t spill_cache_tick(uint64_t now_us)
+{
+    if (now_us >= cache.check_us) {
+        cache.check_us = now_us + CACHE_CHECK_US;
+        spill_cache_yield(0);
+    }
+    return cache.count > 0 ? cache.check_us : UINT64_MAX;
 }

@@ -79,6 +79,20 @@ void spill_unmap(void *bytes, size_t size)
     CHECK(!"nothing was mapped");
 }
 
+void spill_cache_enable(uint64_t bytes_max, spill_evict evict, void *arg)
+{
+}
+
+void *spill_cache_put(const void *bytes, size_t size)
+{
+    return NULL;
+}
+
+void spill_cache_drop(void *copy, size_t size)
+{
+    CHECK(!"nothing was cached");
+}
+
 /* --- process.h. Pids are not used again, so a pid serves as a watch. */
 
 static const struct vfs_process *find_leader(pid_t thread)

@@ -38,6 +38,9 @@ static void test_rescue(void **state)
     assert_false(parse("cairn-fuse /mnt -o rescue="));
     assert_false(parse("cairn-fuse /mnt -o rescue_max=0"));
     assert_false(parse("cairn-fuse /mnt -o rescue_max=much"));
+    assert_true(parse("cairn-fuse /mnt -o disk_cache=0"));
+    assert_false(parse("cairn-fuse /mnt -o disk_cache=much"));
+    assert_false(parse("cairn-fuse /mnt -o disk_cache="));
 }
 
 static void test_by_hand(void **state)

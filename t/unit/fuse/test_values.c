@@ -1,4 +1,4 @@
-/* The cache of small values returns only the requested version, and stays within its bound. */
+/* The cache of values returns only the requested version, and stays within its bound. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -29,28 +29,59 @@ static void test_only_that_version_is_found(void **state)
     values_drop(&values, text("a"));
     values_drop(&values, text("b"));
     assert_null(values_find(&values, text("b"), 9).data);
-    assert_int_equal(values.bytes, 0);
+    assert_int_equal(values.short_in_memory.bytes, 0);
     values_fini(&values);
+}
+
+static void put_many(struct values *values, const char *prefix, int count, size_t size)
+{
+    char key[32], *bytes = calloc(1, size);
+    for (int i = 0; i < count; i++) {
+        snprintf(key, sizeof key, "%s%d", prefix, i);
+        values_put(values, text(key), 5, span_of(bytes, size));
+        assert_in_range(values->short_in_memory.bytes + values->long_in_memory.bytes, 1,
+                        VALUES_BYTES_MAX);
+    }
+    free(bytes);
 }
 
 static void test_least_recently_used_is_evicted(void **state)
 {
-    enum { FILES = 200 };
     struct values values;
-    char key[16], *bytes = calloc(1, VALUES_ONE_BYTES_MAX + 1);
     values_init(&values);
-    values_put(&values, text("large"), 5, span_of(bytes, VALUES_ONE_BYTES_MAX + 1));
-    assert_null(values_find(&values, text("large"), 5).data);
-    for (int i = 0; i < FILES; i++) {
-        snprintf(key, sizeof key, "%d", i);
-        values_put(&values, text(key), 5, span_of(bytes, VALUES_ONE_BYTES_MAX));
-        assert_in_range(values.bytes, 1, VALUES_BYTES_MAX);
-        assert_non_null(values_find(&values, text("0"), 5).data);
-    }
-    assert_null(values_find(&values, text("1"), 5).data);
-    assert_non_null(values_find(&values, text(key), 5).data);
+    put_many(&values, "a", 40, 1 << 20);
+    assert_non_null(values_find(&values, text("a0"), 5).data);
+    put_many(&values, "b", 40, 1 << 20);
+    assert_non_null(values_find(&values, text("a0"), 5).data);
+    assert_null(values_find(&values, text("a1"), 5).data);
+    assert_non_null(values_find(&values, text("b39"), 5).data);
     values_fini(&values);
-    free(bytes);
+}
+
+static void test_short_and_long_values_leave_each_other_room(void **state)
+{
+    struct values values;
+    values_init(&values);
+    put_many(&values, "source", 1000, 10000);
+    put_many(&values, "photo", 10, 8 << 20);
+    assert_non_null(values_find(&values, text("source0"), 5).data);
+    put_many(&values, "object", 700, 100000);
+    assert_null(values_find(&values, text("source0"), 5).data);
+    assert_non_null(values_find(&values, text("photo9"), 5).data);
+    values_fini(&values);
+}
+
+static void test_a_reference_outlasts_its_value(void **state)
+{
+    struct values values;
+    values_init(&values);
+    values_put(&values, text("a"), 7, text("seven"));
+    assert_null(values_ref(&values, text("a"), 8));
+    struct value_bytes *bytes = values_ref(&values, text("a"), 7);
+    values_put(&values, text("a"), 8, text("eight"));
+    values_fini(&values);
+    assert_true(span_equal(span_of(bytes->data, bytes->size), text("seven")));
+    values_unref(bytes);
 }
 
 int main(void)
@@ -58,6 +89,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_only_that_version_is_found),
         cmocka_unit_test(test_least_recently_used_is_evicted),
+        cmocka_unit_test(test_short_and_long_values_leave_each_other_room),
+        cmocka_unit_test(test_a_reference_outlasts_its_value),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
