@@ -5,6 +5,7 @@
  * I2. The budget counts exactly the arrays that are in memory.
  * I3. With has_hash, `hash` is the sum of the hashes of the array's blocks. So a change has to read
  *     only the blocks that it touches.
+ * I4. A shared array is never changed. I2 counts it too, because the cache may evict its value.
  */
 #include "buffer.h"
 
@@ -18,6 +19,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "client/large/content_local.h"
+#include "fuse/names/values.h"
 #include "fuse/op/errors.h"
 #include "fuse/sys/spill.h"
 
@@ -28,16 +30,25 @@ enum {
     BLOCK_BYTES = 1024,
 };
 
+static size_t memory_of(const struct buffer *buffer)
+{
+    bool is_on_disk = buffer->shared != NULL ? buffer->shared->is_on_disk : buffer->is_spilled;
+    return is_on_disk ? 0 : buffer->capacity;
+}
+
 static void free_array(struct buffer *buffer)
 {
     struct buffer_budget *budget = buffer->owner->budget;
-    if (buffer->is_spilled) {
+    CHECK(budget->bytes >= memory_of(buffer)); /* I2 */
+    budget->bytes -= memory_of(buffer);
+    if (buffer->shared != NULL) {
+        values_unref(buffer->shared);
+    } else if (buffer->is_spilled) {
         spill_unmap(buffer->bytes, buffer->capacity);
     } else {
-        CHECK(budget->bytes >= buffer->capacity); /* I2 */
-        budget->bytes -= buffer->capacity;
         free(buffer->bytes);
     }
+    buffer->shared = NULL;
     buffer->bytes = NULL;
     buffer->capacity = 0;
     buffer->is_spilled = false;
@@ -66,7 +77,7 @@ static bool spill_if_over_budget(struct buffer *buffer, size_t capacity)
 {
     const struct buffer_budget *budget = buffer->owner->budget;
     bool is_over =
-        buffer->is_spilled || budget->bytes - buffer->capacity + capacity > budget->bytes_max;
+        buffer->is_spilled || budget->bytes - memory_of(buffer) + capacity > budget->bytes_max;
     uint8_t *bytes = is_over && capacity >= SPILL_BYTES_MIN ? spill_map(capacity) : NULL;
     if (bytes == NULL) {
         return false;
@@ -84,17 +95,19 @@ static bool spill_if_over_budget(struct buffer *buffer, size_t capacity)
 static int reserve(struct buffer *buffer, size_t size)
 {
     size_t capacity = CAPACITY_MIN;
-    while (capacity < size) {
+    while (capacity < size || capacity < buffer->size) {
         capacity *= 2;
     }
-    if (size <= buffer->capacity || spill_if_over_budget(buffer, capacity)) {
+    bool is_shared = buffer->shared != NULL; /* I4 */
+    if ((size <= buffer->capacity && !is_shared) || spill_if_over_budget(buffer, capacity)) {
         return 0;
     }
-    uint8_t *bytes = realloc(buffer->is_spilled ? NULL : buffer->bytes, capacity);
+    bool must_copy = is_shared || buffer->is_spilled;
+    uint8_t *bytes = realloc(must_copy ? NULL : buffer->bytes, capacity);
     if (bytes == NULL) {
         return ENOMEM;
     }
-    if (buffer->is_spilled) {
+    if (must_copy) {
         memcpy(bytes, buffer->bytes, buffer->size);
         free_array(buffer);
     }
@@ -153,6 +166,18 @@ int buffer_take(struct buffer *buffer, struct cairn_result *result)
     size_t size = result->value_size;
     take_array(buffer, cairn_result_take_value(result), size);
     return 0;
+}
+
+void buffer_share(struct buffer *buffer, struct value_bytes *value)
+{
+    buffer_clear(buffer);
+    buffer->shared = value;
+    buffer->bytes = value->data;
+    buffer->size = buffer->capacity = value->size;
+    buffer->owner->budget->bytes += memory_of(buffer);
+    if (!value->is_on_disk) {
+        spill_if_over_budget(buffer, buffer->capacity);
+    }
 }
 
 void buffer_move(struct buffer *to, struct buffer *from)

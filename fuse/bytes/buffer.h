@@ -13,6 +13,8 @@
 
 #include "client/cairn.h"
 
+struct value_bytes;
+
 /* The memory of all arrays of a mount. Arrays that would exceed it are spilled. */
 struct buffer_budget {
     size_t bytes, bytes_max;
@@ -35,6 +37,7 @@ struct buffer {
     uint64_t size;
     uint8_t *bytes; /* of a small file */
     size_t capacity;
+    struct value_bytes *shared; /* not NULL: `bytes` are those of a cached value */
     bool is_spilled;
     bool has_hash; /* from the array's first fingerprint on */
     uint64_t hash;
@@ -60,6 +63,8 @@ static inline bool buffer_fits_array(const struct buffer *buffer, uint64_t size)
 void buffer_clear(struct buffer *buffer);
 /* Replaces the bytes by the value of a GET with the form CAIRN_LARGE, and takes that value. */
 int buffer_take(struct buffer *buffer, struct cairn_result *result);
+/* Replaces the bytes by a cached value, and takes that reference. The first change copies them. */
+void buffer_share(struct buffer *buffer, struct value_bytes *value);
 /* Replaces the bytes of `to` by those of `from`, which is empty afterwards. */
 void buffer_move(struct buffer *to, struct buffer *from);
 int buffer_make_large(struct buffer *buffer);

@@ -19,6 +19,7 @@
 enum { ATTEMPTS_MAX = 16 }; /* to read a file that keeps moving */
 
 static void value_read(void *arg, struct cairn_result *result);
+static bool share_value(struct data *data, const struct cairn_result *record);
 
 static void record_read(void *arg, struct cairn_result *result)
 {
@@ -40,6 +41,9 @@ static bool read_cache(struct data *data)
         return false;
     }
     struct cairn_result result = { .meta = *record };
+    if (share_value(data, &result)) {
+        return true;
+    }
     if (!data_is_loaded(data) ||
         (record->version != data->base_version && !data_rests_on_base(data))) {
         const void *bytes = result.meta.size == 0 ? ""
@@ -95,6 +99,25 @@ static void adopt(struct data *data)
         data_adopt(data);
     }
     task_end(data, 0);
+}
+
+/* The first load of a file needs no copy of its cached value. Returns false in all other cases. */
+static bool share_value(struct data *data, const struct cairn_result *record)
+{
+    if (data_is_loaded(data) || data_is_unstored(data) || is_overtaken(data) ||
+        !data_is_found(data, record)) {
+        return false;
+    }
+    struct value_bytes *value = cache_ref_value(
+        data->mount->cache, span_of(data->key, data->key_size), record->meta.version);
+    if (value == NULL) {
+        return false;
+    }
+    inode_rebind(&data->mount->inodes, data->inode, &record->meta);
+    data->task->other_meta = record->meta;
+    buffer_share(&data->task->other, value);
+    adopt(data);
+    return true;
 }
 
 /* Another host may have stored the name of a blank file. */

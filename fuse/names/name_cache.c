@@ -251,6 +251,11 @@ const void *cache_value(struct cache *cache, const void *key, size_t key_size, u
     return values_find(&cache->values, span_of(key, key_size), version).data;
 }
 
+struct value_bytes *cache_ref_value(struct cache *cache, struct span key, uint64_t version)
+{
+    return values_ref(&cache->values, key, version);
+}
+
 struct listed {
     struct cache_entry **entries;
     size_t count, capacity;

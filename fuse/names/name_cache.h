@@ -19,6 +19,7 @@ struct cache_wait;
 struct dentry;
 struct knode;
 struct mount;
+struct value_bytes;
 
 enum { CACHE_NAMES_MAX = 131072 }; /* about 70 MiB */
 
@@ -55,6 +56,8 @@ const struct cache_name *cache_find(struct cache *cache, const struct mapping_ta
 const struct cairn_meta *cache_record(struct cache *cache, const void *key, size_t key_size);
 /* The contents of that version of a small file. */
 const void *cache_value(struct cache *cache, const void *key, size_t key_size, uint64_t version);
+/* The same contents as a reference, which ends with values_unref; or NULL. */
+struct value_bytes *cache_ref_value(struct cache *cache, struct span key, uint64_t version);
 
 /* Drops a name whose write has been submitted. The library does that only when it sends it. */
 void cache_drop_written(struct cache *cache, const struct mapping_target *target);
