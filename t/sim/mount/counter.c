@@ -4,7 +4,7 @@
  * Check: a holder reads at least the last acknowledged count, so no increment is lost, and so does a
  * reader without a lock. This mixes locks with the other workloads; locks/ checks the locks' rules.
  *
- * In a run with chunks, a *filling* with a hole follows the counters. The increments make the mounts
+ * If the run rechunks, a *filling* with a hole follows the counters. The increments make the mounts
  * split the chunks (fuse/file/rechunk.c). A holder sometimes extends the file and cuts it again, which
  * brings full chunks back. Check: the filling never changes. */
 #include <errno.h>
@@ -88,7 +88,7 @@ static bool read_count(struct counter_file *counters, struct actor *actor, struc
         run_fail(actor->run, "counter: pid %d read %u in %d bytes; %u were acknowledged",
                  actor->process.pid, *count, size, least);
     }
-    if (actor->run->has_chunks && (actor->run->is_ending || random_one_in(&actor->random, 8))) {
+    if (actor->run->rechunks && (actor->run->is_ending || random_one_in(&actor->random, 8))) {
         check_filling(actor, file);
     }
     return true;
@@ -118,7 +118,7 @@ static uint32_t increment(struct counter_file *counters, struct actor *actor, st
         is_well =
             has_succeeded(actor, vfs_pwrite(file, bytes, sizeof bytes, number * COUNTER_BYTES));
     }
-    if (is_well && actor->run->has_chunks && counters->style != STYLE_RANGE &&
+    if (is_well && actor->run->rechunks && counters->style != STYLE_RANGE &&
         random_one_in(&actor->random, 8)) {
         is_well = has_succeeded(actor, vfs_ftruncate(file, VFS_FILE_BYTES)) &&
                   has_succeeded(actor, vfs_ftruncate(file, FILLED_BYTES));
@@ -167,7 +167,7 @@ static void *counter_prepare(struct actor *actor)
     actor_expect(actor, vfs_mkdir(&actor->process, "/locks"), "mkdir");
     actor_expect(actor, actor_write_file(actor, path, O_WRONLY | O_CREAT, zeros, sizeof zeros),
                  "creating the counters");
-    if (actor->run->has_chunks) {
+    if (actor->run->rechunks) {
         write_filling(actor);
     }
     return counters;

@@ -492,6 +492,7 @@ static void draw_names(struct names *names, struct random *shape)
     names->edit_percent = random_one_in(shape, 2) ? 30 : 0;
     names->link_percent = random_one_in(shape, 4) ? 25 : 0;
     names->base_bytes = random_one_in(shape, 4) ? VFS_PAGE_BYTES - 30 : 16;
+    names->base_bytes += names->run->has_chunks ? 2 * VFS_PAGE_BYTES : 0;
     names->polls = random_one_in(shape, 2);
     names->next_value = NAMES_FIRST_VALUE;
     for (int kind = 0; kind < GROUP_KINDS; kind++) {

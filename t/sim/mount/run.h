@@ -67,7 +67,8 @@ struct run {
     bool is_inplace;      /* the hosts mount with -o inplace */
     bool writes_back;     /* with -o writeback */
     bool defers_unlinks;  /* with -o defer_unlink */
-    bool has_chunks;      /* files over one page are stored in chunks, and `counter` runs alone */
+    bool has_chunks;      /* files over one page are stored in chunks */
+    bool rechunks;        /* `counter` runs alone, and makes their size change */
     bool is_linux_6_1;    /* on all hosts */
     bool is_ending;
     struct schedule_event strike, heal;
