@@ -461,11 +461,22 @@ static bool is_older(const struct cairn_meta *meta, const struct inode *inode)
            (!name_is_version_at_link(known->version) || meta->id == known->id);
 }
 
+/* Whether the record replaces recalled_us. A time that this mount writes late has been shown before,
+ * so it must not. A rename does, because its recalls look like the removal of every entry. */
+static bool has_new_time(const struct inode *inode, const struct cairn_meta *meta)
+{
+    return inode->meta.version == 0 || meta_sets_time(&inode->meta, meta) ||
+           (inode->modified_us == 0 && meta_mtime_us(meta) != meta_mtime_us(&inode->meta));
+}
+
 void inode_note(struct inode *inode, const struct cairn_meta *meta)
 {
     inode->noted_us = clock_now_us();
     if (is_older(meta, inode)) {
         return;
+    }
+    if (meta != NULL && inode->recalled_us != 0 && has_new_time(inode, meta)) {
+        inode->recalled_us = 0;
     }
     if (meta != NULL && inode->modified_us != 0 && meta_sets_time(&inode->meta, meta)) {
         inode->modified_us = 0;

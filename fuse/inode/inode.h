@@ -62,6 +62,7 @@ struct inode {
     uint64_t changed_us; /* the least st_ctime, for changes that are not in the record */
     /* A directory's last change of entries that its record lacks, by the host's clock; or 0. */
     uint64_t modified_us;
+    uint64_t recalled_us;      /* the same for another client's change; it is never stored */
     struct dir_time *dir_time; /* names/dir_time.c */
     uint64_t new_until_us;     /* a directory that this mount has made (file/writeback.c); or 0 */
     uint64_t awaited_us;       /* when a recall last waited for an open file's name in it; or 0 */

@@ -62,18 +62,24 @@ static struct timespec timespec_of(uint64_t us)
     return (struct timespec){ .tv_sec = (time_t)whole, .tv_nsec = (long)rest * 1000 };
 }
 
-uint64_t mount_mtime_us(const struct mount *mount, const struct inode *inode,
-                        const struct cairn_meta *meta)
+/* The time after a change at `host_us` by the host's clock, which is 0 if there was none. */
+static uint64_t advance(const struct mount *mount, uint64_t recorded_us, uint64_t host_us)
 {
     enum { AHEAD_MAX_US = 60 * 1000 * 1000 }; /* a time further ahead was set on purpose */
-    uint64_t recorded_us = meta != NULL ? meta_mtime_us(meta) : mount->started_us;
-    if (inode->modified_us == 0) {
+    if (host_us == 0) {
         return recorded_us;
     }
     /* The time must advance even if a faster clock made the recorded one. */
-    uint64_t modified_us = inode->modified_us + (uint64_t)mount->nodes_ahead_us;
+    uint64_t modified_us = host_us + (uint64_t)mount->nodes_ahead_us;
     bool is_ahead = recorded_us > modified_us && recorded_us < modified_us + AHEAD_MAX_US;
     return is_ahead ? recorded_us + 1 : modified_us;
+}
+
+uint64_t mount_mtime_us(const struct mount *mount, const struct inode *inode,
+                        const struct cairn_meta *meta)
+{
+    uint64_t recorded_us = meta != NULL ? meta_mtime_us(meta) : mount->started_us;
+    return advance(mount, recorded_us, inode->modified_us);
 }
 
 static uint64_t larger(uint64_t a, uint64_t b)
@@ -92,6 +98,7 @@ void mount_stat(const struct mount *mount, const struct inode *inode, const stru
     uint64_t mtime_us = mount_mtime_us(mount, inode, meta);
     uint64_t ctime_us = meta != NULL ? meta_ctime_us(meta) : mount->started_us;
     ctime_us = larger(ctime_us, larger(inode->changed_us, inode->modified_us != 0 ? mtime_us : 0));
+    mtime_us = advance(mount, mtime_us, inode->recalled_us);
     bool is_gone = inode->is_lost || inode->is_detached;
     *out = (struct stat){
         .st_ino = inode->shown_number,

@@ -7,6 +7,10 @@
  * A late write leaves the ctime alone. Otherwise a program on another host, such as tar, would see
  * the directory change although nothing has happened to it since the program started.
  *
+ * Other mounts write the time late, and other clients never do. So when a recall adds or removes a
+ * name, inode->recalled_us is shown as the mtime until the marker gets another time. It is not
+ * written, and leaves the ctime alone too.
+ *
  * An implicit directory gets no marker for this, since other programs would not expect the key. */
 #include "dir_time.h"
 
@@ -144,6 +148,7 @@ void dir_time_touch(struct mount *mount, struct inode *directory, uid_t writer,
 {
     struct dir_time *self = directory->dir_time;
     directory->modified_us = clock_host_us();
+    directory->recalled_us = 0;
     if (self != NULL) {
         /* Undoing one run must not set back a time that others have moved too. */
         bool is_shared =

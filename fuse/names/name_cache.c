@@ -41,6 +41,7 @@
 #include "client/file_access.h"
 #include "fuse/inode/revoke.h"
 #include "fuse/state.h"
+#include "fuse/sys/host.h"
 
 static void discard(struct cache *cache, struct cache_entry *entry, enum drop_cause cause)
 {
@@ -69,6 +70,23 @@ static void outdated(void *arg, struct cairn_kept *kept, bool is_own)
     struct cache *cache = arg;
     cache->is_own_batch |= is_own;
     grant_outdate(cache, container_of(kept, struct cache_entry, kept));
+}
+
+/* Advances the time that the name's directory shows; see dir_time.c. */
+static void name_changed(void *arg, const void *name, size_t size)
+{
+    struct cache *cache = arg;
+    struct mount *mount = cache->mount;
+    struct mapping_path path;
+    if (!mapping_key_to_path(cache->mapping, name, size, false, &path) || path.size == 0) {
+        return;
+    }
+    struct inode *directory =
+        inode_find_path(&mount->inodes, path.text, mapping_parent_size(path.text, path.size), true);
+    if (directory != NULL) {
+        directory->recalled_us = clock_host_us();
+        revoke_attributes(mount, directory);
+    }
 }
 
 static void acknowledge(void *keep, uint64_t ticket)
@@ -112,6 +130,7 @@ void cache_enable(struct cache *cache, uint32_t round_trip_max_us, size_t names_
         cache->keep = NULL;
     } else {
         file_access_keep_names(cache->keep, outdated);
+        file_access_report_names(cache->keep, name_changed);
     }
     cache_suspend(cache, false);
 }

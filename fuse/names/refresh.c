@@ -110,7 +110,9 @@ static void change_answered(struct op *op, struct cairn_result *result)
         }
         self->written_version = self->result.version;
         inode->modified_us = inode->modified_us <= self->modified_us ? 0 : inode->modified_us;
+        uint64_t recalled_us = self->set.mask & CAIRN_ATTR_MTIME ? 0 : inode->recalled_us;
         inode_rebind(&op->mount->inodes, inode, &self->result);
+        inode->recalled_us = recalled_us;
         self->changed(op, 0);
     }
 }
@@ -123,7 +125,7 @@ static void change_keyless(struct op *op, struct refresh *self)
     meta.attributes.mtime_us = mount_mtime_us(op->mount, root, root->has_meta ? &root->meta : NULL);
     meta.time_us = clock_wall_us(op->mount);
     data_merge_attributes(&meta.attributes, &self->set);
-    root->modified_us = 0;
+    root->modified_us = root->recalled_us = 0;
     inode_note(root, &meta);
     self->changed(op, 0);
 }

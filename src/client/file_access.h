@@ -46,6 +46,12 @@ void file_access_separate_links(struct cairn *cairn);
 void file_access_keep_names(struct cairn_keep *keep,
                             void (*outdated)(void *arg, struct cairn_kept *kept, bool is_own));
 
+/* From now on, calls `changed` when a recall adds a name that was last read as absent, or removes
+ * one that was last read as present. The write may still be refused. The callback can also come
+ * from cairn_keep_fill and cairn_keep_complete, and must not use `keep`. */
+void file_access_report_names(struct cairn_keep *keep,
+                              void (*changed)(void *arg, const void *name, size_t size));
+
 /* Like cairn_keep_acquire, for the lookup of one name. That takes the lease on the name's
  * directory, unless many others use that directory. It then takes a lease on the name alone, which
  * suffices for a directory with a marker. `is_directory`: the name was one lately. Call it again

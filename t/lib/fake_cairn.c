@@ -1747,6 +1747,11 @@ int cairn_keep_open_with(struct cairn *cairn, const struct cairn_keep_options *o
     return CAIRN_UNSUPPORTED;
 }
 
+void file_access_report_names(struct cairn_keep *keep,
+                              void (*changed)(void *arg, const void *name, size_t size))
+{
+}
+
 void file_access_keep_names(struct cairn_keep *keep,
                             void (*outdated)(void *arg, struct cairn_kept *kept, bool is_own))
 {

@@ -34,6 +34,11 @@
  * on a suppressed kind is not cached, unless a tree lease covers it. A suppression that prevents
  * caching is lifted after five seconds.
  *
+ * A recall does not say whether a put creates its key. So a name counts as added or removed when a
+ * change contradicts what the caller last read. That is reported once for each read, although every
+ * replica sends a recall. A read that overlaps the change can still see the old state, and the
+ * change is then reported again when it has closed.
+ *
  * A holder can register its session with its leases. The nodes then send it no recalls for that
  * session's writes. Instead, the client opens the change itself: it drops the affected entries,
  * waits until the caller has confirmed that, and only then sends the write. After the reply, the
@@ -69,6 +74,8 @@ _Static_assert(CAIRN_KEEP_NONE_BELOW == 1 << STAMP_ADDED && CACHE_LEASE_ADDS == 
                    CACHE_LEASE_REMOVES == 1 << STAMP_REMOVED,
                "an entry's flags, a change's kind and a set of stamps use the same bits");
 
+enum presence { PRESENCE_UNKNOWN, PRESENCE_ABSENT, PRESENCE_PRESENT };
+
 struct cache_name {
     struct cache_name *parent;
     struct list children, sibling;
@@ -86,6 +93,9 @@ struct cache_name {
     uint64_t incomplete; /* when one of its freed children may last have appeared */
     uint64_t pruned;     /* the latest stamp of its freed descendants */
     uint64_t hits, hits_us; /* of its children; halved every second since then */
+    uint64_t seen_turn;     /* of the caller's last read; 0: only `complete` tells of the name */
+    enum presence seen;     /* by that read; unknown once a change has contradicted it */
+    enum presence expected; /* after the change that opened last */
     uint32_t entry_count; /* of its children */
     uint32_t tree_entry_count; /* of all its descendants */
     uint16_t size;
@@ -107,6 +117,7 @@ struct core_cache {
     bool has_drops;       /* in the current own write */
     struct cache_name *root;
     void (*outdated)(void *arg, struct cairn_kept *entry, bool is_own); /* or NULL */
+    void (*names_changed)(void *arg, const void *name, size_t size);    /* or NULL */
 };
 
 /* How a change reaches the names. */
@@ -367,6 +378,73 @@ uint64_t core_cache_left_us(const struct core_cache *cache, const struct cairn_k
     return until_us > now_us ? until_us - now_us : 0;
 }
 
+/* --- Added and removed names */
+
+void core_cache_report_names(struct core_cache *cache,
+                             void (*changed)(void *arg, const void *name, size_t size))
+{
+    cache->names_changed = changed;
+}
+
+/* Unlike covered_until, this does not count as a use of the lease. */
+static bool is_leased_since(const struct core_cache *cache, const struct cache_name *directory,
+                            uint64_t turn)
+{
+    struct datum datum = { .turn = turn, .now_us = cache->leases.core->now_us };
+    uint64_t until_us = lease_covers_until(cache, directory->leases[CACHE_LEASE_DIRECTORY], &datum);
+    for (const struct cache_name *at = directory; at; at = at->parent) {
+        until_us = later(until_us, lease_covers_until(cache, at->leases[CACHE_LEASE_TREE], &datum));
+    }
+    return until_us > datum.now_us;
+}
+
+/* Reports the name if its last change contradicts the caller's last read. */
+static void compare_presence(struct core_cache *cache, struct cache_name *name, bool is_own)
+{
+    if (name->seen_turn == 0 && name->parent->complete != 0) { /* K3 */
+        name->seen_turn = name->parent->complete;
+        name->seen = PRESENCE_ABSENT;
+    }
+    if (name->seen == PRESENCE_UNKNOWN || name->expected == PRESENCE_UNKNOWN ||
+        name->seen == name->expected) {
+        return;
+    }
+    name->seen = PRESENCE_UNKNOWN;
+    if (!is_own && cache->names_changed && is_leased_since(cache, name->parent, name->seen_turn)) {
+        uint8_t marker[LIMIT_KEY_BYTES + 1];
+        size_t size = write_marker(name, marker);
+        cache->names_changed(cache->leases.options.arg, marker, size - 1);
+    }
+}
+
+static void note_seen(struct core_cache *cache, struct cache_name *name, enum presence seen,
+                      uint64_t turn)
+{
+    if (turn < name->seen_turn) {
+        return;
+    }
+    name->seen = seen;
+    name->seen_turn = turn;
+    if (later(name->changed[STAMP_SELF], name->changed[STAMP_ADDED]) > turn) {
+        compare_presence(cache, name, false);
+    }
+}
+
+static void note_change(struct core_cache *cache, struct cache_name *name, unsigned kind,
+                        bool is_self, const struct change *change)
+{
+    /* After a removal below the name, other keys may keep it. */
+    if (change->is_setattr || (!is_self && kind != CACHE_LEASE_ADDS)) {
+        return;
+    }
+    if (change->by > 0) {
+        name->expected = kind == CACHE_LEASE_ADDS      ? PRESENCE_PRESENT
+                         : kind == CACHE_LEASE_REMOVES ? PRESENCE_ABSENT
+                                                       : PRESENCE_UNKNOWN;
+    }
+    compare_presence(cache, name, change->is_own);
+}
+
 /* --- Entries */
 
 static void count_entry(struct cache_name *name, int by)
@@ -486,6 +564,10 @@ static bool fill(struct core_cache *cache, struct cairn_kept *entry, struct cach
     } else if (is_valid && flags & CAIRN_KEEP_ABSENT && !name->leases[CACHE_LEASE_SUPPRESS_ADDS]) {
         name->exists = 0;
     }
+    if (!(flags & ENTRY_IS_READING)) {
+        note_seen(cache, name, flags & CAIRN_KEEP_ABSENT ? PRESENCE_ABSENT : PRESENCE_PRESENT,
+                  turn);
+    }
     if (name->open[STAMP_SELF] > 0) {
         leases_hurry(&cache->leases); /* until the change is closed, each use costs a read */
     }
@@ -564,6 +646,9 @@ bool core_cache_complete(struct core_cache *cache, struct span path, uint64_t tu
     LIST_FOR(at, &directory->children)
     {
         struct cache_name *name = container_of(at, struct cache_name, sibling);
+        if (name->seen_turn < turn) {
+            note_seen(cache, name, PRESENCE_ABSENT, turn);
+        }
         if (name->exists < turn && name->written < turn &&
             !name->leases[CACHE_LEASE_SUPPRESS_ADDS] &&
             is_calm(name, 1 << STAMP_SELF | 1 << STAMP_ADDED, turn)) {
@@ -931,6 +1016,7 @@ static bool apply(struct core_cache *cache, struct cache_lease_item item, struct
         if (change->by > 0 && !change->is_own && is_self) {
             note_tree_recall(cache, name);
         }
+        note_change(cache, name, item.kind & CACHE_LEASE_CHANGES, is_self, change);
         stamp(cache, name, stamps, change);
         if (change->by > 0 && stamps != 1 << STAMP_REMOVED) {
             name->exists = ++cache->leases.turns; /* K3 */

@@ -61,5 +61,8 @@ void core_cache_note_hits(struct core_cache *cache, struct span name, uint32_t c
 /* See file_access_keep_names. */
 void core_cache_keep_names(struct core_cache *cache,
                            void (*outdated)(void *arg, struct cairn_kept *entry, bool is_own));
+/* See file_access_report_names. */
+void core_cache_report_names(struct core_cache *cache,
+                             void (*changed)(void *arg, const void *name, size_t size));
 
 #endif

@@ -49,6 +49,12 @@ void file_access_keep_names(struct cairn_keep *keep,
     core_cache_keep_names(keep->cache, outdated);
 }
 
+void file_access_report_names(struct cairn_keep *keep,
+                              void (*changed)(void *arg, const void *name, size_t size))
+{
+    core_cache_report_names(keep->cache, changed);
+}
+
 void cairn_keep_end(struct cairn_keep *keep)
 {
     core_cache_end(keep->cache, touch(keep));
