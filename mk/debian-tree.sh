@@ -48,6 +48,7 @@ enter() {
     for device in null zero full random urandom tty fuse; do
         [ ! -e /dev/$device ] || { touch dev/$device && mount --bind /dev/$device dev/$device; }
     done
+    find /dev -maxdepth 1 -name 'loop*' -exec cp -a {} dev \;
     mkdir -m 1777 dev/shm
     mkdir dev/pts
     mount -t devpts -o newinstance,ptmxmode=666 devpts dev/pts

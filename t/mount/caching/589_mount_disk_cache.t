@@ -16,6 +16,7 @@ use Cairn::Short qw(must_run opened slurp);
 use Cairn::Traffic qw(fetched fetched_again);
 
 plan skip_all => 'needs /dev/fuse and root' unless -e '/dev/fuse' && $> == 0;
+plan skip_all => 'no loop device here' if system('test -b "$(losetup --find 2>/dev/null)"') != 0;
 Cairn::Mount::hide_others();
 
 use constant { MIB => 1 << 20, PHOTO_BYTES => 3_000_000 };
