@@ -44,6 +44,7 @@ enter() {
     cd "$root"
     mount -t proc proc proc
     mount -t sysfs -o ro sysfs sys
+    mount --rbind /sys/fs/cgroup sys/fs/cgroup
     mount -t tmpfs -o mode=755 tmpfs dev
     for device in null zero full random urandom tty fuse; do
         [ ! -e /dev/$device ] || { touch dev/$device && mount --bind /dev/$device dev/$device; }
