@@ -17,7 +17,7 @@ $(BENCH_RELAY): $(BUILD)/obj/bench/relay.o
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
 	@$(CC) $(ALL_LDFLAGS) -o $@ $<
-test-programs: $(BENCH_RELAY)
+short-programs: $(BENCH_RELAY)
 
 BENCH_SCAN := $(BUILD)/bench/scan
 $(BENCH_SCAN): $(BUILD)/obj/bench/scan.o $(call links,$(CLIENT_LAYERS))
@@ -85,7 +85,7 @@ $(HOTPATH): $(HOTPATH_SOURCES:%.c=$(BUILD)/obj/%.o) $(call links,$(NEEDS_sim))
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
 	@$(CC) $(ALL_LDFLAGS) -o $@ $(filter %.o,$^) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
-test-programs: $(HOTPATH)
+short-programs: $(HOTPATH)
 
 .PHONY: hotpath
 hotpath: $(HOTPATH) ## bench: count the instructions of the hot paths (RENEW="reason" rewrites bench/hotpath.tsv)

@@ -51,7 +51,7 @@ $(FUZZ_REPLAYS): $(BUILD)/t/%: $(addprefix $(BUILD)/obj/t/,%.o fuzz/replay.o fuz
 	@$(CC) $(ALL_LDFLAGS) $(FUZZ_LINK)
 $(BUILD)/t/fuzz/fuzz_http: $(HTTP_INPUT)
 $(BUILD)/obj/t/fuzz/%.o: ALL_CPPFLAGS += -It/lib
-test-programs: $(FUZZ_REPLAYS)
+short-programs: $(FUZZ_REPLAYS)
 
 .PHONY: fuzz $(FUZZ_NAMES:%=fuzz_%)
 fuzz: $(FUZZ_NAMES:%=fuzz_%) ## test: run each fuzz target (FUZZ_SECONDS=60)

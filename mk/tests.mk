@@ -43,7 +43,7 @@ prepare-tests:
 
 prepare-short: prepare-check
 	@mk/deps.sh gate
-	@mk/build.sh 'building the latest release' $(MAKE) $(BUILD)/released/$(LATEST_COMMIT)/build/bin/cairnd
+	@mk/build.sh 'building the short tier and the latest release' $(MAKE) short-programs
 
 prepare-slow: prepare-short
 	@$(MAKE) --no-print-directory s3-server prepare-tests

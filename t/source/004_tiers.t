@@ -29,6 +29,11 @@ is(join(' ', grep { !$tier{$_} } @tests), '', 'each names its tier');
 my %numbers;
 is(join(' ', grep { !m{/(\d+)_\w+\.t$} || $numbers{$1}++ } @tests), '', 'and has a number of its own');
 
+# The gate builds those releases only after the short tier, but a developer's build may have them.
+my $OLDER_RELEASE = qr/\breleased_(?:build|path)\((?!latest_release)|cairnd-next/;
+is(join(' ', grep { $tier{$_} ne 'slow' && !m{^t/source/} && read_page($_) =~ $OLDER_RELEASE } @tests), '',
+    'only slow tests use an older release');
+
 sub run_by {
     my (undef, $recipe) = run_command([ 'env', (map { ('-u', $_) } qw(BUILD MAKEFLAGS MFLAGS MAKELEVEL)),
         qw(make --dry-run MAKE=true), @_ ], timeout => 60);
