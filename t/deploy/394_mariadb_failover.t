@@ -77,6 +77,11 @@ sub stop {
     return $?;
 }
 
+# A server that creates its files can serve for a second before it first syncs ibdata1. So the test
+# creates them in a run of their own, as mariadb-install-db does.
+await_server(3);
+is(stop(3), 0, 'the data directory is created');
+
 my $select = 'SELECT price FROM shop.items';
 await_server(3);
 keep_running(2);
