@@ -14,6 +14,7 @@ use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Mount qw(can_mount read_bytes write_bytes names);
 
 plan skip_all => 'no /dev/fuse here' unless can_mount();
+setpgrp if getpgrp == 0;    # the mount cannot see a group whose leader is outside the PID namespace
 
 my $cluster = Cairn::Cluster->new(nodes => 1, delay => 0, args => [qw(--partitions 16)]);
 my $cut = Cairn::Mount->new(source => $cluster->endpoints, launcher => $cluster->host_launcher(1));
