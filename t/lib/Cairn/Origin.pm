@@ -12,6 +12,7 @@ package Cairn::Origin;
 use strict;
 use warnings;
 use Carp;
+use File::Path qw(remove_tree);
 use Cairn::Cluster qw(bin free_ports run_command wait_until);
 use Cairn::HistoryAdmin qw(must);
 use Cairn::Standby;
@@ -60,7 +61,8 @@ sub promoted {
     return;
 }
 
-sub recovered {
+# Returns whether a partition has lost all its replicas.
+sub lose_and_recover {
     my ($cluster) = @_;
     my @survivors = $cluster->nodes;
     my $replicas  = @survivors < 3 ? @survivors : 3;
@@ -74,7 +76,17 @@ sub recovered {
     }
     my ($exit, $out, $err) =
         run_command([ bin('cairnd'), 'recover', '--accept-loss', map { $cluster->folder($_) } @survivors ]);
-    croak "no partition was lost: $exit $out$err" if $exit ne '0' || $out !~ /keys are LOST/;
+    croak "the recovery failed: $exit $out$err" if $exit ne '0';
+    return scalar $out =~ /keys are LOST/;
+}
+
+# The placement differs from cluster to cluster, and now and then every partition has a survivor.
+sub recovered {
+    my ($cluster) = @_;
+    for (my $attempt = 1; !lose_and_recover($cluster); $attempt++) {
+        croak "no partition was lost in $attempt clusters" if $attempt == 5;
+        remove_tree(grep {-d} glob $cluster->folder . '/n[0-9]*');
+    }
     start_all($cluster);
     $cluster->wait_healthy(180);
     return;
