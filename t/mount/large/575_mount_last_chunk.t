@@ -7,10 +7,10 @@ use strict;
 use warnings;
 use Test::More;
 use Fcntl qw(:DEFAULT :seek);
-use List::Util qw(sum0);
 use Cairn::Cluster ();
 use Cairn::Mount qw(write_bytes);
 use Cairn::Short qw(opened);
+use Cairn::Traffic qw(fetched);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -136,20 +136,16 @@ for my $case ([ 'an append', 0, 70_004 ], [ 'an edit across the end', 1, 4 ]) {
 }
 
 # --- Costs
-sub received {
-    my $pid = $_[0]->pid;
-    return sum0 qx(ss -Htinp) =~ /pid=$pid,.*\n.*\bbytes_received:(\d+)/g;
-}
 {
     my ($name, $size) = make_file($shapes[0][1]);
     my $reader = opened("$here/$name", O_RDONLY);
     my $fetched_for = sub {
         my ($count) = @_;
         append("$there/$name", 'z' x $count);
-        my $before = received($mounts[0]);
-        read_from($reader, $size) eq 'z' x $count or die 'the reader has stayed behind';
-        $size += $count;
-        return received($mounts[0]) - $before;
+        return fetched($mounts[0], sub {
+            read_from($reader, $size) eq 'z' x $count or die 'the reader has stayed behind';
+            $size += $count;
+        });
     };
     cmp_ok($fetched_for->(100), '<', 50_000, 'following a line fetches no chunk') for 1, 2;
     my $fetched = $fetched_for->(70_000);
