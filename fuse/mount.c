@@ -1,8 +1,6 @@
 /* cairn-fuse: mounts a cluster's keys as files.
  *
  * One thread, one loop: it waits for the kernel's messages, for the client library and for signals.
- * The process that was started leaves only when the mount stands (or with the exit code that says
- * why it doesn't); a child serves it.
  */
 #define FUSE_USE_VERSION 314
 #include <fuse_lowlevel.h>
@@ -38,6 +36,7 @@
 #include "fuse/sys/rescuer.h"
 #include "fuse/sys/spill.h"
 #include "fuse/names/name_cache.h"
+#include "mount_background.h"
 #include "mount_cluster.h"
 #include "mount_options.h"
 #include "fuse/notify/notify.h"
@@ -59,8 +58,8 @@ struct daemon {
     struct mount mount;
     struct fuse_session *session;
     struct fuse_buf buf;
-    int signal_fd,
-        parent_fd;         /* parent_fd: tells the waiting parent the exit code; -1: nobody waits */
+    int signal_fd;
+    int parent_fd; /* for mount_background_report; -1 in the foreground */
     bool starts_stale;     /* there was no majority at the start */
     char start_error[256]; /* with starts_stale: why the first read failed */
     bool is_ending;
@@ -271,11 +270,10 @@ static bool open_session(struct daemon *daemon)
 {
     const struct mount_options *options = &daemon->options;
     char text[3 * MOUNT_OPTIONS_TEXT_MAX] = "default_permissions,subtype=";
-    const char *source = options->source[0] != 0 ? options->source : "cairn";
     size_t capacity = sizeof text - MOUNT_OPTIONS_TEXT_MAX;
     append_escaped(text, capacity, options->subtype[0] != 0 ? options->subtype : "cairn");
     strcat(text, ",fsname=");
-    append_escaped(text, capacity, options->name[0] != 0 ? options->name : source);
+    append_escaped(text, capacity, mount_options_shown_source(options));
     strcat(text, options->kernel);
     char *argv[] = { "cairn-fuse", "-o", text, "-d", NULL };
     struct fuse_args arguments = FUSE_ARGS_INIT(options->is_debug ? 4 : 3, argv);
@@ -657,34 +655,6 @@ static void loop(struct daemon *daemon)
 
 /* --- The process */
 
-static void report(struct daemon *daemon, int code)
-{
-    unsigned char byte = (unsigned char)code;
-    if (daemon->parent_fd >= 0) {
-        prctl(PR_SET_PDEATHSIG, 0);
-        if (write(daemon->parent_fd, &byte, 1) != 1) {
-            syslog(LOG_WARNING, "cannot report the mount result: the parent process has exited");
-        }
-        close(daemon->parent_fd);
-        daemon->parent_fd = -1;
-    }
-}
-
-/* In the child: no terminal, no folder kept busy, nothing printed any more. */
-static void detach(void)
-{
-    int null = open("/dev/null", O_RDWR);
-    if (chdir("/") != 0) {
-        syslog(LOG_WARNING, "chdir failed error=%s", strerror(errno));
-    }
-    for (int fd = 0; fd < 3 && null >= 0; fd++) {
-        dup2(null, fd);
-    }
-    if (null > 2) {
-        close(null);
-    }
-}
-
 /* Only our own: an unmount by path takes what was mounted last. */
 static void unmount(struct daemon *daemon)
 {
@@ -743,11 +713,10 @@ static int serve(struct daemon *daemon)
         openlog("cairn-fuse", LOG_PID | (is_background ? 0 : LOG_PERROR), LOG_DAEMON);
         warn_of_old_kernel(is_background);
         rescue_note_mounted(daemon->mount.device);
-        if (is_background) {
-            detach();
-        }
     }
-    report(daemon, code);
+    if (is_background) {
+        mount_background_report(daemon->parent_fd, code);
+    }
     if (code != 0) {
         return code;
     }
@@ -763,45 +732,11 @@ static int serve(struct daemon *daemon)
     return rescue_close() && is_stored ? 0 : EXIT_FAILED;
 }
 
-/* The parent leaves with the child's code, and only when the mount stands. */
-static int await_child(int fd, pid_t child)
-{
-    unsigned char code = EXIT_FAILED;
-    ssize_t got;
-    do {
-        got = read(fd, &code, 1);
-    } while (got < 0 && errno == EINTR);
-    if (got != 1) {
-        fprintf(stderr,
-                "cairn-fuse: the background process %ld exited before the mount was ready; see "
-                "syslog\n",
-                (long)child);
-    }
-    return code;
-}
-
 static int run_background(struct daemon *daemon)
 {
-    int fds[2];
-    if (pipe2(fds, O_CLOEXEC) != 0) {
-        perror("cairn-fuse: pipe");
-        return EXIT_FAILED;
-    }
-    pid_t child = fork();
-    if (child < 0) {
-        perror("cairn-fuse: fork");
-        return EXIT_FAILED;
-    }
-    if (child > 0) {
-        close(fds[1]);
-        return await_child(fds[0], child);
-    }
-    close(fds[0]);
-    setsid();
-    /* A mount that was interrupted while it waited for the cluster must not appear later. */
-    prctl(PR_SET_PDEATHSIG, SIGTERM);
-    daemon->parent_fd = fds[1];
-    return serve(daemon);
+    int code;
+    daemon->parent_fd = mount_background_fork(&daemon->options, &code);
+    return daemon->parent_fd >= 0 ? serve(daemon) : code;
 }
 
 static void warn_of_options(const struct mount_options *options)
@@ -837,6 +772,7 @@ int main(int argc, char **argv)
         return 0;
     }
     if (is_helper) {
+        prctl(PR_SET_NAME, "cairn-fuse");
         helper_options_recover(&daemon.options);
     }
     /* exit, so that what still hangs off the daemon counts as reachable: the kernel may hold

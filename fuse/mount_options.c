@@ -471,6 +471,12 @@ static bool parse_options(const char *options, struct mount_options *out, char *
 
 /* --- All */
 
+const char *mount_options_shown_source(const struct mount_options *options)
+{
+    const char *source = options->source[0] != 0 ? options->source : "cairn";
+    return options->name[0] != 0 ? options->name : source;
+}
+
 bool mount_options_is_helper(const char *program)
 {
     const char *slash = strrchr(program, '/');

@@ -55,6 +55,9 @@ struct mount_options {
  * "fake", as mount(8) uses it; otherwise foreground. */
 bool mount_options_parse(int argc, char *const *argv, struct mount_options *out, char *error);
 
+/* The source as the mount table has it. */
+const char *mount_options_shown_source(const struct mount_options *options);
+
 /* True when mount(8) has called, which expects its own exit codes. */
 bool mount_options_is_helper(const char *program);
 
