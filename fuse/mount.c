@@ -39,6 +39,7 @@
 #include "mount_background.h"
 #include "mount_cluster.h"
 #include "mount_options.h"
+#include "mount_probe.h"
 #include "fuse/notify/notify.h"
 #include "fuse/ops/tick.h"
 #include "fuse/past/past.h"
@@ -48,7 +49,6 @@ enum {
     EXIT_USAGE = 2,
     EXIT_MOUNT_USAGE = 1, /* these two as mount(8) expects them of its helpers */
     EXIT_MOUNT_FAILED = 32,
-    RETRY_MOUNT_MS = 200,
     STOPPED_MS = 1000,      /* a wait that ends so late was not scheduled: SIGSTOP, or a suspend */
     MESSAGES_PER_PASS = 32, /* of the kernel, before the cluster is served */
 };
@@ -60,8 +60,7 @@ struct daemon {
     struct fuse_buf buf;
     int signal_fd;
     int parent_fd; /* for mount_background_report; -1 in the foreground */
-    bool starts_stale;     /* there was no majority at the start */
-    char start_error[256]; /* with starts_stale: why the first read failed */
+    struct mount_probe probe;
     bool is_ending;
     uint64_t end_us;  /* when it stops waiting for commits */
     bool is_refusing; /* that time has passed, and it waits only for the notifier */
@@ -110,87 +109,28 @@ static int identify(const struct mount_options *options, struct cairn *cairn, ch
     return cairn_identify(cairn, &identity, text);
 }
 
-static void nodes_checked(void *arg, int status)
+/* The sooner of two; negative: never. */
+static int sooner_ms(int a, int b)
 {
-    *(int *)arg = status;
+    return a < 0 || (b >= 0 && b < a) ? b : a;
 }
 
-/* The mount needs file ids, so all nodes must be upgraded before it. */
-static int check_nodes(struct cairn *cairn)
+/* Makes one attempt, or with `-o hard` as many as an outage takes. Returns the last status. */
+static int await_cluster(struct mount_probe *probe)
 {
-    int result = 1, status = cairn_check_ids(cairn, nodes_checked, &result);
-    while (status == 0 && result > 0) {
-        struct pollfd fd = { .fd = cairn_fd(cairn), .events = POLLIN };
-        poll(&fd, 1, cairn_timeout_ms(cairn));
-        cairn_step(cairn);
-    }
-    return status != 0 ? status : result;
-}
-
-struct first_answer {
-    int status;
-    unsigned waiting;
-};
-
-static void first_answered(void *arg, struct cairn_result *result)
-{
-    struct first_answer *first = arg;
-    bool is_open = first->status > 0 || cairn_error(first->status)->is_retryable;
-    first->status = is_open ? result->status : first->status;
-    first->waiting--;
-}
-
-/* Reads keys in several partitions, and returns the first status that is no outage, if there is
- * one. A mount of all keys is of use while some partitions are lost. */
-static int read_any_partition(struct cairn *cairn, uint32_t timeout_ms)
-{
-    enum { KEYS = 8 };
-    struct first_answer first = { .status = 1 };
-    uint64_t ids[KEYS];
-    unsigned count = 0;
-    for (; count < KEYS; count++) {
-        char key[] = { '/', (char)('0' + count) };
-        struct cairn_request request = { .verb = CAIRN_GET_META,
-                                         .key = key,
-                                         .key_size = count > 0 ? 2 : 1,
-                                         .timeout_ms = timeout_ms };
-        int status = cairn_submit(cairn, &request, first_answered, &first, &ids[count]);
-        if (status != 0) {
-            first.status = status;
-            break;
-        }
-        first.waiting++;
-    }
-    while (first.waiting > 0) {
-        for (; count > 0 && first.status <= 0 && !cairn_error(first.status)->is_retryable;
-             count--) {
-            cairn_cancel(cairn, ids[count - 1]);
-        }
-        poll(&(struct pollfd){ .fd = cairn_fd(cairn), .events = POLLIN }, 1,
-             cairn_timeout_ms(cairn));
-        cairn_step(cairn);
-    }
-    return first.status;
-}
-
-/* With `-o hard`, repeats the read until the cluster answers. */
-static int read_first(const struct mount_options *options, struct cairn *cairn,
-                      const struct cairn_request *request)
-{
-    bool needs_one_key = options->mapping.prefix_size > 0 || options->reads_stale;
     for (bool is_first = true;; is_first = false) {
-        struct cairn_result result = { 0 };
-        int status = needs_one_key ? cairn_call(cairn, request, &result)
-                                   : read_any_partition(cairn, request->timeout_ms);
-        cairn_result_free(&result);
-        if (!options->is_hard || status == 0 || !cairn_error(status)->is_retryable) {
+        while (!mount_probe_step(probe)) {
+            struct pollfd fd = { .fd = cairn_fd(probe->cairn), .events = POLLIN };
+            poll(&fd, 1, sooner_ms(cairn_timeout_ms(probe->cairn), mount_probe_timeout_ms(probe)));
+            cairn_step(probe->cairn);
+        }
+        int status = probe->status;
+        if (!probe->options->is_hard || status == 0 || !cairn_error(status)->is_retryable) {
             return status;
         }
         if (is_first) {
-            fprintf(stderr, "cairn-fuse: waiting for the cluster (-o hard): %s\n",
-                    cairn_last_error(cairn));
+            fprintf(stderr, "cairn-fuse: waiting for the cluster (-o hard): %s\n", probe->error);
         }
-        poll(NULL, 0, RETRY_MOUNT_MS);
     }
 }
 
@@ -224,33 +164,14 @@ static int connect_cluster(struct daemon *daemon, struct cairn **out)
         return cairn_error(status)->exit_code;
     }
     cairn_label(*out, NULL); /* CAIRN_LABEL is the label of whoever mounts, not of all writers */
-    const struct mapping *mapping = &daemon->options.mapping;
-    struct cairn_request request = {
-        .verb = CAIRN_GET_META,
-        .key = mapping->prefix_size > 0 ? (const void *)mapping->prefix : "/",
-        .key_size = mapping->prefix_size > 0 ? mapping->prefix_size : 1,
-        .timeout_ms = daemon->options.timeout_ms,
-    };
-    struct cairn_result result = { 0 };
-    status = read_first(&daemon->options, *out, &request);
-    if (daemon->options.reads_stale && cairn_error(status)->is_retryable) {
-        daemon->starts_stale = true;
-        snprintf(daemon->start_error, sizeof daemon->start_error, "%s", cairn_last_error(*out));
-        request.consistency = CAIRN_STALE;
-        status = cairn_call(*out, &request, &result);
-        cairn_result_free(&result);
-    }
-    if (status == 0 || status == CAIRN_NOT_FOUND || status == CAIRN_DENIED) {
-        status = check_nodes(*out);
-    }
+    daemon->probe = (struct mount_probe){ .options = &daemon->options, .cairn = *out };
+    status = await_cluster(&daemon->probe);
     if (status != 0) {
-        const char *detail = cairn_last_error(*out);
-        fprintf(stderr, "cairn-fuse: not mounted: %s: %s (%s)\n", shown,
-                detail[0] != 0 ? detail : cairn_error(status)->text, cairn_error(status)->name);
+        fprintf(stderr, "cairn-fuse: not mounted: %s: %s (%s)\n", shown, daemon->probe.error,
+                cairn_error(status)->name);
         cairn_close(*out);
         return cairn_error(status)->exit_code;
     }
-    cairn_may_write(*out, request.key, request.key_size); /* it begins to learn the user's rights */
     return 0;
 }
 
@@ -379,12 +300,6 @@ static int open_past(struct daemon *daemon)
     return status != 0 ? cairn_error(status)->exit_code : 0;
 }
 
-/* The sooner of two; negative: never. */
-static int sooner_ms(int a, int b)
-{
-    return a < 0 || (b >= 0 && b < a) ? b : a;
-}
-
 /* Waits for the first listing, so that every change after the mount gets its event. Returns 0 or
  * the exit code. */
 static int open_notify(struct daemon *daemon)
@@ -398,7 +313,7 @@ static int open_notify(struct daemon *daemon)
         cairn_step(mount->cairn);
         notify_tick(mount);
     }
-    if (status == 0 || daemon->starts_stale) {
+    if (status == 0 || daemon->probe.is_stale) {
         return 0;
     }
     fprintf(stderr, "cairn-fuse: not mounted: notify: cannot watch /%s: %s (%s)\n",
@@ -720,8 +635,8 @@ static int serve(struct daemon *daemon)
     if (code != 0) {
         return code;
     }
-    if (daemon->starts_stale) {
-        outage_begin(&daemon->mount, daemon->start_error);
+    if (daemon->probe.is_stale) {
+        outage_begin(&daemon->mount, daemon->probe.outage_error);
     }
     loop(daemon);
     notifier_note_unmount(daemon->mount.notifier); /* cache_end may still meet recalls */

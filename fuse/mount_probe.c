@@ -1,0 +1,131 @@
+/* An attempt makes one linearizable read, or with `-o stale` a stale one if that fails. Then it
+ * checks that all nodes have file ids, which the mount needs.
+ *
+ * A mount of all keys is of use while some partitions are lost. So it reads keys in several
+ * partitions, and takes the first status that is no outage. */
+#include "mount_probe.h"
+
+#include <stdio.h>
+
+#include "fuse/sys/host.h"
+
+enum { AFTER_OUTAGE_US = 200 * 1000, AFTER_REFUSAL_US = 2 * 1000 * 1000 };
+
+static bool is_outage(int status)
+{
+    return status != 0 && cairn_error(status)->is_retryable;
+}
+
+static void note_status(void *arg, int status)
+{
+    struct mount_probe *probe = arg;
+    probe->waiting--;
+    if (is_outage(probe->status)) {
+        probe->status = status;
+    }
+}
+
+static void note_result(void *arg, struct cairn_result *result)
+{
+    note_status(arg, result->status);
+}
+
+static void begin_reads(struct mount_probe *probe)
+{
+    const struct mapping *mapping = &probe->options->mapping;
+    unsigned count = mapping->prefix_size > 0 || probe->options->reads_stale ? 1 : MOUNT_PROBE_KEYS;
+    probe->phase = MOUNT_PROBE_READING;
+    probe->status = CAIRN_UNAVAILABLE;
+    for (probe->id_count = 0; probe->id_count < count; probe->id_count++) {
+        char key[] = { '/', (char)('0' + probe->id_count) };
+        struct cairn_request request = { .verb = CAIRN_GET_META,
+                                         .key = key,
+                                         .key_size = probe->id_count > 0 ? 2 : 1,
+                                         .timeout_ms = probe->options->timeout_ms };
+        if (mapping->prefix_size > 0) {
+            request.key = mapping->prefix;
+            request.key_size = mapping->prefix_size;
+        }
+        if (probe->is_stale) {
+            request.consistency = CAIRN_STALE;
+        }
+        probe->waiting++;
+        int status =
+            cairn_submit(probe->cairn, &request, note_result, probe, &probe->ids[probe->id_count]);
+        if (status != 0) {
+            note_status(probe, status);
+            return;
+        }
+    }
+}
+
+static void begin_check(struct mount_probe *probe)
+{
+    probe->phase = MOUNT_PROBE_CHECKING;
+    probe->status = CAIRN_UNAVAILABLE;
+    probe->waiting++;
+    int status = cairn_check_ids(probe->cairn, note_status, probe);
+    if (status != 0) {
+        note_status(probe, status);
+    }
+}
+
+/* Returns false if the reads have decided the attempt. */
+static bool follow_reads(struct mount_probe *probe)
+{
+    int status = probe->status;
+    if (status == 0 || status == CAIRN_NOT_FOUND || status == CAIRN_DENIED) {
+        begin_check(probe);
+        return true;
+    }
+    if (is_outage(status) && probe->options->reads_stale && !probe->is_stale) {
+        probe->is_stale = true;
+        snprintf(probe->outage_error, sizeof probe->outage_error, "%s",
+                 cairn_last_error(probe->cairn));
+        begin_reads(probe);
+        return true;
+    }
+    return false;
+}
+
+static void end_attempt(struct mount_probe *probe)
+{
+    const char *detail = cairn_last_error(probe->cairn);
+    probe->phase = MOUNT_PROBE_IDLE;
+    probe->due_us =
+        clock_now_us() + (is_outage(probe->status) ? AFTER_OUTAGE_US : AFTER_REFUSAL_US);
+    if (probe->status == 0) {
+        cairn_may_write(probe->cairn, "/", 1); /* it begins to learn the user's rights */
+    } else {
+        snprintf(probe->error, sizeof probe->error, "%s",
+                 detail[0] != 0 ? detail : cairn_error(probe->status)->text);
+    }
+}
+
+bool mount_probe_step(struct mount_probe *probe)
+{
+    if (probe->phase == MOUNT_PROBE_IDLE) {
+        if (clock_now_us() >= probe->due_us) {
+            probe->is_stale = false;
+            begin_reads(probe);
+        }
+        return false;
+    }
+    while (probe->waiting > 0 && probe->id_count > 0 && !is_outage(probe->status)) {
+        cairn_cancel(probe->cairn, probe->ids[--probe->id_count]);
+    }
+    if (probe->waiting > 0 || (probe->phase == MOUNT_PROBE_READING && follow_reads(probe))) {
+        return false;
+    }
+    end_attempt(probe);
+    return true;
+}
+
+int mount_probe_timeout_ms(const struct mount_probe *probe)
+{
+    uint64_t now_us = clock_now_us();
+    if (probe->waiting > 0) {
+        return -1;
+    }
+    return probe->due_us > now_us ? (int)((probe->due_us - now_us) / 1000 + 1) : 0;
+}
