@@ -38,6 +38,7 @@
 #include "fuse/names/name_cache.h"
 #include "mount_background.h"
 #include "mount_cluster.h"
+#include "mount_early.h"
 #include "mount_options.h"
 #include "mount_probe.h"
 #include "fuse/notify/notify.h"
@@ -61,6 +62,8 @@ struct daemon {
     int signal_fd;
     int parent_fd; /* for mount_background_report; -1 in the foreground */
     struct mount_probe probe;
+    bool is_probing;           /* `-o nowait`: no attempt has succeeded yet */
+    struct mount_early *early; /* `-o nowait`: NULL once the handlers get all requests */
     bool is_ending;
     uint64_t end_us;  /* when it stops waiting for commits */
     bool is_refusing; /* that time has passed, and it waits only for the notifier */
@@ -139,7 +142,7 @@ static uint32_t timeout_of(const struct mount_options *options)
     return options->is_hard ? TIMEOUT_NEVER : options->timeout_ms;
 }
 
-/* One linearizable read: a mount that can't be served is not made. Returns 0 or the exit code. */
+/* Without `-o nowait`, a mount that cannot be served is not made. Returns 0 or the exit code. */
 static int connect_cluster(struct daemon *daemon, struct cairn **out)
 {
     char text[256] = "";
@@ -165,7 +168,7 @@ static int connect_cluster(struct daemon *daemon, struct cairn **out)
     }
     cairn_label(*out, NULL); /* CAIRN_LABEL is the label of whoever mounts, not of all writers */
     daemon->probe = (struct mount_probe){ .options = &daemon->options, .cairn = *out };
-    status = await_cluster(&daemon->probe);
+    status = daemon->options.mounts_at_once ? 0 : await_cluster(&daemon->probe);
     if (status != 0) {
         fprintf(stderr, "cairn-fuse: not mounted: %s: %s (%s)\n", shown, daemon->probe.error,
                 cairn_error(status)->name);
@@ -307,6 +310,9 @@ static int open_notify(struct daemon *daemon)
     struct mount *mount = &daemon->mount;
     int status;
     notify_init(mount, daemon->options.notify_directory);
+    if (daemon->options.mounts_at_once) {
+        return 0; /* step_early waits instead */
+    }
     while ((status = notify_start_status(mount)) == CAIRN_BUSY) {
         struct pollfd fd = { .fd = cairn_fd(mount->cairn), .events = POLLIN };
         poll(&fd, 1, sooner_ms(cairn_timeout_ms(mount->cairn), notify_timeout_ms(mount)));
@@ -367,13 +373,39 @@ static int start(struct daemon *daemon)
         fuse_session_unmount(daemon->session);
         return EXIT_FAILED;
     }
+    return 0;
+}
+
+/* Runs once, when the mount stands and the probe has succeeded. */
+static void use_cluster(struct daemon *daemon)
+{
     if (daemon->options.caching != MOUNT_CACHES_NEVER) {
         cache_enable(daemon->mount.cache,
                      daemon->options.caching == MOUNT_CACHES_ALWAYS ? UINT32_MAX : 0,
                      CACHE_NAMES_MAX);
         cache_use_disk(daemon->mount.cache, daemon->options.disk_cache_bytes);
     }
-    return 0;
+    if (daemon->probe.is_stale) {
+        outage_begin(&daemon->mount, daemon->probe.outage_error);
+    }
+}
+
+/* With `-o nowait`, the loop does the waiting that `start` has left out. */
+static void step_early(struct daemon *daemon)
+{
+    struct mount_probe *probe = &daemon->probe;
+    if (daemon->is_probing && mount_probe_step(probe)) {
+        daemon->is_probing = probe->status != 0;
+        if (daemon->is_probing) {
+            mount_early_note_failure(daemon->early, probe->status, probe->error);
+        }
+    }
+    mount_early_tick(daemon->early);
+    if (!daemon->is_probing && notify_start_status(&daemon->mount) != CAIRN_BUSY) {
+        use_cluster(daemon);
+        mount_early_finish(daemon->early);
+        daemon->early = NULL;
+    }
 }
 
 /* --- The loop */
@@ -398,6 +430,9 @@ static bool serve_kernel(struct daemon *daemon)
         }
         if (size <= 0) {
             return false;
+        }
+        if (daemon->early != NULL && mount_early_take(daemon->early, &daemon->buf)) {
+            continue;
         }
         if (!daemon->is_refusing || !refuse(daemon)) {
             fuse_session_process_buf(daemon->session, &daemon->buf);
@@ -524,6 +559,18 @@ static void note_stop(struct mount *mount, uint64_t waited_us, int timeout_ms)
     }
 }
 
+static int next_timeout_ms(const struct daemon *daemon)
+{
+    const struct mount *mount = &daemon->mount;
+    int timeout_ms = sooner_ms(cairn_timeout_ms(mount->cairn), mount_timeout_ms(mount));
+    timeout_ms = sooner_ms(timeout_ms, daemon->is_probing ? mount_probe_timeout_ms(&daemon->probe)
+                                                          : notify_timeout_ms(mount));
+    if (daemon->early != NULL) {
+        timeout_ms = sooner_ms(timeout_ms, mount_early_timeout_ms(daemon->early));
+    }
+    return daemon->is_ending ? sooner_ms(timeout_ms, 100) : timeout_ms;
+}
+
 static void loop(struct daemon *daemon)
 {
     struct cairn *cairn = daemon->mount.cairn;
@@ -531,11 +578,7 @@ static void loop(struct daemon *daemon)
     uint64_t woke_us = clock_boot_us();
     bool has_replied = false; /* in the last pass, and no operation is left */
     while (!may_end(daemon)) {
-        int timeout_ms = sooner_ms(cairn_timeout_ms(cairn), mount_timeout_ms(&daemon->mount));
-        timeout_ms = sooner_ms(timeout_ms, notify_timeout_ms(&daemon->mount));
-        if (daemon->is_ending) {
-            timeout_ms = sooner_ms(timeout_ms, 100);
-        }
+        int timeout_ms = next_timeout_ms(daemon);
         int sources = has_replied && timeout_ms != 0 ? poll_for_events(daemon, events_fd) : 0;
         sources = sources != 0 ? sources : wait_for_events(events_fd, timeout_ms);
         if (sources < 0) {
@@ -558,7 +601,12 @@ static void loop(struct daemon *daemon)
         if ((sources & SOURCE_CLUSTER) || cairn_timeout_ms(cairn) == 0) {
             cairn_step(cairn);
         }
-        notify_tick(&daemon->mount);
+        if (!daemon->is_probing) {
+            notify_tick(&daemon->mount);
+        }
+        if (daemon->early != NULL) {
+            step_early(daemon);
+        }
         mount_tick(&daemon->mount);
         mount_tick_at(&daemon->mount, spill_cache_tick(clock_now_us()));
         has_replied = had_requests && daemon->mount.ops == NULL;
@@ -635,8 +683,11 @@ static int serve(struct daemon *daemon)
     if (code != 0) {
         return code;
     }
-    if (daemon->probe.is_stale) {
-        outage_begin(&daemon->mount, daemon->probe.outage_error);
+    if (daemon->options.mounts_at_once) {
+        daemon->is_probing = true;
+        daemon->early = mount_early_new(daemon->session, &daemon->options);
+    } else {
+        use_cluster(daemon);
     }
     loop(daemon);
     notifier_note_unmount(daemon->mount.notifier); /* cache_end may still meet recalls */

@@ -27,6 +27,7 @@ const char mount_options_usage[] =
     "  -o timeout=5s    how long a call may go without progress before it fails with EIO\n"
     "  -o hard          wait for the cluster without a limit, also when mounting, until a signal\n"
     "                   kills the caller; timeout then limits only the wait when the mount stops\n"
+    "  -o nowait        mount at once, even without the cluster; calls wait for it instead\n"
     "  -o allow_other   let other local users access the mount (default: the mounting user only)\n"
     "  -o uid=N,gid=N   owner of keys that have no stored owner (default: the mounting user)\n"
     "  -o umask=OCTAL   for keys that have no stored mode: the bits to clear from 0666 (files)\n"
@@ -385,6 +386,10 @@ static bool parse_option(const char *option, struct mount_options *out, char *er
         out->is_hard = option[0] == 'h';
         return true;
     }
+    if (strcmp(option, "nowait") == 0) {
+        out->mounts_at_once = true;
+        return true;
+    }
     if (strcmp(option, "stale") == 0) {
         out->reads_stale = true;
         return true;
@@ -561,6 +566,10 @@ bool mount_options_parse(int argc, char *const *argv, struct mount_options *out,
     if (out->is_hard && out->reads_stale) {
         return fail(error, "-o hard cannot be used with stale: during an outage, the first waits "
                            "and the second makes the mount read-only");
+    }
+    if (out->mounts_at_once && out->at[0] != 0) {
+        return fail(error, "-o nowait cannot be used with at=: the cluster must confirm that point "
+                           "before it is mounted");
     }
     out->mountpoint = words[word_count - 1];
     return (word_count == 1 || parse_source(words[0], out, error)) &&

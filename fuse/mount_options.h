@@ -27,6 +27,7 @@ struct mount_options {
     bool reads_stale;  /* during an outage */
     bool is_shared;    /* other local users have access */
     char at[128];      /* the point in the past to show; "" for the present */
+    bool mounts_at_once; /* before the cluster has answered */
     bool hides_past;
     char label[CAIRN_LABEL_BYTES_MAX + 1]; /* of writes outside `cairn run`; "" for none */
     bool counts_links; /* of folders */

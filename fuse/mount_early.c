@@ -1,0 +1,277 @@
+/* Early requests wait here as raw messages, so no handler runs against an unknown cluster. The
+ * kernel knows only the root then, and each request has a blocked caller, which bounds their number.
+ * A wait ends as in op/op.c: by a fatal signal, or without `-o hard` by the timeout.
+ *
+ * systemd and mount(8) inspect every mount point, and must not wait. They get provisional answers,
+ * but not in the mount's first seconds, in which a healthy cluster can give the true ones.
+ *
+ * Invariants:
+ * E1. Only uid 0 gets provisional attributes, and the kernel does not cache them. It checks
+ *     permissions against them, so an invented mode would admit or refuse the wrong users.
+ * E2. After provisional attributes, no early request changes the mode. `chmod g+w` would store one
+ *     that it has computed from them.
+ * E3. If the cluster refuses the mount, calls fail, but the mount stays. Otherwise programs would
+ *     find the bare directory, and take it for an empty one.
+ * E4. No permission is checked against provisional attributes that another caller got. The kernel
+ *     discards attributes if it has received others since it asked. So those who have waited for
+ *     them get ESTALE, and the kernel asks again. */
+#include "mount_early.h"
+
+#define FUSE_USE_VERSION 314
+#include <fuse_lowlevel.h>
+
+#include <errno.h>
+#include <linux/fuse.h>
+#include <string.h>
+#include <sys/uio.h>
+
+#include "base/list.h"
+#include "base/mem.h"
+#include "client/cairn.h"
+#include "fsformat/lock_ioctl.h"
+#include "fsformat/mount_source.h"
+#include "fsformat/run_ioctl.h"
+#include "fuse/op/errors.h"
+#include "fuse/sys/caller.h"
+#include "fuse/sys/host.h"
+#include "mount_options.h"
+
+enum { GRACE_US = 2 * 1000 * 1000, TICK_MS = 100, BLOCK_BYTES = 4096 };
+
+struct waiter {
+    struct list link;
+    struct fuse_buf request;
+    struct fuse_buf interrupt; /* empty until the caller gets a signal */
+    uint64_t arrived_us;
+};
+
+struct mount_early {
+    struct fuse_session *session;
+    const struct mount_options *options;
+    struct list waiters; /* oldest first */
+    uint64_t started_us;
+    int refusal; /* the errno for all calls; 0 while they wait */
+    bool has_logged;
+    bool has_shown_mode;
+};
+
+struct mount_early *mount_early_new(struct fuse_session *session,
+                                    const struct mount_options *options)
+{
+    struct mount_early *early = mem_alloc(sizeof *early);
+    *early = (struct mount_early){ session, options, .started_us = clock_now_us() };
+    list_init(&early->waiters);
+    return early;
+}
+
+static const void *arguments_of(const struct fuse_in_header *request)
+{
+    return request + 1;
+}
+
+static struct fuse_buf copy_of(const struct fuse_buf *message)
+{
+    return (struct fuse_buf){ .mem = memcpy(mem_alloc(message->size), message->mem, message->size),
+                              .size = message->size };
+}
+
+static void waiter_free(struct waiter *waiter)
+{
+    list_remove(&waiter->link);
+    mem_free(waiter->request.mem);
+    mem_free(waiter->interrupt.mem);
+    mem_free(waiter);
+}
+
+/* The answers to these depend on the cluster's id and feature level. */
+static bool is_cluster_ioctl(const struct fuse_ioctl_in *call)
+{
+    return call->cmd == LOCK_IOCTL_REPORT || call->cmd == RUN_IOCTL_REGISTER;
+}
+
+static bool needs_cluster(const struct fuse_in_header *request)
+{
+    switch (request->opcode) {
+    case FUSE_INIT:
+    case FUSE_DESTROY:
+    case FUSE_FORGET:
+    case FUSE_BATCH_FORGET:
+    case FUSE_OPENDIR:
+    case FUSE_RELEASEDIR:
+        return false;
+    case FUSE_IOCTL:
+        return is_cluster_ioctl(arguments_of(request));
+    default:
+        return true;
+    }
+}
+
+static bool take_interrupt(struct mount_early *early, const struct fuse_buf *message)
+{
+    const struct fuse_interrupt_in *interrupt = arguments_of(message->mem);
+    LIST_FOR(link, &early->waiters)
+    {
+        struct waiter *waiter = container_of(link, struct waiter, link);
+        const struct fuse_in_header *request = waiter->request.mem;
+        if (request->unique == interrupt->unique) {
+            mem_free(waiter->interrupt.mem);
+            waiter->interrupt = copy_of(message);
+            return true;
+        }
+    }
+    return false;
+}
+
+bool mount_early_take(struct mount_early *early, const struct fuse_buf *message)
+{
+    const struct fuse_in_header *request = message->mem;
+    if (request->opcode == FUSE_INTERRUPT) {
+        return take_interrupt(early, message);
+    }
+    if (!needs_cluster(request)) {
+        return false;
+    }
+    struct waiter *waiter = mem_alloc(sizeof *waiter);
+    *waiter = (struct waiter){ .request = copy_of(message), .arrived_us = clock_now_us() };
+    list_append(&early->waiters, &waiter->link);
+    return true;
+}
+
+void mount_early_note_failure(struct mount_early *early, int status, const char *text)
+{
+    int refusal = cairn_error(status)->is_retryable ? 0 : data_errno(status);
+    if (early->has_logged && refusal == early->refusal) {
+        return;
+    }
+    early->has_logged = true;
+    early->refusal = refusal;
+    if (refusal != 0) {
+        host_log(LOG_ERR,
+                 "the cluster refuses this mount, operations fail error=%s last_error=\"%s\"",
+                 cairn_error(status)->name, text);
+    } else {
+        host_log(LOG_WARNING,
+                 "mounted without the cluster, operations %s advice=\"run cairn status\" "
+                 "last_error=\"%s\"",
+                 early->options->is_hard ? "wait" : "fail with EIO", text);
+    }
+}
+
+/* This fails only if the kernel has given up the request. */
+static void reply(const struct mount_early *early, const struct fuse_in_header *request, int error,
+                  void *body, size_t size)
+{
+    struct fuse_out_header header = { (uint32_t)(sizeof header + size), -error, request->unique };
+    struct iovec parts[] = { { &header, sizeof header }, { body, size } };
+    (void)!writev(fuse_session_fd(early->session), parts, 2);
+}
+
+/* `ls -l` asks for labels and ACLs, Cairn's tools for the cluster, and umount for unstored files. */
+static bool is_routine_xattr(const struct fuse_in_header *request)
+{
+    static const char *const prefixes[] = { "security.selinux", "system.posix_acl_",
+                                            MOUNT_CLUSTER_XATTR, "system.cairn.unmount." };
+    const char *name = (const char *)arguments_of(request) + sizeof(struct fuse_getxattr_in);
+    for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++) {
+        if (strncmp(name, prefixes[i], strlen(prefixes[i])) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns false if the request has no provisional answer. */
+static bool reply_provisionally(struct mount_early *early, const struct fuse_in_header *request)
+{
+    if (request->opcode == FUSE_GETATTR && request->uid == 0) { /* E1 */
+        struct fuse_attr_out root = {
+            .attr_valid = 0,
+            .attr = { .ino = FUSE_ROOT_ID, .mode = S_IFDIR | 0700, .nlink = 1 },
+        };
+        early->has_shown_mode = true;
+        reply(early, request, 0, &root, sizeof root);
+    } else if (request->opcode == FUSE_STATFS) {
+        struct fuse_statfs_out space = {
+            .st = { .bsize = BLOCK_BYTES, .frsize = BLOCK_BYTES, .namelen = MAPPING_NAME_MAX },
+        };
+        reply(early, request, 0, &space, sizeof space);
+    } else if (request->opcode == FUSE_GETXATTR && is_routine_xattr(request)) {
+        reply(early, request, ENODATA, NULL, 0);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+static bool changes_mode(const struct fuse_in_header *request)
+{
+    const struct fuse_setattr_in *change = arguments_of(request);
+    return request->opcode == FUSE_SETATTR && (change->valid & FATTR_MODE);
+}
+
+/* Returns the errno that ends the wait, or 0. */
+static int judge_wait(const struct mount_early *early, const struct waiter *waiter, uint64_t now_us)
+{
+    const struct fuse_in_header *request = waiter->request.mem;
+    if (early->refusal != 0) { /* E3 */
+        return early->refusal;
+    }
+    if (early->has_shown_mode && changes_mode(request)) { /* E2 */
+        return EAGAIN;
+    }
+    if (waiter->interrupt.mem != NULL && caller_is_dying((pid_t)request->pid)) {
+        return EINTR;
+    }
+    bool is_late = (now_us - waiter->arrived_us) / 1000 >= early->options->timeout_ms;
+    return is_late && !early->options->is_hard ? EIO : 0;
+}
+
+void mount_early_tick(struct mount_early *early)
+{
+    uint64_t now_us = clock_now_us();
+    LIST_FOR_SAFE(link, &early->waiters)
+    {
+        struct waiter *waiter = container_of(link, struct waiter, link);
+        int error = judge_wait(early, waiter, now_us);
+        bool is_due = error != 0 || now_us >= early->started_us + GRACE_US;
+        if (is_due && reply_provisionally(early, waiter->request.mem)) {
+            waiter_free(waiter);
+        } else if (error != 0) {
+            reply(early, waiter->request.mem, error, NULL, 0);
+            waiter_free(waiter);
+        }
+    }
+}
+
+int mount_early_timeout_ms(const struct mount_early *early)
+{
+    return list_is_empty(&early->waiters) ? -1 : TICK_MS;
+}
+
+static void pass_on(const struct mount_early *early, const struct waiter *waiter)
+{
+    const struct fuse_in_header *request = waiter->request.mem;
+    if (request->opcode == FUSE_GETATTR && early->has_shown_mode) { /* E4 */
+        reply(early, request, ESTALE, NULL, 0);
+        return;
+    }
+    fuse_session_process_buf(early->session, &waiter->request);
+    if (waiter->interrupt.mem != NULL) {
+        fuse_session_process_buf(early->session, &waiter->interrupt);
+    }
+}
+
+void mount_early_finish(struct mount_early *early)
+{
+    if (early->has_logged) {
+        host_log(LOG_NOTICE, "the cluster has accepted this mount waited_ms=%llu",
+                 (unsigned long long)(clock_now_us() - early->started_us) / 1000);
+    }
+    LIST_FOR_SAFE(link, &early->waiters)
+    {
+        struct waiter *waiter = container_of(link, struct waiter, link);
+        pass_on(early, waiter);
+        waiter_free(waiter);
+    }
+    mem_free(early);
+}
