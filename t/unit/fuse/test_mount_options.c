@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "fuse/mount_options.h"
+#include "fuse/mount_systemd.h"
 #include "fuse/sys/proc.h"
 
 static struct mount_options options;
@@ -156,6 +157,28 @@ static void test_what_is_mounted(void **state)
     assert_int_equal(proc_mount_device(0, "/nothing/is/here", 0), 0);
 }
 
+static void test_control_groups(void **state)
+{
+    static const struct {
+        enum mount_group group;
+        const char *text;
+    } cases[] = {
+        { MOUNT_GROUP_LOGIN, "0::/user.slice/user-1000.slice/session-3.scope\n" },
+        { MOUNT_GROUP_LOGIN, "0::/user.slice/user-0.slice/user@0.service/tmux-spawn-1.scope\n" },
+        { MOUNT_GROUP_LOGIN, "2:cpu:/\n1:name=systemd:/user.slice/session-c1.scope\n0::/\n" },
+        { MOUNT_GROUP_MOUNT_UNIT, "0::/system.slice/mnt-app.mount\n" },
+        { MOUNT_GROUP_OTHER, "0::/system.slice/app.service\n" },
+        { MOUNT_GROUP_OTHER, "0::/user.slice/user-0.slice/user@0.service/app.slice/a.service\n" },
+        { MOUNT_GROUP_OTHER, "0::/system.slice/docker-1f.scope\n" },
+        { MOUNT_GROUP_OTHER, "0::/machine.slice/m.scope/payload/user.slice/session-1.scope\n" },
+        { MOUNT_GROUP_OTHER, "0::/\n" },
+        { MOUNT_GROUP_OTHER, "" },
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        assert_int_equal(mount_systemd_group_of(cases[i].text), cases[i].group);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -163,6 +186,7 @@ int main(void)
         cmocka_unit_test(test_as_mount_calls_it), cmocka_unit_test(test_usual_options_are_taken),
         cmocka_unit_test(test_inplace),           cmocka_unit_test(test_wrong_ones_are_named),
         cmocka_unit_test(test_what_is_mounted),   cmocka_unit_test(test_rescue),
+        cmocka_unit_test(test_control_groups),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
