@@ -66,13 +66,14 @@ my %mounts = (
     missing => mount('missing', 'hard,notify'),
     refused => mount('public',  "hard,credentials=$local/gone"),
     soft    => mount('public',  'timeout=500ms'),
+    idle    => mount('public',  'hard'),
     stopped => mount('public',  'hard'),
 );
 my $public = $mounts{public};
 
 my $before = blocked(@as_nobody, 'cat', $public->path('f'));
 is(transcript([ qw(stat -c), '%F %a %u', $mounts{$_}->root ]), "directory 700 0\n", "$_: root gets provisional attributes")
-    for qw(public private);
+    for qw(public private idle);
 unlike(transcript([ @$_, $public->root ]), qr/^exit/m, "@$_ returns") for ['df'], [qw(ls -ld)];
 like(transcript([ qw(chmod g+w), $public->root ]), qr/temporarily unavailable/, 'no mode is computed from them');
 
@@ -101,14 +102,15 @@ is(output($before),  'public', 'a user reads who asked before root');
 is(output($after),   'public', 'and one who asked after root');
 is(output($handler), 6,        'a handled signal has not ended a wait');
 like(output($stranger), qr/Permission denied/, 'the true mode keeps a user out');
-is(transcript([ qw(stat -c %a), $public->root ]), "755\n", 'root sees the true mode');
+is(read_bytes($mounts{idle}->path('f')), 'public', 'a mount works on which nobody has waited');
+is(transcript([ qw(stat -c %a), $mounts{idle}->root ]), "755\n", 'and root sees the true mode there');
 like($public->log_text, qr/the cluster has accepted this mount/, 'the log says when the wait ended');
 is(output($writer) . cairn(qw(get missing/f)), "new\n", 'a directory that the cluster lacks is an empty one');
 
 like(output($refused), qr/Permission denied/, 'refused credentials end a wait');
 is(write_bytes($mounts{refused}->path('g'), 'x'), 'error: Permission denied', 'the bare directory stays hidden');
 like($mounts{refused}->log_text, qr/the cluster refuses this mount.*ERR_UNAUTHENTICATED/, 'the log has the reason');
-is($mounts{$_}->unmount, 0, "$_ unmounts") for qw(public private missing refused);
+is($mounts{$_}->unmount, 0, "$_ unmounts") for qw(public private missing refused idle);
 
 like(transcript([ bin('cairn-fuse'), '-o', 'nowait,at=1m', $cluster->endpoints, $local ]),
     qr/nowait cannot be used with at=.*exit 2/s, 'the past needs the cluster');
