@@ -32,7 +32,7 @@ $(BENCH_TRANSFER): $(BUILD)/obj/bench/transfer.o $(BUILD)/obj/src/tools/bench/hi
 	@$(CC) $(ALL_LDFLAGS) -o $@ $(filter %.o,$^) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
 
 .PHONY: deps-bench
-deps-bench: ## bench: install etcd, Redis, sshfs, MooseFS, GlusterFS and perf for the benchmarks with apt (starts no service)
+deps-bench: ## bench: install etcd, Redis, sshfs, MooseFS, GlusterFS, nginx, pandoc and perf for the benchmarks with apt (starts no service)
 	@mk/deps.sh bench
 
 # The published figures.

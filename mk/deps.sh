@@ -58,7 +58,8 @@ for group; do
     deb) more="debhelper dh-python po-debconf" ;;
     deb-check) more="dpkg-dev mmdebstrap" ;;
     bench) more="redis-server etcd-server etcd-client sshfs openssh-sftp-server strace linux-perf git
-        moosefs-master moosefs-chunkserver moosefs-client glusterfs-server python3-etcd3 sqlite3 valgrind" ;;
+        moosefs-master moosefs-chunkserver moosefs-client glusterfs-server python3-etcd3 sqlite3 valgrind
+        nginx pandoc iproute2" ;;
     *) echo "mk/deps.sh: unknown group $group" >&2; exit 2 ;;
     esac
     packages="$packages $more"

@@ -1,4 +1,4 @@
-# Starts the file systems that bench/files compares with a Cairn mount.
+# Starts the file systems that the benchmarks compare with a Cairn mount.
 #
 # MooseFS and GlusterFS keep three copies, as Cairn does. They listen on fixed ports, refuse
 # loopback addresses, and leave daemons behind. The benchmark therefore moves into network, mount
@@ -18,7 +18,7 @@ my @mounted;
 sub enter_namespaces {
     my (@arguments) = @_;
     if (!$ENV{CAIRN_BENCH_NAMESPACES}) {
-        die "--peers needs root, to create namespaces\n" if $> != 0;
+        die "the other file systems need root, to create namespaces\n" if $> != 0;
         $ENV{CAIRN_BENCH_NAMESPACES} = 1;
         exec qw(unshare --net --mount --pid --fork --kill-child --mount-proc), $^X, $0, @arguments
             or die "cannot run unshare: $!\n";
@@ -45,11 +45,25 @@ sub start_sshfs {
     my ($directory) = @_;
     my $server = '/usr/lib/openssh/sftp-server';
     return () if !-x $server || system('command -v sshfs >/dev/null') != 0;
-    make_path("$directory/mnt", "$directory/data");
+    make_path("$directory/data");
     write_bytes("$directory/sftp", "#!/bin/sh\nexec $server\n");
     chmod 0700, "$directory/sftp";
-    run($directory, "sshfs -o ssh_command=$directory/sftp localhost:$directory/data $directory/mnt");
-    return mounted('sshfs', "$directory/mnt");
+    return mount_sshfs($directory, "$directory/mnt");
+}
+
+sub mount_sshfs {
+    my ($directory, $root, @options) = @_;
+    my $options = join ',', "ssh_command=$directory/sftp", @options;
+    make_path($root);
+    run($directory, "sshfs -o $options localhost:$directory/data $root");
+    return mounted('sshfs', $root);
+}
+
+sub mount_moosefs {
+    my ($directory, $root) = @_;
+    make_path($root);
+    run($directory, "mfsmount $root -H $ADDRESS");
+    return mounted('MooseFS', $root);
 }
 
 sub start_moosefs_server {
@@ -62,7 +76,7 @@ sub start_moosefs_server {
 
 sub start_moosefs {
     my ($directory) = @_;
-    make_path(map {"$directory/$_"} 'mnt', 'master', map { ("server$_", "disk$_") } 1 .. 3);
+    make_path(map {"$directory/$_"} 'master', map { ("server$_", "disk$_") } 1 .. 3);
     copy('/var/lib/mfs/metadata.mfs.empty', "$directory/master/metadata.mfs")
         or die "MooseFS is not installed; run make deps-bench\n";
     write_bytes("$directory/exports", "* / rw,alldirs,maproot=0\n");
@@ -75,8 +89,8 @@ sub start_moosefs {
             MASTER_HOST        => $ADDRESS,
             CSSERV_LISTEN_PORT => 9430 + $n);
     }
-    run($directory, "mfsmount $directory/mnt -H $ADDRESS && mfssetgoal -r 3 $directory/mnt");
-    my $system = mounted('MooseFS', "$directory/mnt");
+    my $system = mount_moosefs($directory, "$directory/mnt");
+    run($directory, "mfssetgoal -r 3 $directory/mnt");
     wait_until('MooseFS to store three copies', sub {
         unlink "$directory/mnt/probe";
         write_bytes("$directory/mnt/probe", 'x');

@@ -180,6 +180,29 @@ A read in WAL mode asks no node, but SQLite locks and unlocks `NAME-shm` for it.
 both calls to the mount, because FUSE can keep locks in the kernel only for a whole file system.
 sshfs has no locks across hosts, so it does not pay for that.
 
+== apps
+`bench/apps` copies the files to sshfs, MooseFS and Cairn, which are set up as in
+[Mount](#mount). Each round reads them through new mounts. A *cold* run is the first on its mount,
+but the servers have read the files before and can answer from memory. The local disk's cold run
+reads the device. The *warm* runs follow at once.
+
+By default, sshfs drops a file's pages at each `open`, so it gets only one warm run. With
+`auto_cache`, it keeps them while the file's cached size and time stay the same. MooseFS has its
+defaults, with which it keeps them too.
+
+nginx uses `sendfile` and no `open_file_cache`, so each request opens its file. curl fetches each
+photo once, over four connections, and shares the cores with nginx. Each response's status and size
+are checked. In the first round, the bytes are compared in a further run that is not timed.
+
+pandoc converts one line. Only its executable is on the measured file system, and its runtime's
+timer is off. A warm run is the mean of ten starts. Each run of `sqlite3` is a new process, which
+looks up the same random rows by their keys. It uses one transaction, so it locks the file only
+once. The output of both programs is checked in every run.
+
+`sqlite3` opens the database for writing unless it is given `-readonly`. Cairn then
+[keeps no pages](../docs/reference/mount.md#contents), so a warm run fetches the rows again. For
+each of these reads, a node reads and verifies a whole chunk.
+
 == history
 Each measurement of a put's cost has a new cluster: one without a rule, one with a rule
 for another prefix, and one with a rule for the keys that are written. CPU time varies by several

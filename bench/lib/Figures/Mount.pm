@@ -1,4 +1,4 @@
-# The parts of bench/figures that run bench/files and format its results.
+# The parts of bench/figures that run bench/files and bench/apps.
 package Figures::Mount;
 use strict;
 use warnings;
@@ -39,6 +39,16 @@ sub measure {
         number($found->{put_us} / 1000), "ms. Medians of $run->{rounds} rounds.")
         . table(1, ['Time, ms', @{ $found->{systems} }],
             map { [$_->{name}, map { number($_) } @{ $_->{ms} }] } @{ $found->{rows} });
+}
+
+sub apps {
+    my ($run) = @_;
+    open my $output, '-|:encoding(UTF-8)', qw(timeout --foreground 600 bench/apps),
+        '--programs', $run->{programs}, '--rounds', $run->{rounds}, $run->{smoke} ? '--smoke' : ()
+        or die "cannot run bench/apps: $!\n";
+    my $figures = do { local $/; <$output> };
+    close $output or die "bench/apps failed\n";
+    return $figures;
 }
 
 1;
