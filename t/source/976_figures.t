@@ -49,4 +49,10 @@ $runs{kv} = { %{ $runs{kv} }, machine => 'another machine', figures => "New figu
 Figures::Page::update($draft, \@parts, kv => $runs{kv});
 is_deeply(Figures::Page::update($draft, \@parts), \%runs, 'a new run replaces its part, and leaves the other');
 
+@{ $runs{kv} }{qw(cairn peers)} = ('2.0.0 (abc)', 'Cairn 1.0.0, etcd 3.4');
+$runs{lease}{cairn} = '3.0.0 (def)';
+Figures::Page::update($draft, \@parts, $_ => $runs{$_}) for qw(kv lease);
+is_deeply([ read_page($draft) =~ /^Measured with Cairn (.*)/mg ],
+    [ '2.0.0, whose previous release is 1.0.0.', '3.0.0.' ], 'each section names the releases that it measured');
+
 done_testing;

@@ -22,6 +22,7 @@ my @FACTS = (
     steal   => 'Steal',
 );
 my ($RUNS_TITLE, $METHOD_LEAD) = ('Runs and machines', '**Method.** ');
+my $RELEASES_LEAD = 'Measured with Cairn ';
 
 # Returns the runs that a page records, by the names of their parts.
 sub parse {
@@ -39,9 +40,18 @@ sub parse {
         $run{machine} = $machines{ $run{machine} };
         $run{figures} = $sections{$title} // die "the run of $name has no section \"$title\"\n";
         $run{figures} =~ s/^\Q$METHOD_LEAD\E.*//ms;
+        $run{figures} =~ s/\A\Q$RELEASES_LEAD\E.*\n\n//;
         $runs{$name} = \%run;
     }
     return \%runs;
+}
+
+# Parts are repeated one by one, so "this release" and "previous" can differ between sections.
+sub releases_of {
+    my ($run)      = @_;
+    my ($previous) = $run->{peers} =~ /\bCairn ([^\s,]+)/;
+    return $RELEASES_LEAD . $run->{cairn} =~ s/ \(.*//r
+        . ($previous ? ", whose previous release is $previous" : '') . ".\n\n";
 }
 
 sub render {
@@ -56,7 +66,7 @@ sub render {
     for my $part (@measured) {
         my %run    = %{ $runs->{ $part->{name} } };
         my $method = $Figures::Method::OF_PART{ $part->{name} };
-        $page .= "## $part->{title}\n\n" . $run{figures} =~ s/\n*\z/\n\n/r;
+        $page .= "## $part->{title}\n\n" . releases_of(\%run) . $run{figures} =~ s/\n*\z/\n\n/r;
         $page .= "$METHOD_LEAD$method\n" if $method;
 
         my $anchor = lc $part->{title} =~ s/[^\w -]//gr =~ tr/ /-/r;
