@@ -109,23 +109,21 @@ as_root('db1', q(sed -i '$d' /etc/cairn/cairnd.conf));
 my $psql = 'sudo -iu postgres psql -At';
 $guide->follow('2. Form the cluster', 'invite' => is_healthy(3));
 $guide->follow('3. Mount the keys as files',
-    'mount' => prints('stat -c %U /mnt/app; pgrep -ax cairn-fuse', qr/\Areader\n.*\bhard\b/));
+    '--boot' => prints('findmnt --fstab -no OPTIONS /mnt/app; stat -c %U /mnt/app', qr/\Ahard,inplace,.*nofail.*\nreader$/));
 $guide->follow('4. Check the cluster');
-$guide->follow('5. Mount at boot',
-    'fstab' => prints('findmnt --fstab -no OPTIONS /mnt/app; stat -c %U /mnt/app', qr/\Ahard,.*nofail.*\nreader$/));
-$guide->follow('6. Query the keys with SQL',
+$guide->follow('5. Query the keys with SQL',
     'apt'       => prints("$psql -c 'TABLE pg_available_extensions'; dpkg -l 'postgresql-*-cairn'", qr/^cairn_fdw.*^ii/ms),
     'user add'  => prints('sudo -iu postgres cairn user show', qr/\Aapp$/m, 'db2'),
     'sql setup' => prints("$psql -c 'SELECT key FROM kv'", qr{\Aapp/motd$}),
     'INSERT'    => prints(qq($psql -c "INSERT INTO kv (key, value) VALUES ('secret', 'x')" || echo "exit \$?"),
         qr/^ERROR: .*permission denied.*^exit 1$/ms));
-$guide->follow('7. Lose a machine',
+$guide->follow('6. Lose a machine',
     'poweroff'    => $is_stopped,
     'db3 is down' => sub {
         my $result = as_reader(qq($psql -c "SELECT value FROM kv WHERE key = 'app/motd'"), 'db2')->{db2};
         like($result->[1], qr/\Adb3 is down$/m, 'SQL sees the new value');
     });
-$guide->follow('8. Keep history, and back up', 'history keep' => sub {
+$guide->follow('7. Keep history, and back up', 'history keep' => sub {
     like(on_db1('rm /mnt/app/mode; cairn undo --last app/mode; cat /mnt/app/mode'), qr/^live\z/m, 'an rm can be undone');
 });
 
@@ -244,7 +242,7 @@ $backup->follow('Stop backing up', 'disable' => prints('pgrep -cu cairn-backup |
 
 $volumes->follow('Mount on every machine',
     'user add' => prints('sudo env CAIRN_CLIENT_FILE=/etc/cairn/volumes/client.env cairn user show', qr/\Avolumes$/m, @NAMES),
-    'fstab'    => prints('findmnt -no FSTYPE /mnt/volumes', qr/cairn/));
+    '--boot'   => prints('findmnt -no FSTYPE /mnt/volumes', qr/cairn/));
 my $has_new_volume_key = changes('cksum /etc/cairn/volumes/client.key', @NAMES);
 $access->follow('Certificates of volumes', 'invite' => all_of(sub { $has_new_volume_key->($_[0], @NAMES) },
     prints('sudo env CAIRN_CLIENT_FILE=/etc/cairn/volumes/client.env cairn user show', qr/\Avolumes$/m, @NAMES)));
