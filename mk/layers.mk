@@ -91,9 +91,10 @@ SIBLINGS_door/api         := http
 SIBLINGS_door/grpc        := api http
 SIBLINGS_door/rest        := api http
 
-SIBLINGS_tools/cli        := cluster/inspect.h dev/dev.h history/ctl_past.h history/ctl_path.h
+SIBLINGS_tools/cli        := boot/ctl_boot.h cluster/inspect.h dev/dev.h history/ctl_past.h history/ctl_path.h
 SIBLINGS_tools/backup     := cli history transfer watch
 SIBLINGS_tools/bench      := cli
+SIBLINGS_tools/boot       := cli protect/helper_program.h setup
 SIBLINGS_tools/cluster    := cli dev/dev_process.h history/ctl_backups.h
 SIBLINGS_tools/dev        := cli security sql
 SIBLINGS_tools/history    := cli index/index_duplicates.h
