@@ -11,6 +11,7 @@
  * do not change after a release. */
 #include <string.h>
 
+#include "tools/boot/ctl_boot.h"
 #include "tools/cli/ctl.h"
 #include "tools/dev/dev.h"
 #include "tools/cluster/inspect.h"
@@ -876,20 +877,24 @@ const struct ctl_command ctl_commands[] = {
         .name = "mount",
         .group = group_files,
         .summary = "mount the keys as a file system",
-        .arguments = "[-f] [-o OPTIONS] [SOURCE] MOUNTPOINT",
+        .arguments = "[-f|--boot] [-o OPTIONS] [SOURCE] MOUNTPOINT",
         .arguments_max = -1,
-        .run = ctl_mount,
+        .run = ctl_boot_mount,
         .is_raw = true,
         .details =
             "Runs cairn-fuse. SOURCE is HOST:PORT[,HOST:PORT…][/PREFIX]; the default is all keys "
             "at this command's endpoints, and :/PREFIX is a prefix at those endpoints. Global "
             "options must come before the word \"mount\".\n\n"
             "  -f          stay in the foreground (default: run in the background)\n"
+            "  --boot      mount now and at every boot; needs root and systemd\n"
             "  -o OPTIONS  mount options, separated by commas, such as ro or allow_other\n\n"
+            "--boot creates and protects the directory, adds a line to /etc/fstab, and has systemd "
+            "mount it. The line has hard, inplace, allow_other, the options for booting, and those "
+            "of -o. `cairn umount --boot` reverses that.\n\n"
             "`cairn-fuse --help` lists all mount options and their defaults.",
         .examples = {
-            "mkdir -p mnt && cairn mount -o hard mnt",
-            "cairn mount -o hard,inplace :/app /mnt/app",
+            "sudo cairn mount --boot :/app /mnt/app",
+            "mkdir -p mnt && cairn mount -o hard,inplace mnt",
             "cairn mount -o hard,ro 127.0.0.1:7401/config /mnt/config",
         },
     },
@@ -900,9 +905,12 @@ const struct ctl_command ctl_commands[] = {
         .arguments = "MOUNTPOINT",
         .arguments_min = 1,
         .arguments_max = 1,
-        .run = ctl_umount,
+        .run = ctl_boot_umount,
+        .options = {
+            { "boot", 0, NULL, "also remove its line from /etc/fstab, and the directory's protection" },
+        },
         .details = "Runs `fusermount3 -u MOUNTPOINT`.",
-        .examples = { "cairn umount mnt" },
+        .examples = { "cairn umount mnt", "sudo cairn umount --boot /mnt/app" },
     },
     {
         .name = "sync",

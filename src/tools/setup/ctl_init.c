@@ -303,6 +303,9 @@ static void report(struct init *init, const json_t *cluster)
     printf("To add a node: %s\n",
            setup->is_service ? "cairn invite HOST | ssh HOST sudo cairn join"
                              : "cairn invite NAME --address HOST:PORT | cairn join --dir DIR");
+    if (setup->is_service) {
+        printf("To mount keys as files: sudo cairn mount --boot :/PREFIX DIR\n");
+    }
     printf("The cluster has no backup yet. To start one: sudo cairn protect DIR\n");
 }
 

@@ -19,6 +19,7 @@
 #include "client/transport/client_file.h"
 #include "health/cluster_view.h"
 #include "tools/cli/shell_word.h"
+#include "tools/cli/shell_word.h"
 #include "tools/dev/dev_process.h"
 #include "tools/setup/invitation.h"
 #include "tools/setup/setup.h"
@@ -222,8 +223,14 @@ static void report_client(const struct join *join, const char *path)
     }
     printf("%s connects to the cluster as the user %s.\n", path, join->token.name);
     if (ctl_flag(ctl, "dir")) {
-        printf("To use it, set " CLIENT_FILE_VARIABLE " to that path, or mount with "
-               "-o client_file=PATH.\n");
+        printf("To use it, set " CLIENT_FILE_VARIABLE " to that path.\n");
+    }
+    if (geteuid() == 0) { /* root's mount accepts no other user's client file */
+        bool is_named = ctl_flag(ctl, "dir");
+        printf("To mount keys as files: sudo cairn mount --boot%s%s :/PREFIX DIR\n",
+               is_named ? " -o client_file=" : "", is_named ? shell_word(path).text : "");
+    } else if (ctl_flag(ctl, "dir")) {
+        printf("To mount with it, pass -o client_file=%s\n", shell_word(path).text);
     }
 }
 
