@@ -71,15 +71,11 @@ const char *boot_directory_unit(struct setup_files *files, const char *path, con
 
 struct boot_mounts boot_directory_mounts(struct setup_files *files, const char *path)
 {
-    struct boot_mounts found = { .type = "", .source = "", .holder = "/" };
+    struct boot_mounts found = { .type = "", .source = "" };
     struct mount_path_table table;
     mount_path_table_init(&table);
     for (size_t i = 0; i < table.count; i++) {
         const struct mount_path_entry *mount = &table.entries[i];
-        if (boot_directory_contains(mount->mountpoint, path) &&
-            strlen(mount->mountpoint) > strlen(found.holder)) {
-            found.holder = setup_text(files, "%s", mount->mountpoint);
-        }
         if (strcmp(mount->mountpoint, path) != 0) {
             continue;
         }

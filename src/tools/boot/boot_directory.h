@@ -19,7 +19,6 @@ struct boot_mounts {
     unsigned count;            /* of the mounts on the path itself, without an automount */
     const char *type, *source; /* of the last of them; else "" */
     bool has_automount;
-    const char *holder; /* the mount point of the file system that has the path */
 };
 
 /* Touches no mount. */

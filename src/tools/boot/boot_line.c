@@ -15,7 +15,8 @@
 
 /* docs/reference/mount.md#mounting explains each option. */
 static const char recipe[] =
-    "hard,inplace,nowait,allow_other,_netdev,nofail,x-systemd.before=remote-fs.target";
+    "hard,inplace,nowait,allow_other,_netdev,nofail,x-systemd.after=local-fs.target,"
+    "x-systemd.before=remote-fs.target,x-systemd.before=user-0.slice";
 
 /* Lists of patterns for options. */
 static const char with_paths[] =
@@ -97,10 +98,6 @@ static int add_path(struct setup_files *files, struct fstab_line *line, const ch
             path);
     }
     add(files, &line->options, setup_text(files, "%s=%s", name, path));
-    const char *holder = boot_directory_mounts(files, target).holder;
-    if (holder[1]) { /* systemd does not order a network mount after the local disks */
-        add(files, &line->options, setup_text(files, "x-systemd.requires-mounts-for=%s", holder));
-    }
     return 0;
 }
 
