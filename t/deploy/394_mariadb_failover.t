@@ -19,7 +19,7 @@ Cairn::Network->unshare_or_skip;
 Cairn::Mount::hide_others();
 
 my $page = read_bytes('docs/guides/volumes.md') =~ s/\\\n//gr;
-my ($options) = $page =~ /^options=(.*?),_netdev/m or die 'the page has no mount options';
+my ($options) = read_bytes('mk/man/cairn-fuse.1') =~ / cairn (\S+),_netdev/ or die 'no options of `cairn mount --boot`';
 my ($recipe)  = $page =~ m{^ExecStart=cairn (.*) /usr/local/bin/ticker$}m or die 'the page has no unit';
 
 my $network = Cairn::Network->new(3);
