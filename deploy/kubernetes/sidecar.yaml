@@ -24,8 +24,7 @@ spec:
         - cairn-0.$(DOMAIN):7400,cairn-1.$(DOMAIN):7400,cairn-2.$(DOMAIN):7400/web
         - -o
         # The application's user owns the keys that have no stored owner.
-        # If it writes logs or job output, change `hard` to `hard,inplace`.
-        - hard,uid=1000,gid=1000,timeout=10s
+        - hard,inplace,uid=1000,gid=1000,timeout=10s
       env:
         - name: NAMESPACE
           valueFrom: { fieldRef: { fieldPath: metadata.namespace } }

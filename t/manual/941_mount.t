@@ -1,7 +1,6 @@
 #!/usr/bin/perl
 # Runs the examples of the mount's guide. The reader's commands make one mount, and a second mount
-# plays another host. Shell functions stand in for systemd and for the installed mount helper;
-# t/deploy/905_packages.t gives the same line of fstab to systemd itself.
+# plays another host. systemctl and journalctl are stand-ins.
 #
 # Tier: short
 use strict;
@@ -9,41 +8,27 @@ use warnings;
 use Test::More;
 use Fcntl qw(O_RDWR O_WRONLY);
 use File::Temp qw(tempdir);
-use Cairn::Cluster qw(bin wait_until);
+use Cairn::BootHost qw(become_boot_host);
+use Cairn::Cluster qw(wait_until);
 use Cairn::Examples;
-use Cairn::Mount qw(can_mount error_of names read_bytes write_bytes);
+use Cairn::Mount qw(error_of names read_bytes write_bytes);
 use Cairn::Shell;
 use Cairn::Sqlite qw(sql_once);
 
-plan skip_all => 'needs /dev/fuse and root' unless can_mount() && $> == 0;
+become_boot_host();
 
 my $cluster = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 4)], timeout => '60s');
-my $other   = Cairn::Mount->new(source => $cluster->endpoints . '/app', options => 'hard');
+my $other   = Cairn::Mount->new(source => $cluster->endpoints . '/app', options => 'hard,inplace');
 my $top     = tempdir(CLEANUP => 1);
-my $app     = "$top/app";
-my $test    = $$;
+my $app     = '/mnt/app';
 
-END {
-    local $?;
-    if ($test && $$ == $test) {
-        Cairn::Mount::detach($app, 1) if Cairn::Mount::is_mounted($app);
-        system 'chattr', '-i', $app;
-    }
-}
-
-write_bytes("$top/client.env", 'CAIRN_ENDPOINTS=' . $cluster->endpoints . "\n");
-symlink bin('cairn-fuse'), "$top/mount.cairn" or die "symlink: $!";
-my $shell    = Cairn::Shell->new(CAIRN_CLIENT_FILE => "$top/client.env", TMPDIR => $top, top => $top);
+write_bytes('/etc/cairn/client.env', 'CAIRN_ENDPOINTS=' . $cluster->endpoints . "\n");
+my $shell    = Cairn::Shell->new(TMPDIR => $top, top => $top);
 my $examples = Cairn::Examples->new('docs/guides/mount.md', shell => $shell,
-    replace => { 'sudo ' => '', '/mnt/app' => $app, '/etc/fstab' => "$top/fstab", '/var/lib/cairn-rescue' => $other->rescue_directory });
+    replace => { 'sudo ' => '', '/var/lib/cairn-rescue' => $other->rescue_directory });
 $shell->run(<<'SH');
-systemctl() { [ "$*" = daemon-reload ]; }
+unset CAIRN_CLIENT_FILE CAIRN_RESCUE_DIR
 journalctl() { cat "$top/journal"; }
-mount() {
-    local source target type options
-    read -r source target type options _ < <(grep " $1 " "$top/fstab")
-    "$top/mount.$type" "$source" "$target" -o "$options"
-}
 make-report() ( echo new; tail -f /dev/null 2>&1 & echo $! >"$top/leftover" )
 SH
 
@@ -57,14 +42,14 @@ sub commands_with {
 
 # --- Mounting
 
-$examples->run('cairn mount', check => sub { is(read_bytes($other->path('greeting')), "hello\n", 'another host has the file') });
-$examples->run('umount', check => sub { is(names($app), '', 'the bare directory is left') });
-$examples->run('/etc/fstab', check => sub {
-    is(read_bytes("$app/greeting"), "hello\n", 'the line mounts the same keys');
+$examples->run('cairn mount --boot', check => sub {
+    is(read_bytes($other->path('greeting')), "hello\n", 'another host has the file');
     $shell->run("umount $app");
     is(error_of(sub { mkdir "$app/stray" }), 'EPERM', 'not even root can write into the bare directory');
     is(($shell->run("mount $app"))[0], 0, 'it can be mounted again');
 });
+$examples->run('umount', check => sub { is(names($app) . read_bytes('/etc/fstab'), '', 'only the bare directory is left') });
+$examples->run('cairn mount -o', check => sub { is(read_bytes("$app/greeting"), "hello\n", 'a temporary mount has the same keys') });
 
 # --- Files and locks
 
@@ -73,7 +58,11 @@ $examples->run('make-report', check => sub {
     is(stored('report'), "new\n", 'the report is stored, despite an old report.tmp and a process that still has the output');
 });
 $shell->run('kill $(cat "$top/leftover")');
-$examples->run('tee log', check => sub { is(stored('log'), "new\n", 'the log is stored when tee ends') });
+write_bytes("$app/log", "old\n");
+$shell->run('exec 7>log; echo new >&7');
+is(read_bytes("$app/log"), "new\n", 'this host sees an unfinished rewrite at once');
+ok(wait_until('the store', sub { stored('log') eq "new\n" }), 'and other hosts see it later');
+$shell->run('exec 7>&-');
 
 write_bytes($other->path('count'), "0\n");
 my $increment = commands_with('flock');
