@@ -7,7 +7,7 @@ use strict;
 use warnings;
 use Test::More;
 use Cairn::BootHost qw(become_boot_host);
-use Cairn::Cluster qw(bin run_command);
+use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Json qw(decode_json);
 use Cairn::Mount qw(read_bytes write_bytes);
 
@@ -126,7 +126,7 @@ is(must("cat '$odd/f'; cairn umount --boot '$odd' >/dev/null; rm -r .new; cat /e
 subtest 'several runs at once' => sub {
     my $all = 'for name in %s; do cairn %s --boot $name >/dev/null 2>&1 || echo failed & done; wait';
     is(must(sprintf $all, 'a b c a b c', 'mount'), '', 'all mount');
-    is(must('sort /etc/fstab; grep -c " /mnt/" /proc/mounts'), join('', map {":/ /mnt/$_ cairn $recipe 0 0\n"} qw(a b c)) . "3\n", 'each once');
+    is(must('sort /etc/fstab; grep -c " /mnt/. " /proc/mounts'), join('', map {":/ /mnt/$_ cairn $recipe 0 0\n"} qw(a b c)) . "3\n", 'each once');
     is(must(sprintf "$all; rmdir a b c; cat /etc/fstab", 'a b c', 'umount'), '', 'all unmount');
 };
 
@@ -154,28 +154,35 @@ subtest 'failures' => sub {
     is(must('rmdir app; cat /etc/fstab'), "# mine\n# new\n", 'and the line is removed');
 };
 
-# Each change is followed by an fsync, at which strace sends the signal.
-subtest 'a signal after each step' => sub {
-    my $before = fstab();
-    my $whole  = qr/\A\Q$before\E(\Q$line\E)?\z/;
-    my $strace = 'strace -o /dev/null -e inject=fsync:signal';
-    for my $step (1 .. 4) {
-        like(sh("$strace=KILL:when=$step $mount || exit"), qr/\A137 /, "mount is killed at step $step");
-        like(fstab(), $whole, 'fstab is whole');
+subtest 'signals' => sub {
+    my $before  = fstab();
+    my $limited = 'prlimit --core=0 --fsize=5';    # SIGXFSZ kills it in the middle of writing fstab
+    sh("$limited $mount | cat");
+    is(must('cat /etc/fstab /run/small/fstab.*'), "$before# min", 'a killed mount leaves fstab whole');
+    must("$mount; umount app");
+    sh("$limited $umount | cat");
+    is(fstab(), "$before$line", 'and so does a killed umount');
+    must("$umount; rmdir app");
+    for my $verb (qw(daemon-reload start)) {
+        before_systemctl($verb, 'kill -KILL $PPID; exit');
+        like(sh("$mount || exit"), qr/\A137 /, "mount is killed at $verb");
         is(must("$mount >/dev/null; cat /etc/fstab app/f"), "$before${line}hello", 'a second run completes it');
-        if ($step <= 2) {
-            like(sh("$strace=KILL:when=$step $umount || exit"), qr/\A137 /, 'umount is killed');
-            like(fstab(), $whole, 'fstab is whole');
-        }
-        must("$umount; rmdir app");
+        must($umount);
     }
-    like(sh("$strace=$_ $mount; cat app/f; $strace=$_ $umount; rmdir app"), qr/\A0 .*hello/s, "SIG$_ lets both finish") for qw(TERM HUP);
-    is(fstab(), $before, 'the other lines are left');
+    for my $signal (qw(TERM HUP)) {
+        before_systemctl('daemon-reload', "kill -$signal \$PPID");
+        like(sh("$mount; cat app/f; $umount"), qr/\A0 .*hello/s, "SIG$signal lets it finish");
+    }
 };
 
 subtest 'settings that a boot lacks' => sub {
     must(": >/etc/fstab; cd /etc/cairn; cairn user add root --admin --save 'my token'");
     must(qq(cd /etc/cairn; cp client.env other.env; echo 'CAIRN_TOKEN_FILE="my token"' >>other.env));
+    my $user = 'CAIRN_CLIENT_FILE=/etc/cairn/other.env cairn user';
+    must("$user revoke anonymous --read ''");
+    wait_until('the revocation', sub { sh('cairn get app/f') =~ /ERR_DENIED/ });
+    like(sh("$mount; $umount; $user remove anonymous"), qr/\A0 .*warning: .*no read grant/, 'a missing grant is a warning');
+    wait_until('the removal', sub { sh('cairn get app/f') =~ /ERR_UNAUTHENTICATED/ });
     is_refused($mount, 1, 'ERR_UNAUTHENTICATED');
     is_refused(qq(CAIRN_TOKEN=\$(cat '/etc/cairn/my token') $mount), 2, 'credentials=FILE');
     my $token = "credentials=/etc/cairn/my\\040token";

@@ -247,6 +247,9 @@ static int check_cluster(struct boot *boot)
     struct cairn_result result = { 0 };
     int status = cairn_call(ctl_open(boot->ctl), &request, &result);
     cairn_result_free(&result);
+    if (status == CAIRN_DENIED && slash && slash[1]) {
+        ctl_warn("the mount's user has no read grant for all of \"%s\"", key);
+    }
     bool is_served = status == 0 || status == CAIRN_NOT_FOUND || status == CAIRN_DENIED;
     return is_served ? 0 : ctl_fail_last(boot->ctl, status);
 }

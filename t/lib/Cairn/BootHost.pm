@@ -23,6 +23,7 @@ END {
 
 sub become_boot_host {
     plan skip_all => 'needs /dev/fuse and root' unless can_mount() && $> == 0;
+    plan skip_all => 'the build is below /mnt, which this test hides' if abs_path(bin('cairn')) =~ m{^/mnt/};
     Cairn::Mount::hide_others();
     my ($exit, undef, $error) = run_command([ qw(sh -ec), <<'SH', abs_path(bin('cairn-fuse')) ]);
 mount -t tmpfs -o mode=755 empty /run
