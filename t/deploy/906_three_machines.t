@@ -292,7 +292,7 @@ echo 'standalone = yes' >old/etc/cairn/cairnd.conf
 grep -q cairnd.conf old/DEBIAN/conffiles || echo /etc/cairn/cairnd.conf >>old/DEBIAN/conffiles
 sed -i 's/^Version:.*/Version: 0.4.0/' old/DEBIAN/control
 dpkg-deb -Znone -b old old.deb
-dpkg -i --force-confold old.deb
+dpkg -i --force-confold --force-breaks old.deb
 rm -r old old.deb
 SH
 my $joined = as_root('db3', 'cat /etc/cairn/cairnd.conf');
