@@ -79,7 +79,7 @@ static int add_path(struct setup_files *files, struct fstab_line *line, const ch
 {
     static const char transient[] = "/tmp/*,/run/*,/dev/*,/proc/*";
     const char *target = boot_directory_resolve(files, path);
-    char here[PATH_MAX];
+    char here[PATH_MAX] = "";
     if (!target || (path[0] != '/' && !getcwd(here, sizeof here))) {
         return ctl_usage("%s=%s: %s", name, path, strerror(errno));
     }
