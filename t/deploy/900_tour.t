@@ -67,7 +67,8 @@ sub exchanges {
 
 my $out      = tour('first');
 my @executed = exchanges($out);
-my %checked;
+my $at_boot  = 'cairn mount --boot :/app /mnt/app';
+my %checked  = ("sudo $at_boot" => index(read_page('t/deploy/932_mount_boot.t'), "'$at_boot'") >= 0);    # run there
 
 sub check_make {
     my ($page, $command) = @_;
