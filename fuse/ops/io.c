@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 
 #include "base/mem.h"
+#include "client/large/content_local.h"
 #include "fuse/file/carry.h"
 #include "fuse/file/description.h"
 #include "fuse/file/pages.h"
@@ -124,15 +125,22 @@ static bool meets_appends(const struct description *description, uint64_t end)
            pages_have_reader(description->knode);
 }
 
-/* A read begins again if the file was replaced or cut while it waited for a chunk. */
-static int read_large(struct io *self, struct buffer *buffer)
+/* Points *bytes at the `done` bytes of the reply. A read begins again if the file was replaced or
+ * cut while it waited for a chunk. */
+static int read_large(struct io *self, struct buffer *buffer, const void **bytes)
 {
+    *bytes = content_local_peek(buffer->content, self->offset, self->size);
+    if (*bytes != NULL) {
+        self->done = self->size;
+        return 0;
+    }
     if (self->content_serial != buffer->content_serial ||
         self->offset + self->done > buffer->size) {
         self->content_serial = buffer->content_serial;
         self->done = 0;
     }
     self->bytes = self->bytes != NULL ? self->bytes : mem_alloc(self->size);
+    *bytes = self->bytes;
     return buffer_read(buffer, self->offset, self->bytes, self->size, &self->done);
 }
 
@@ -175,8 +183,9 @@ static void read_loaded(struct op *op, int error)
         op_free(op);
         return;
     }
+    const void *bytes = NULL;
     if (error == 0) {
-        error = read_large(self, &data->buffer);
+        error = read_large(self, &data->buffer, &bytes);
     }
     if (error == EAGAIN) {
         op_data_progress(op, data, read_loaded);
@@ -188,7 +197,7 @@ static void read_loaded(struct op *op, int error)
         op_fail(op, error);
     } else {
         note_read(self->description, self->offset, self->size, self->is_page);
-        fuse_reply_buf(op->request, (const char *)self->bytes, self->done);
+        fuse_reply_buf(op->request, bytes, self->done);
         op_free(op);
     }
 }

@@ -286,6 +286,7 @@ int call_submit_question(struct core *core, const struct core_question *question
         call->operations[0].slice_offset = question->slice_offset;
         call->operations[0].slice_size = question->slice_size;
         call->operations[0].group = question->group;
+        call->keeps_frame = question->keeps_frame;
         call->done_one = done;
         call->arg = arg;
         if (id) {
@@ -293,6 +294,16 @@ int call_submit_question(struct core *core, const struct core_question *question
         }
     }
     return status;
+}
+
+uint8_t *call_take_memory(struct core *core, uint64_t id)
+{
+    struct call *call = slots_find(&core->calls, id);
+    CHECK(call && call->memory);
+    uint8_t *memory = call->memory;
+    call->memory = NULL;
+    call->results[0].value = NULL;
+    return memory;
 }
 
 int call_submit_put(struct core *core, const struct cairn_request *request, bool is_reference,
@@ -473,7 +484,7 @@ static void call_free(struct core *core, struct call *call)
     slots_take(&core->calls, call->id);
     timers_release(core, call->count);
     for (size_t i = 0; i < call->count; i++) {
-        free((void *)(uintptr_t)call->results[i].value);
+        free(call->memory ? call->memory : (void *)(uintptr_t)call->results[i].value);
     }
     if (call->is_small && core->free_call_count < CORE_KEPT_MAX) {
         list_prepend(&core->free_calls, &call->node);

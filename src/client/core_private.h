@@ -492,6 +492,8 @@ struct call {
     struct list node; /* core->finished once done */
     uint64_t id;
     bool is_small; /* of CALL_SMALL_BYTES, from core->free_calls or to go there */
+    bool keeps_frame; /* as in core_question */
+    uint8_t *memory;  /* with keeps_frame: the allocation that holds the result's value */
     cairn_done_many done_many;
     cairn_done done_one;
     void *arg;
@@ -545,12 +547,15 @@ struct core_question {
     Cairn__V1__Space space; /* with CAIRN_GET and CAIRN_PUT */
     uint32_t slice_offset, slice_size; /* of a chunk's get: as in GetRequest */
     bool is_stale_read;
+    bool keeps_frame; /* of a chunk's get: its value stays in the frame; see call_take_memory */
     struct span key, value;
     const char *claim; /* with CORE_TXN */
     uint32_t group;    /* if not 0, the partition to send it to */
     uint32_t timeout_ms;
 };
 int call_submit_question(struct core *core, const struct core_question *question, cairn_done done, void *arg, uint64_t *id);
+/* In the callback of a question with keeps_frame: takes the allocation that holds the value. */
+uint8_t *call_take_memory(struct core *core, uint64_t id);
 /* As core_submit with a PUT, whose value may be a reference to a large one. */
 int call_submit_put(struct core *core, const struct cairn_request *request, bool is_reference, cairn_done done, void *arg, uint64_t *id);
 /* Turns off operation_guards_xattrs for a delete that was just submitted. */

@@ -40,6 +40,11 @@ bool content_local_is_lost(const struct cairn_content *content)
     return false;
 }
 
+const void *content_local_peek(struct cairn_content *content, uint64_t offset, size_t size)
+{
+    return NULL;
+}
+
 void content_local_visit(const struct cairn_content *content,
                          void (*visit)(void *arg, const struct content_part *part), void *arg)
 {

@@ -168,6 +168,12 @@ bool content_local_is_lost(const struct cairn_content *content)
     return core_content_is_lost(content->content);
 }
 
+const void *content_local_peek(struct cairn_content *content, uint64_t offset, size_t size)
+{
+    sockets_touch(content->cairn->sockets);
+    return core_content_peek(content->content, offset, size);
+}
+
 void content_local_visit(const struct cairn_content *content,
                          void (*visit)(void *arg, const struct content_part *part), void *arg)
 {

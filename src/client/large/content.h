@@ -64,6 +64,7 @@ void core_content_forget(struct core_content *content);
 void core_content_expect(struct core_content *content, uint64_t start, uint64_t end);
 
 /* See content_local.h. */
+const void *core_content_peek(struct core_content *content, uint64_t offset, size_t size);
 void core_content_use_shelf(struct core_content *content, const struct content_shelf *shelf);
 struct content_chunks core_content_chunks(const struct core_content *content);
 void core_content_split(struct core_content *content);

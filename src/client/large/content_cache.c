@@ -73,7 +73,8 @@ void content_free_cells(struct core_content *content)
     free_slices(content, NULL);
     content_unstage(content, 0, content->count);
     for (uint32_t i = 0; i < content->cache.resident_count; i++) {
-        mem_free(content->cells[content->cache.resident[i]].bytes);
+        const struct cell *cell = &content->cells[content->cache.resident[i]];
+        mem_free(cell->bytes - cell->head);
     }
     mem_free(content->cache.resident);
     mem_free(content->cells);
@@ -82,7 +83,7 @@ void content_free_cells(struct core_content *content)
 static void free_bytes(struct core_content *content, uint32_t place)
 {
     struct cell *cell = &content->cells[content->cache.resident[place]];
-    mem_free(cell->bytes);
+    mem_free(cell->bytes - cell->head);
     cell->bytes = NULL;
     content->cache.resident_count--;
     memmove(content->cache.resident + place, content->cache.resident + place + 1,
@@ -184,7 +185,8 @@ uint32_t content_count_slices(const struct core_content *content, const struct c
     return count;
 }
 
-bool content_make_resident(struct core_content *content, uint32_t index)
+bool content_adopt_bytes(struct core_content *content, uint32_t index, uint8_t *memory,
+                         uint32_t head)
 {
     struct cell *cell = &content->cells[index];
     free_slices(content, cell);
@@ -192,17 +194,23 @@ bool content_make_resident(struct core_content *content, uint32_t index)
     size_t capacity = mem_try_grow(
         content->core->gate, &content->cache.resident, content->cache.resident_capacity,
         content->cache.resident_count + 1, sizeof content->cache.resident[0]);
-    uint8_t *bytes =
-        capacity > 0 ? mem_try_zalloc(content->core->gate, content->chunk_bytes) : NULL;
-    if (!bytes) {
+    if (capacity == 0) {
+        mem_free(memory);
         return false;
     }
     content->cache.resident_capacity = (uint32_t)capacity;
     content->cache.resident[content->cache.resident_count++] = index;
     CHECK(!cell->bytes && cell->state != CELL_LOADING); /* C4 */
-    cell->bytes = bytes;
+    cell->bytes = memory + head;
+    cell->head = head;
     cell->used = ++content->cache.uses;
     return true;
+}
+
+bool content_make_resident(struct core_content *content, uint32_t index)
+{
+    uint8_t *bytes = mem_try_zalloc(content->core->gate, content->chunk_bytes);
+    return bytes && content_adopt_bytes(content, index, bytes, 0);
 }
 
 void content_take_from_shelf(struct core_content *content, uint32_t index)

@@ -30,6 +30,7 @@ struct cell {
     uint8_t *bytes; /* a buffer of chunk_bytes; NULL if not resident */
     uint64_t used;  /* content->cache.uses at the last access, for LRU eviction */
     void *copy;     /* of the chunk, on the shelf; or NULL */
+    uint32_t head;  /* how many bytes precede `bytes` in their allocation */
     uint8_t state;
     bool is_dirty;
     bool is_staged; /* it has a chunk that is not published */
@@ -54,7 +55,7 @@ struct transfer {
     uint64_t request;
     struct write_guard guard; /* with is_for_upload */
     uint64_t sent_time;       /* of a reservation: the cluster's time at its first attempt */
-    bool is_stale_read;
+    bool is_stale_read, keeps_frame;
     bool is_for_upload; /* a chunk write or a reservation */
     bool is_optional;   /* its failure is not reported: a renewal, or older than the store */
 };
@@ -198,6 +199,10 @@ void content_free_cells(struct core_content *content);
 void content_evict_cell(struct core_content *content, uint32_t place);
 /* Returns a resident cell's place in cache.resident. */
 uint32_t content_place_of(const struct core_content *content, uint32_t index);
+/* Gives a cell an allocation that has its chunk_bytes after `head` others. If out of memory, frees
+ * it and returns false. */
+bool content_adopt_bytes(struct core_content *content, uint32_t index, uint8_t *memory,
+                         uint32_t head);
 /* Gives a cell a zeroed buffer. Returns false if out of memory. */
 bool content_make_resident(struct core_content *content, uint32_t index);
 /* Makes a cell resident from its copy, if it has one. If that fails, the nodes are asked. */

@@ -59,6 +59,12 @@ static int keep_answer(const struct transfer *read, struct span answer)
     if (answer.size < cell->stored || hash_crc32c(0, answer.data, answer.size) != read->checksum) {
         return ERR_CORRUPT;
     }
+    /* A full cell needs neither zeroes nor the tail, so its bytes stay where they were received. */
+    if (read->keeps_frame && cell->stored == content->chunk_bytes) {
+        uint8_t *memory = call_take_memory(content->core, read->request);
+        uint32_t head = (uint32_t)(answer.data - memory);
+        return content_adopt_bytes(content, read->cell, memory, head) ? 0 : ERR_NO_MEMORY;
+    }
     if (!content_make_resident(content, read->cell)) {
         return ERR_NO_MEMORY;
     }
@@ -108,6 +114,8 @@ static void load_slice(struct core_content *content, uint32_t index, uint32_t of
         return;
     }
     transfer->is_stale_read = is_stale;
+    /* A small chunk may arrive in a much larger buffer. */
+    transfer->keeps_frame = size == 0 && content_split_of(content) == 1;
     transfer->checksum = cell->checksum;
     transfer->slice_offset = offset;
     transfer->slice_size = size;
@@ -117,6 +125,7 @@ static void load_slice(struct core_content *content, uint32_t index, uint32_t of
                                       .slice_offset = offset,
                                       .slice_size = size,
                                       .is_stale_read = is_stale,
+                                      .keeps_frame = transfer->keeps_frame,
                                       .key = span_of(cell->key, sizeof cell->key) };
     cell->state = content_submit(transfer, &question, loaded) ? CELL_LOADING : CELL_IDLE;
 }
@@ -291,6 +300,22 @@ int64_t core_content_read(struct core_content *content, uint64_t offset, void *o
     }
     uint64_t end = offset + smaller(size, content->size - offset);
     return read_cell(content, offset, out, size, plan_fetch(content, offset, end));
+}
+
+const void *core_content_peek(struct core_content *content, uint64_t offset, size_t size)
+{
+    if (offset >= content->size || size == 0) {
+        return NULL;
+    }
+    struct cell *cell = &content->cells[offset / content->chunk_bytes];
+    uint32_t from = (uint32_t)(offset % content->chunk_bytes);
+    if (!cell->bytes || from >= cell->stored || size > cell->stored - from) {
+        return NULL;
+    }
+    content_forget_old_error(content);
+    load_range(content, offset, plan_fetch(content, offset, offset + size));
+    cell->used = ++content->cache.uses;
+    return cell->bytes + from;
 }
 
 int64_t content_read_in_order(struct core_content *content, uint64_t offset, void *out, size_t size)

@@ -606,6 +606,13 @@ static bool operation_answer(struct core *core, struct operation *operation,
     } else if (outcome->status == 0 && operation->is_write) {
         tickets_note_stored(core, operation);
     }
+    if (operation->call->keeps_frame && outcome->status == 0 && outcome->value.size > 0) {
+        struct span value = { 0 };
+        operation->call->memory = core_take_payload(core, outcome->value, &value);
+        result->value = value.data;
+        result->value_size = value.size;
+        return operation->call->memory != NULL;
+    }
     if ((operation->verb == CAIRN_GET || operation->verb == CORE_LOG) && outcome->status == 0 &&
         !must_gather(operation, outcome)) {
         void *value = mem_try_alloc(core->gate, outcome->value.size);

@@ -19,6 +19,7 @@
 #include "base/version.h"
 #include "client/core_private.h"
 #include "client/transport/bulk.h"
+#include "client/transport/receive.h"
 #include "wire/bulk_mark.h"
 #include "wire/gets_page.h"
 
@@ -698,10 +699,25 @@ static ssize_t link_take_frames(struct core *core, struct link *link, struct spa
     }
 }
 
+/* A large frame gets no spare room, because core_take_payload may hand its buffer to a cache. */
+static bool reserve_frame(struct core *core, struct buf *in, size_t more)
+{
+    size_t size = in->size + more;
+    if (size <= LINK_BUF_KEEP_BYTES || size <= in->capacity) {
+        return buf_try_reserve(in, core->gate, more);
+    }
+    uint8_t *data = mem_try_realloc(core->gate, in->data, size);
+    if (data) {
+        in->data = data;
+        in->capacity = size;
+    }
+    return data != NULL;
+}
+
 /* Room for what arrives; without memory the link fails. */
 static bool link_in_reserve(struct core *core, struct link *link, size_t more)
 {
-    if (!buf_try_reserve(&link->in, core->gate, more)) {
+    if (!reserve_frame(core, &link->in, more)) {
         link_fail(core, link, "out of memory for a response");
         return false;
     }
@@ -726,6 +742,19 @@ uint8_t *core_take_payload(struct core *core, struct span payload, struct span *
     return copy;
 }
 
+uint8_t *core_receive_room(struct core *core, uint64_t number, size_t *size)
+{
+    struct link *link = link_find_number(core, number);
+    struct frame probe;
+    size_t need;
+    if (!link || link->in.size == 0 || frame_parse(buf_span(&link->in), &probe, &need, NULL) != 0 ||
+        need > link->in.capacity || need - link->in.size <= *size) {
+        return NULL;
+    }
+    *size = need - link->in.size;
+    return link->in.data + link->in.size;
+}
+
 /* Frames are read where they arrived; only the beginning of one that isn't complete is kept, in
  * link->in. */
 void link_on_bytes(struct core *core, struct link *link, struct span bytes)
@@ -741,10 +770,14 @@ void link_on_bytes(struct core *core, struct link *link, struct span bytes)
         int64_t known = frame_parse(buf_span(&link->in), &probe, &need, NULL);
         size_t missing = known == 0 && need > link->in.size ? need - link->in.size : 1;
         size_t more = missing < bytes.size ? missing : bytes.size;
-        if (!link_in_reserve(core, link, missing)) {
+        if (need <= link->in.capacity && bytes.data == link->in.data + link->in.size) {
+            CHECK(more == bytes.size); /* they are in the core_receive_room */
+            buf_commit(&link->in, more);
+        } else if (link_in_reserve(core, link, missing)) {
+            buf_append(&link->in, bytes.data, more);
+        } else {
             return;
         }
-        buf_append(&link->in, bytes.data, more);
         bytes = span_of(bytes.data + more, bytes.size - more);
         struct buf whole = link->in; /* link_fail clears link->in: the frame must outlive that */
         memset(&link->in, 0, sizeof link->in);

@@ -44,13 +44,14 @@
 #include "base/mem.h"
 #include "client/transport/credentials.h"
 #include "client/transport/fork_mark.h"
+#include "client/transport/receive.h"
 #include "client/transport/resolver.h"
 #include "wire/tls.h"
 #include "wire/tls_certificate.h"
 
 enum {
     SOCKETS_READ_BYTES = 64 << 10,
-    SOCKETS_READS_A_TURN = 16, /* of one socket, so that the others have their turn */
+    SOCKETS_TURN_BYTES = 1 << 20, /* of one socket, so that the others have their turn */
     /* All sockets of one handle in one turn: what their answers make room for leaves in one write a node. */
     SOCKETS_EVENTS = 1024,
     SOCKETS_PARTS = 64, /* of one writev */
@@ -673,12 +674,16 @@ static const char *end_text(const struct sock *sock)
 
 static void sock_readable(struct sockets_set *set, uint64_t event, uint64_t now_us)
 {
-    for (int i = 0; i < SOCKETS_READS_A_TURN; i++) {
+    for (size_t total = 0; total < SOCKETS_TURN_BYTES;) {
         struct sock *sock = hashtab_find(&set->table, event);
         if (!sock || sock->trouble || !sock->is_connected) {
             return; /* the core closed it because of what it read */
         }
-        ssize_t got = recv(sock->fd, set->bytes, sizeof set->bytes, 0);
+        size_t size = sizeof set->bytes;
+        uint8_t *room =
+            sock->tls ? NULL : core_receive_room(sock->sockets->core, sock->number, &size);
+        room = room ? room : set->bytes;
+        ssize_t got = recv(sock->fd, room, size, 0);
         if (got < 0 && (errno == EAGAIN || errno == EINTR)) {
             return;
         }
@@ -686,7 +691,7 @@ static void sock_readable(struct sockets_set *set, uint64_t event, uint64_t now_
             sock_fail(sock, got ? strerrordesc_np(errno) : end_text(sock));
             return;
         }
-        struct span bytes = span_of(set->bytes, (size_t)got);
+        struct span bytes = span_of(room, (size_t)got);
         if (list_is_linked(&sock->in_waiting)) {
             sock_fail(sock, "not a TLS server: it sent data before the handshake");
         } else if (sock->tls) {
@@ -694,9 +699,10 @@ static void sock_readable(struct sockets_set *set, uint64_t event, uint64_t now_
         } else {
             core_bytes(sock->sockets->core, sock->number, bytes, now_us);
         }
-        if ((size_t)got < sizeof set->bytes) {
+        if ((size_t)got < size) {
             return;
         }
+        total += size;
     }
 }
 
