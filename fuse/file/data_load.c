@@ -46,16 +46,14 @@ static bool read_cache(struct data *data)
     }
     if (!data_is_loaded(data) ||
         (record->version != data->base_version && !data_rests_on_base(data))) {
-        const void *bytes = result.meta.size == 0 ? ""
-                                                  : cache_value(cache, data->key, data->key_size,
-                                                                result.meta.version);
-        void *copy = bytes != NULL ? malloc(result.meta.size + 1) : NULL;
+        struct span value = cache_stored_value(cache, span_of(data->key, data->key_size), record);
+        void *copy = value.data != NULL ? malloc(value.size + 1) : NULL;
         if (copy == NULL) {
             data_handle(data, ON_OUTDATED);
             return false;
         }
-        result.value = memcpy(copy, bytes, result.meta.size);
-        result.value_size = result.meta.size;
+        result.value = memcpy(copy, value.data, value.size);
+        result.value_size = value.size;
     }
     value_read(data, &result);
     cairn_result_free(&result);

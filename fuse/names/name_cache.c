@@ -275,6 +275,15 @@ struct value_bytes *cache_ref_value(struct cache *cache, struct span key, uint64
     return values_ref(&cache->values, key, version);
 }
 
+struct span cache_stored_value(struct cache *cache, struct span key,
+                               const struct cairn_meta *record)
+{
+    if (record->attributes.form == CAIRN_LARGE) {
+        return values_find_chunks(&cache->values, key, record->version);
+    }
+    return record->size == 0 ? span_of("", 0) : values_find(&cache->values, key, record->version);
+}
+
 struct listed {
     struct cache_entry **entries;
     size_t count, capacity;

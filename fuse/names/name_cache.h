@@ -58,6 +58,10 @@ const struct cairn_meta *cache_record(struct cache *cache, const void *key, size
 const void *cache_value(struct cache *cache, const void *key, size_t key_size, uint64_t version);
 /* The same contents as a reference, which ends with values_unref; or NULL. */
 struct value_bytes *cache_ref_value(struct cache *cache, struct span key, uint64_t version);
+/* The value that a GET with the form CAIRN_LARGE returns for this record: its contents or its list
+ * of chunks. It is borrowed, and its data is NULL if it is not cached. */
+struct span cache_stored_value(struct cache *cache, struct span key,
+                               const struct cairn_meta *record);
 
 /* Drops a name whose write has been submitted. The library does that only when it sends it. */
 void cache_drop_written(struct cache *cache, const struct mapping_target *target);

@@ -29,6 +29,7 @@ struct refill {
     bool is_new_directory;
     size_t name_size, key_size, value_size;
     bool has_value;
+    bool accepts_chunks; /* a GET that returns a large value as its list of chunks */
     uint8_t bytes[]; /* the key, then the value */
 };
 
@@ -108,6 +109,7 @@ static struct refill *refill_new(struct cache *cache, const struct cairn_request
         .key_size = request->key_size,
         .value_size = value_size,
         .has_value = has_value,
+        .accepts_chunks = request->attributes.form == CAIRN_LARGE,
     };
     list_init(&refill->waiters);
     memcpy(refill->bytes, request->key, request->key_size);
@@ -179,6 +181,10 @@ static void request_done(void *arg, struct cairn_result *result)
     } else if (result->status == 0 && result->meta.attributes.form == 0) {
         values_put(&refill->cache->values, span_of(refill->bytes, refill->key_size),
                    result->meta.version, span_of(result->value, result->value_size));
+    } else if (result->status == 0 && result->meta.attributes.form == CAIRN_LARGE &&
+               refill->accepts_chunks) {
+        values_put_chunks(&refill->cache->values, span_of(refill->bytes, refill->key_size),
+                          result->meta.version, span_of(result->value, result->value_size));
     }
     list_remove(&refill->link);
     refill->done(refill->arg, result);

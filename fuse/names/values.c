@@ -13,12 +13,15 @@
 #include "base/hash.h"
 #include "fuse/sys/spill.h"
 
+enum value_kind { VALUE_CONTENTS, VALUE_CHUNKS };
+
 struct value {
     struct list link;
     struct value_tier *tier;
     struct value_bytes *bytes; /* a reference */
     uint64_t hash, version;
     size_t key_size;
+    enum value_kind kind;
     uint8_t key[];
 };
 
@@ -148,7 +151,8 @@ static void fit_memory(struct values *values)
     }
 }
 
-void values_put(struct values *values, struct span key, uint64_t version, struct span bytes)
+static void put(struct values *values, struct span key, uint64_t version, enum value_kind kind,
+                struct span bytes)
 {
     struct value *value =
         hashtab_try_reserve(&values->by_key, NULL) ? malloc(sizeof *value + key.size) : NULL;
@@ -161,6 +165,7 @@ void values_put(struct values *values, struct span key, uint64_t version, struct
         .hash = hash_bytes(key.data, key.size),
         .version = version,
         .key_size = key.size,
+        .kind = kind,
     };
     memcpy(value->key, key.data, key.size);
     values_drop(values, key);
@@ -170,11 +175,22 @@ void values_put(struct values *values, struct span key, uint64_t version, struct
     fit_memory(values);
 }
 
+void values_put(struct values *values, struct span key, uint64_t version, struct span bytes)
+{
+    put(values, key, version, VALUE_CONTENTS, bytes);
+}
+
+void values_put_chunks(struct values *values, struct span key, uint64_t version, struct span list)
+{
+    put(values, key, version, VALUE_CHUNKS, list);
+}
+
 /* Counts as a use of the value. */
-static struct value *find(struct values *values, struct span key, uint64_t version)
+static struct value *find(struct values *values, struct span key, uint64_t version,
+                          enum value_kind kind)
 {
     struct value *value = hashtab_find(&values->by_key, hash_bytes(key.data, key.size));
-    if (value == NULL || value->version != version ||
+    if (value == NULL || value->version != version || value->kind != kind ||
         !span_equal(key, span_of(value->key, value->key_size))) {
         return NULL;
     }
@@ -183,15 +199,24 @@ static struct value *find(struct values *values, struct span key, uint64_t versi
     return value;
 }
 
+static struct span bytes_of(const struct value *value)
+{
+    return value != NULL ? span_of(value->bytes->data, value->bytes->size) : (struct span){ 0 };
+}
+
 struct span values_find(struct values *values, struct span key, uint64_t version)
 {
-    const struct value *value = find(values, key, version);
-    return value != NULL ? span_of(value->bytes->data, value->bytes->size) : (struct span){ 0 };
+    return bytes_of(find(values, key, version, VALUE_CONTENTS));
+}
+
+struct span values_find_chunks(struct values *values, struct span key, uint64_t version)
+{
+    return bytes_of(find(values, key, version, VALUE_CHUNKS));
 }
 
 struct value_bytes *values_ref(struct values *values, struct span key, uint64_t version)
 {
-    struct value *value = find(values, key, version);
+    struct value *value = find(values, key, version, VALUE_CONTENTS);
     if (value == NULL) {
         return NULL;
     }
@@ -201,7 +226,7 @@ struct value_bytes *values_ref(struct values *values, struct span key, uint64_t 
 
 void values_renew(struct values *values, struct span key, uint64_t from, uint64_t to)
 {
-    struct value *value = find(values, key, from);
+    struct value *value = find(values, key, from, VALUE_CONTENTS);
     if (value != NULL) {
         value->version = to;
     }

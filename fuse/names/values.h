@@ -1,5 +1,5 @@
-/* The contents of files that are not in chunks, by key and version. A version's contents never
- * change, so this cache needs no lease: the caller must know which version is current. */
+/* The contents of files, or else their lists of chunks, by key and version. A version's contents
+ * never change, so this cache needs no lease: the caller must know which version is current. */
 #ifndef FUSE_VALUES_H
 #define FUSE_VALUES_H
 
@@ -44,6 +44,10 @@ struct span values_find(struct values *values, struct span key, uint64_t version
 /* Returns a reference to them instead, which outlasts their eviction; or NULL. */
 struct value_bytes *values_ref(struct values *values, struct span key, uint64_t version);
 void values_unref(struct value_bytes *bytes);
+/* As values_put and values_find, for a list of chunks (base/reference.h). The functions for contents
+ * never find one. */
+void values_put_chunks(struct values *values, struct span key, uint64_t version, struct span list);
+struct span values_find_chunks(struct values *values, struct span key, uint64_t version);
 /* The key's version `to` has the same contents as `from`. */
 void values_renew(struct values *values, struct span key, uint64_t from, uint64_t to);
 void values_drop(struct values *values, struct span key);

@@ -84,6 +84,22 @@ static void test_a_reference_outlasts_its_value(void **state)
     values_unref(bytes);
 }
 
+static void test_a_list_of_chunks_is_not_taken_for_contents(void **state)
+{
+    struct span key = span_of_string("file"), list = span_of_string("list");
+    struct values values;
+    values_init(&values);
+    values_put_chunks(&values, key, 1, list);
+    assert_true(span_equal(values_find_chunks(&values, key, 1), list));
+    assert_null(values_find_chunks(&values, key, 2).data);
+    assert_null(values_find(&values, key, 1).data);
+    assert_null(values_ref(&values, key, 1));
+    values_put(&values, key, 2, span_of_string("contents"));
+    assert_null(values_find_chunks(&values, key, 1).data);
+    assert_null(values_find_chunks(&values, key, 2).data);
+    values_fini(&values);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -91,6 +107,7 @@ int main(void)
         cmocka_unit_test(test_least_recently_used_is_evicted),
         cmocka_unit_test(test_short_and_long_values_leave_each_other_room),
         cmocka_unit_test(test_a_reference_outlasts_its_value),
+        cmocka_unit_test(test_a_list_of_chunks_is_not_taken_for_contents),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
