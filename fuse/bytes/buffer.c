@@ -6,6 +6,7 @@
  * I3. With has_hash, `hash` is the sum of the hashes of the array's blocks. So a change has to read
  *     only the blocks that it touches.
  * I4. A shared array is never changed. I2 counts it too, because the cache may evict its value.
+ * I5. Buffers with the same chunks_hash, other than 0, have the same bytes: chunks never change.
  */
 #include "buffer.h"
 
@@ -18,6 +19,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "base/reference.h"
 #include "client/large/content_local.h"
 #include "fuse/names/values.h"
 #include "fuse/op/errors.h"
@@ -68,6 +70,7 @@ void buffer_clear(struct buffer *buffer)
     buffer->has_hash = false;
     cairn_content_close(buffer->content);
     buffer->content = NULL;
+    buffer->chunks_hash = 0;
     buffer->size = 0;
 }
 
@@ -158,10 +161,24 @@ static void take_array(struct buffer *buffer, uint8_t *bytes, size_t size)
     spill_if_over_budget(buffer, buffer->capacity);
 }
 
+/* Hashes the pieces and the tail of a reference. Returns 0 for anything else. */
+static uint64_t hash_chunks(struct span value)
+{
+    struct reference reference;
+    if (!reference_unpack(value, &reference)) {
+        return 0;
+    }
+    return hash_key(reference.count, span_of(reference.pieces, value.size - REFERENCE_HEAD_BYTES));
+}
+
 int buffer_take(struct buffer *buffer, struct cairn_result *result)
 {
     if (result->meta.attributes.form == CAIRN_LARGE) {
-        return open_content(buffer, result);
+        int error = open_content(buffer, result);
+        if (error == 0) {
+            buffer->chunks_hash = hash_chunks(span_of(result->value, result->value_size));
+        }
+        return error;
     }
     size_t size = result->value_size;
     take_array(buffer, cairn_result_take_value(result), size);
@@ -282,6 +299,7 @@ static uint64_t share_of_hash(const struct buffer *buffer, uint64_t start, uint6
 static int prepare(struct buffer *buffer, uint64_t size)
 {
     if (buffer->content != NULL) {
+        buffer->chunks_hash = 0; /* I5 */
         drop_gathered(buffer);
         return 0;
     }

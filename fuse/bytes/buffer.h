@@ -43,6 +43,7 @@ struct buffer {
     uint64_t hash;
     struct cairn_content *content; /* of a large file */
     uint64_t content_serial;       /* unique in the mount, unlike the content's address */
+    uint64_t chunks_hash;          /* identifies its bytes, as loaded; 0 after any change */
     uint8_t *gathered;             /* its first bytes, during buffer_make_small */
     size_t gathered_size;
 };

@@ -42,6 +42,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "fuse/names/name_cache.h"
 #include "fuse/sys/host.h"
 #include "fuse/sys/notifier.h"
 
@@ -104,12 +105,14 @@ bool pages_have_reader(const struct knode *knode)
     return false;
 }
 
-/* The time tells apart equal versions of two keys that the file has had. */
+/* A list of chunks stays the same if only the file's name or attributes change. Without one, the time
+ * tells apart equal versions of two keys that the file has had. */
 static uint64_t version_of(const struct data *data)
 {
-    return data_is_changed(data)
-               ? PAGES_MIXED
-               : (data->base_version ^ data->meta.time_us << 20) | (uint64_t)1 << 63;
+    uint64_t version = data->buffer.chunks_hash != 0
+                           ? data->buffer.chunks_hash
+                           : data->base_version ^ data->meta.time_us << 20;
+    return data_is_changed(data) ? PAGES_MIXED : version | (uint64_t)1 << 63;
 }
 
 /* The kernel keeps its size if an invalidation overtakes the reply (P3). */
@@ -170,8 +173,12 @@ void pages_note_foreign_version(struct data *data, uint64_t same_size)
     }
 }
 
-void pages_note_filled(const struct knode *knode, uint64_t start, uint64_t end)
+void pages_note_filled(struct knode *knode, const struct data *data, uint64_t start, uint64_t end)
 {
+    /* The file can return to a former list of chunks, as when an edit of its tail is reversed. */
+    if (knode->pages_version != 0 && knode->pages_version != version_of(data)) {
+        knode->pages_version = PAGES_MIXED;
+    }
     LIST_FOR(link, &knode->descriptions)
     {
         if (KNODE_DESCRIPTION(link)->new_pages != NULL) {
@@ -341,6 +348,16 @@ void op_await_pages(struct op *op, const struct inode *inode, op_step step)
 
 /* --- Opening */
 
+/* Whether the cluster has just confirmed the list of chunks that earlier opens had. That counts like
+ * a lease, which could also end right after the open. A lease does not cover a name whose last
+ * change is still open (client/cache/cache.c, K2), such as another host's chmod. */
+static bool has_same_chunks(const struct knode *knode, const struct data *data)
+{
+    return cache_is_enabled(data->mount->cache) && data->mount->outage.began_us == 0 &&
+           data->task == NULL && data_is_ready(data) && data->buffer.chunks_hash != 0 &&
+           knode->pages_version == version_of(data);
+}
+
 /* Reads use the pages of earlier opens if nobody here writes the file and a cache lease covers it.
  * Other descriptions bypass the pages. Before Linux 6.6 that prevents shared mappings, so there they
  * bypass them only if they cannot be mapped, if they append, or for P1. */
@@ -353,7 +370,8 @@ enum description_caching pages_choose_caching(const struct description *descript
     bool is_resized = inode->resizes > 0 || (inode->resized_us != 0 &&
                                              clock_now_us() < inode->resized_us + SIZE_UNSTABLE_US);
     if (may_use && data->writers == 0 && !data_is_changed(data) && !is_resized &&
-        !inode->is_detached && data_is_current(data)) {
+        !inode->is_detached &&
+        (data_is_current(data) || has_same_chunks(description->knode, data))) {
         return CACHING_KEPT;
     }
     return data->mount->maps_direct || !may_use ? CACHING_DIRECT : CACHING_FRESH;
@@ -439,7 +457,8 @@ static void reload_readers(struct data *data, const struct knode *except, bool o
     LIST_FOR(link, &data->descriptions)
     {
         const struct description *at = DESCRIPTION(link);
-        if (at->knode->pages_version != 0) {
+        bool is_same = only_marks && at->knode->pages_version == version_of(data);
+        if (at->knode->pages_version != 0 && !is_same) {
             at->knode->pages_version = PAGES_MIXED;
         }
         if (!only_marks && (description_can_read(at) || at->is_append) && at->knode != except &&

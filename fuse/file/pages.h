@@ -34,8 +34,8 @@ bool pages_lag(const struct knode *knode, const struct data *data);
 
 /* The data is about to move on to another client's version, with the same first bytes. */
 void pages_note_foreign_version(struct data *data, uint64_t same_size);
-/* The kernel is about to put the present bytes of this range into its pages. */
-void pages_note_filled(const struct knode *knode, uint64_t start, uint64_t end);
+/* The kernel is about to put the data's present bytes of this range into its pages. */
+void pages_note_filled(struct knode *knode, const struct data *data, uint64_t start, uint64_t end);
 /* Whether any page of the range may have been filled from a former version (P7). */
 bool pages_are_old(const struct knode *knode, uint64_t start, uint64_t end);
 

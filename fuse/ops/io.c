@@ -97,7 +97,7 @@ static void note_read(const struct description *description, uint64_t start, siz
 {
     uint64_t end = start + size;
     if (is_page) {
-        pages_note_filled(description->knode, start, end);
+        pages_note_filled(description->knode, description->data, start, end);
     }
     if (is_page && end > data_size(description->data)) {
         pages_note_padding(description->knode, data_size(description->data));
@@ -278,7 +278,7 @@ static int write_bytes(fuse_req_t request, struct description *description, stru
         struct knode *knode = description->knode;
         bool is_applied = is_page || description->caching != CACHING_DIRECT;
         if (is_applied && !is_page) {
-            pages_note_filled(knode, write->offset, end);
+            pages_note_filled(knode, data, write->offset, end);
         }
         /* The reply must not be what raises the size over padding (file/pages.c, P6). */
         if (is_applied || !pages_would_show_padding(knode, data)) {

@@ -115,4 +115,6 @@ sub append { return expect(write_bytes($_[0], "line\n", O_WRONLY | O_APPEND), 1)
 sweep('first append', \&append, sub { part(@_, 0), $_[0] > MIB && $_[0] <= INLINE ? ($_[0], 10) : (0, 1) });
 sweep('next append', \&append, sub { $_[0] <= MIB ? $_[0] : 0, $_[0] == MIB ? (MIB, 3) : (0, 1) });
 
+sweep('overwrite', sub { expect(write_bytes($_[0], bytes_at(0, $_[1])), 1) }, sub { 0, $_[0], 6 + chunks(@_) });
+
 done_testing;
