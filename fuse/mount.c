@@ -388,6 +388,7 @@ static void use_cluster(struct daemon *daemon)
     if (daemon->probe.is_stale) {
         outage_begin(&daemon->mount, daemon->probe.outage_error);
     }
+    outage_prepare(&daemon->mount);
 }
 
 /* With `-o nowait`, the loop does the waiting that `start` has left out. */

@@ -78,6 +78,6 @@ static void cancel_seek(struct op *op)
 
 void op_seek(struct op *op, struct dir *dir, uint64_t offset, op_step step)
 {
-    op_wait(op, step, OP_UNTIL_KILLED, cancel_seek, dir);
+    op_wait(op, step, op->has_limit ? OP_UNTIL_DEADLINE : OP_UNTIL_KILLED, cancel_seek, dir);
     dir_seek(dir, offset, op_wake, op);
 }

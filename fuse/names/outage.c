@@ -6,9 +6,42 @@
 
 #include "name_cache.h"
 #include "client/trouble.h"
+#include "fuse/inode/meta.h"
 #include "fuse/op/op.h"
 
 enum { PAUSE_PART = 20 }; /* of the mount's timeout, between probes */
+
+enum { CAPACITY_TIMEOUT_MS = 1000 };
+
+static void root_read(void *arg, struct cairn_result *result)
+{
+    struct inode *root = arg;
+    int status = result->status;
+    if (root->noted_us == 0 &&
+        (status == 0 || status == CAIRN_NOT_FOUND || status == CAIRN_DENIED)) {
+        inode_note(root, status == 0 && key_is_marker(&result->meta) ? &result->meta : NULL);
+    }
+}
+
+static void capacity_read(void *arg, const struct client_capacity *capacity)
+{
+    struct mount *mount = arg;
+    if (capacity != NULL && mount->capacity_until_us == 0) {
+        mount->capacity = *capacity;
+    }
+}
+
+void outage_prepare(struct mount *mount)
+{
+    struct cairn_request read = { .verb = CAIRN_GET_META,
+                                  .key = mount->mapping.prefix,
+                                  .key_size = mount->mapping.prefix_size };
+    uint64_t id;
+    if (read.key_size == 0 ||
+        cairn_submit(mount->cairn, &read, root_read, mount->inodes.root, &id) == 0) {
+        client_capacity_fetch(mount->cairn, CAPACITY_TIMEOUT_MS, capacity_read, mount);
+    }
+}
 
 void outage_begin(struct mount *mount, const char *last_error)
 {

@@ -77,8 +77,8 @@ struct op {
 #define OP_START(type, request, finish) ((type *)op_start(request, sizeof(type), finish))
 #define OP_STATE(type, pointer) container_of(pointer, type, op)
 struct op *op_start(fuse_req_t request, size_t size, op_hook finish);
-/* Replaces the deadline, also under `-o hard`, for a wait that may be part of a deadlock. Moving
- * data does not extend this one, and reaching it is no sign of an outage. */
+/* Replaces the deadline, also under `-o hard`, for a wait that must end, such as one that may be
+ * part of a deadlock. Moving data does not extend this one, and reaching it logs no outage. */
 void op_set_limit(struct op *op, uint64_t for_us);
 /* Ends an operation after a fuse_reply_*(): calls the finish hook and frees the state. */
 void op_free(struct op *op);

@@ -4,7 +4,11 @@
  * has gone since the lookup is described as it was, and changed in memory, as on a disk.
  *
  * A directory's link count is 1, which means "unknown" as on btrfs: the nodes keep no count, and one
- * kept by mounts would miss what other clients create. With `-o nlink`, GETATTR lists it. */
+ * kept by mounts would miss what other clients create. With `-o nlink`, GETATTR lists it.
+ *
+ * systemd, df and umount inspect every mount point, so GETATTR of the root waits only briefly, and
+ * then repeats the last known attributes. Those programs ask several times, so for a while the
+ * following requests wait still less. Each one asks the cluster, and so notices its return. */
 #include <errno.h>
 
 #include "fuse/file/pages.h"
@@ -28,6 +32,10 @@ enum {
     WALK_US = 100 * 1000,    /* from a lookup to the GETATTR of the same call, on a busy host */
     UNSURE_US = 1000 * 1000, /* from a permission check to the OPEN of the same call */
     RAISES_MAX = 4,          /* for one request; a raise can fail, and the file can keep growing */
+    ROOT_WAIT_US = 2000 * 1000,
+    ROOT_WAIT_PART = 5, /* of the mount's timeout; a lookup that follows takes the other four */
+    ROOT_SILENT_WAIT_US = 100 * 1000,
+    ROOT_SILENT_US = 10 * 1000 * 1000,
 };
 
 struct attr {
@@ -191,6 +199,9 @@ static void getattr_end(struct attr *self, bool may_cache)
 {
     struct knode *knode = self->knode;
     bool is_unsure = withholds_rights(self);
+    if (may_cache && knode->inode->number == INODE_ROOT) {
+        self->op.mount->outage.root_silent_until_us = 0;
+    }
     reply_attr(&self->op, knode, find_seen(self), may_cache);
     if (is_unsure) {
         knode->mode = 0; /* they are still new to the kernel */
@@ -238,13 +249,46 @@ static void getattr_reply(struct op *op, int error)
     }
 }
 
+/* The kernel checks permissions with these attributes, so they must not be invented. */
+static bool is_known_root(const struct mount *mount, const struct inode *inode)
+{
+    return inode->number == INODE_ROOT && (inode->noted_us != 0 || mount_is_top(mount, inode));
+}
+
+static bool was_root_silent(const struct op *op)
+{
+    return op->started_us < op->mount->outage.root_silent_until_us;
+}
+
+static void limit_root_wait(struct op *op)
+{
+    uint64_t wait_us = was_root_silent(op) ? ROOT_SILENT_WAIT_US : ROOT_WAIT_US;
+    uint64_t part_us = (uint64_t)op->mount->timeout_ms * 1000 / ROOT_WAIT_PART;
+    op_set_limit(op, part_us < wait_us ? part_us : wait_us);
+}
+
+/* Returns true if the wait for the root was in vain, and it has replied. */
+static bool repeat_root(struct attr *self, int error)
+{
+    struct op *op = &self->op;
+    if (!op->has_limit || error == 0 || (error != EIO && !op->is_expired)) {
+        return false;
+    }
+    if (!was_root_silent(op)) {
+        op->mount->outage.root_silent_until_us = clock_now_us() + ROOT_SILENT_US;
+    }
+    self->knode->inode->names = 0; /* an old link count could make find skip directories */
+    getattr_end(self, false);
+    return true;
+}
+
 static void count_links(struct op *op, int error)
 {
     struct attr *self = OP_STATE(struct attr, op);
     struct inode *inode = self->knode->inode;
     const struct dir_entry *entry;
     int status;
-    if (op_failed(op, error)) {
+    if (repeat_root(self, error) || op_failed(op, error)) {
         return;
     }
     for (; (status = dir_peek(self->dir, &self->offset, &entry)) == 1; self->offset++) {
@@ -291,8 +335,11 @@ static void getattr_refreshed(struct op *op, int error)
     struct attr *self = OP_STATE(struct attr, op);
     struct inode *inode = self->knode->inode;
     struct data *data = inode->data;
+    if (repeat_root(self, error)) {
+        return;
+    }
     if (error != 0) {
-        /* df asks for the root's attributes first, and -o stale accepts the last known ones. */
+        /* With -o stale, df works even if the root was never read. */
         bool is_stale_root = inode->number == INODE_ROOT && op->mount->outage.is_allowed &&
                              (error == EIO || op->is_expired);
         error = note_result(self, error);
@@ -327,6 +374,9 @@ void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
         return;
     }
     struct attr *self = attr_start(request, knode, file);
+    if (is_known_root(self->op.mount, knode->inode)) {
+        limit_root_wait(&self->op);
+    }
     struct data *data = find_seen(self);
     /* The link count is in another key, which only a refresh reads. */
     bool needs_count =
