@@ -334,6 +334,7 @@ static int start(struct daemon *daemon)
     if (!find_mountpoint(daemon) || !open_rescue(daemon)) {
         return EXIT_FAILED;
     }
+    rescue_remind();
     int code = connect_cluster(daemon, &cairn);
     if (code != 0) {
         return code;
@@ -670,11 +671,11 @@ static void lower_oom_score(void)
 
 static int serve(struct daemon *daemon)
 {
+    openlog("cairn-fuse", LOG_PID | (daemon->parent_fd >= 0 ? 0 : LOG_PERROR), LOG_DAEMON);
     lower_oom_score();
     int code = start(daemon);
     bool is_background = daemon->parent_fd >= 0;
     if (code == 0) {
-        openlog("cairn-fuse", LOG_PID | (is_background ? 0 : LOG_PERROR), LOG_DAEMON);
         warn_of_old_kernel(is_background);
         rescue_note_mounted(daemon->mount.device);
     }

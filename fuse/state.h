@@ -77,6 +77,11 @@ struct mount {
     struct list dir_times;         /* names/dir_time.c */
     struct op_queue dir_time_waiters;
     struct outage outage;
+    /* ops/shutdown.c */
+    struct shutdown {
+        uint64_t due_us;          /* when to look at the waiting closes; or 0 */
+        uint64_t series_until_us; /* closes that begin earlier follow a released one */
+    } shutdown;
     /* statfs.c */
     struct client_capacity capacity;
     struct buf quotas; /* a copy of capacity.quotas */

@@ -13,7 +13,8 @@ static void add_part(void *rescue, const struct content_part *part)
     }
 }
 
-void rescue_buffer(const struct buffer *buffer, const char *path, const char *reason, uid_t user)
+struct rescue *rescue_describe(const struct buffer *buffer, const char *path, const char *reason,
+                               uid_t user)
 {
     struct rescue *rescue = rescue_begin(path, buffer->size, reason, user);
     if (buffer->content != NULL) {
@@ -21,5 +22,10 @@ void rescue_buffer(const struct buffer *buffer, const char *path, const char *re
     } else if (buffer->size > 0) {
         rescue_add(rescue, 0, buffer->bytes, buffer->size);
     }
-    rescue_end(rescue);
+    return rescue;
+}
+
+void rescue_buffer(const struct buffer *buffer, const char *path, const char *reason, uid_t user)
+{
+    rescue_end(rescue_describe(buffer, path, reason, user));
 }

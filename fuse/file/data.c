@@ -38,6 +38,7 @@
 #include "pause.h"
 #include "rechunk.h"
 #include "room.h"
+#include "safety_copy.h"
 
 enum {
     BUDGET_BYTES = 256 << 20,
@@ -192,6 +193,7 @@ void data_close(struct data *data)
         xattr_drop(data->mount, &data->meta, data->writer, &data->label);
     }
     loose_list_forget(data);
+    safety_copy_forget(data);
     list_remove(&data->link);
     leave_inode(data);
     draft_forget_origin(data);
@@ -668,6 +670,9 @@ void task_end(struct data *data, int error)
         error = EIO;
     }
     error = error == 0 && task->has_dropped_edits ? ESTALE : error;
+    if (error == 0 && data->waiters->goal == DATA_COMMIT) {
+        safety_copy_note_stored(data);
+    }
     buffer_clear(&task->other);
     buffer_clear(&task->retired);
     changes_clear(&task->recent);
@@ -793,6 +798,7 @@ static void note_change(struct data *data, enum data_change kind, uint64_t start
         changes_add(&data->task->recent, kind, start, end); /* I2 */
     }
     data->changed_us = clock_wall_us(data->mount);
+    data->has_changed_since_copy = true;
     data_handle(data, ON_CHANGED);
     background_note_change(data);
     if (data->writers == 0) {
@@ -1085,6 +1091,7 @@ void data_rescue(const struct data *data, const char *reason)
 void data_save(struct data *data, const char *reason)
 {
     bool has_bytes = data_size(data) > 0 && (data_has_bytes_to_store(data) || data_is_new(data));
+    safety_copy_forget(data);
     if (has_bytes && !data_has_hit_limit(data)) {
         data_rescue(data, reason);
     } else {

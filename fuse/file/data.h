@@ -114,6 +114,10 @@ struct data {
     uint64_t stored_serial; /* closes before this one are over */
     uint64_t backlog_bytes;
 
+    /* safety_copy.c */
+    struct rescue_receipt *safety_copy; /* of the last one; or NULL */
+    bool has_changed_since_copy;
+
     struct creator creator;  /* of a new file or a replacement */
     const char *drop_reason; /* with DISPOSAL_SAVE: one word for the log */
     int lost_error;   /* why a new file has become local; close returns it */

@@ -45,6 +45,8 @@ struct op {
     op_hook finish;       /* releases the operation's own state; may be NULL */
     bool must_finish;     /* half done: not cancelled when the caller is killed */
     bool is_close;        /* a killed caller still waits a moment, so that its files get stored */
+    bool stores_mapping;  /* a WRITE of mapped pages, which are in the file's data by now */
+    bool has_made_copies; /* ops/shutdown.c */
     uint64_t started_us;  /* monotonic, like all times here */
     uint64_t ends_us;     /* the deadline */
     uint64_t locked[2];   /* the knodes of the directories that the caller has locked; or 0 */

@@ -31,6 +31,7 @@
 #include "fuse/shm/region.h"
 #include "fuse/sys/host.h"
 #include "handlers.h"
+#include "shutdown.h"
 
 /* A file that was just written is often renamed next, which an entry timeout would delay. */
 enum { UNTIMED_US = 100 * 1000 };
@@ -168,6 +169,7 @@ static void await_spawn(struct op *op, int error)
     }
     if (description->closing == CLOSING_ALL || !data_needs_commit(description->data)) {
         op->is_close = true;
+        shutdown_watch(op->mount);
         op_await_writeback(op, commit_in_order);
     } else if (waited_us < SPAWN_US && may_be_spawning(description, op->thread)) {
         op_sleep(op, SPAWN_POLL_US + waited_us / 4, await_spawn);
@@ -180,6 +182,7 @@ void ops_flush(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *fil
 {
     struct description *description = description_of(file);
     description_handle(description, FD_LAST_CLOSED); /* unless /proc shows a copy */
+    shutdown_watch(mount_of(request));
     if (lock_flush(request, file)) {
         return;
     }

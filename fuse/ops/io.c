@@ -16,6 +16,7 @@
 #include "fuse/shm/region.h"
 #include "handlers.h"
 #include "open_files.h"
+#include "shutdown.h"
 
 enum {
     OPEN_COVERS_US = 10 * 1000, /* for this long after open, only reads at EOF check the size */
@@ -339,6 +340,10 @@ static bool awaits_commit(const struct description *description, const struct da
 
 static void write_done(struct io *self)
 {
+    if (self->is_page) {
+        self->op.stores_mapping = true;
+        shutdown_watch(self->op.mount);
+    }
     if (self->must_store || awaits_commit(self->description, &self->write)) {
         op_data(&self->op, self->description->data, DATA_COMMIT, write_committed);
     } else {

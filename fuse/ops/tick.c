@@ -15,6 +15,7 @@
 #include "fuse/names/dir_time.h"
 #include "fuse/names/name_cache.h"
 #include "refusal.h"
+#include "shutdown.h"
 
 void mount_init(struct mount *mount, struct cairn *cairn, const struct mapping *mapping)
 {
@@ -59,6 +60,7 @@ void mount_tick(struct mount *mount)
     fence_tick(mount, now_us, former_sweep);
     background_tick(mount, now_us);
     refusal_tick(mount, now_us);
+    shutdown_tick(mount, now_us);
 }
 
 void mount_keep_access(struct mount *mount)

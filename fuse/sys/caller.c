@@ -38,6 +38,15 @@ bool caller_is_dying(pid_t thread)
     return caller_status_says_dying(proc_read(thread, "status", text, sizeof text));
 }
 
+/* A thread gives up its memory before its files. /proc/TID/stat has the flag PF_EXITING, but reading
+ * it waits for a process in execve, which may be waiting for this mount. */
+bool caller_is_exiting(pid_t thread)
+{
+    char text[16384];
+    proc_read(thread, "status", text, sizeof text);
+    return strstr(text, "\nThreads:") != NULL && strstr(text, "\nVmSize:") == NULL;
+}
+
 bool caller_has_group(pid_t thread, gid_t group)
 {
     static const char label[] = "\nGroups:";

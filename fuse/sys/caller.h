@@ -11,6 +11,9 @@ bool caller_is_dying(pid_t thread);
 /* The same from the text of /proc/TID/status. */
 bool caller_status_says_dying(const char *status);
 
+/* Whether the thread is closing its files because it exits. False if /proc does not show it. */
+bool caller_is_exiting(pid_t thread);
+
 /* Whether the thread has this supplementary group. False if the thread is gone or not visible. */
 bool caller_has_group(pid_t thread, gid_t group);
 

@@ -27,6 +27,7 @@ struct rescue {
     size_t range_count, range_capacity;
     uint64_t data_bytes; /* in the ranges that are not zeroes */
     bool has_failed;
+    struct rescue_receipt *receipt; /* a reference; or NULL */
 };
 
 struct rescue_directory {

@@ -5,7 +5,8 @@
  * only when the mount ends. While too much is waiting, the mount accepts no writes from the
  * users whose versions are among it.
  *
- * Invariant: each version is logged as either saved or lost before rescue_close returns. */
+ * Invariant: each version is withdrawn, or logged as either saved or lost, before rescue_close
+ * returns. */
 #include "rescuer.h"
 
 #include <errno.h>
@@ -33,6 +34,12 @@ enum {
     WAITING_MAX = 1000,
 };
 
+struct rescue_receipt {
+    atomic_uint references;
+    atomic_bool is_withdrawn;
+    char *_Atomic file; /* NULL until the version is saved */
+};
+
 static struct {
     /* Constant once the mount stands. The first directory that works is used. */
     struct rescue_directory directories[DIRECTORIES_MAX];
@@ -48,6 +55,8 @@ static struct {
 
     atomic_bool is_congested;
     _Atomic uint64_t unsaved_bytes;
+    atomic_uint unsaved_count, failed_count; /* the first includes the second */
+    atomic_uint last_directory;
 } state = { .mutex = PTHREAD_MUTEX_INITIALIZER,
             .changed = PTHREAD_COND_INITIALIZER,
             .queue = { &state.queue, &state.queue } };
@@ -121,6 +130,18 @@ void rescue_note_mounted(dev_t device)
 {
     for (unsigned i = 0; i < state.directory_count; i++) {
         state.directories[i].mount_device = device;
+    }
+}
+
+const char *rescue_path(void)
+{
+    unsigned index = state.last_directory;
+    return index < state.directory_count ? state.directories[index].path : "";
+}
+
+void rescue_remind(void)
+{
+    for (unsigned i = 0; i < state.directory_count; i++) {
         unsigned count = rescue_directory_count(&state.directories[i]);
         if (count > 0) {
             host_log(LOG_WARNING,
@@ -146,8 +167,13 @@ static void rescue_free(struct rescue *rescue)
     }
     pthread_mutex_lock(&state.mutex);
     state.memory_bytes -= memory_bytes;
+    state.failed_count -= rescue->has_failed;
+    state.unsaved_count--;
     pthread_mutex_unlock(&state.mutex);
     state.unsaved_bytes -= rescue->data_bytes;
+    if (rescue->receipt != NULL) {
+        rescue_receipt_free(rescue->receipt);
+    }
     mem_free(rescue->ranges);
     mem_free(rescue->path);
     mem_free(rescue->text);
@@ -159,12 +185,19 @@ static void rescue_free(struct rescue *rescue)
 static const char *save(const struct rescue *rescue)
 {
     const char *first_error = "no usable rescue directory";
+    if (rescue->receipt != NULL && rescue->receipt->is_withdrawn) {
+        return NULL;
+    }
     for (unsigned i = 0; i < state.directory_count; i++) {
         char name[NAME_MAX + 1];
         const char *error = rescue_directory_save(&state.directories[i], rescue, name);
         if (error == NULL) {
             host_log(LOG_ERR, "changes saved path=%s reason=%s file=%s/%s", rescue->text,
                      rescue->reason, state.directories[i].path, name);
+            state.last_directory = i;
+            if (rescue->receipt != NULL) {
+                rescue->receipt->file = mem_printf("%s/%s", state.directories[i].path, name);
+            }
             return NULL;
         }
         first_error = i == 0 ? error : first_error;
@@ -221,6 +254,7 @@ static bool save_all(struct list *versions, bool is_retry, bool is_last_try)
                      error, waits ? " advice=\"make room there before you unmount\"" : "");
         }
         if (waits) {
+            state.failed_count += !rescue->has_failed;
             rescue->has_failed = true;
             waiting++;
             waiting_bytes += rescue->data_bytes;
@@ -250,6 +284,17 @@ bool rescue_is_congested(uid_t user)
     bool is_refused = is_waiting(user);
     pthread_mutex_unlock(&state.mutex);
     return is_refused;
+}
+
+enum rescue_progress rescue_progress(void)
+{
+    pthread_mutex_lock(&state.mutex);
+    /* The thread sets has_lost only after it has freed the version. */
+    bool is_writing =
+        state.unsaved_count > state.failed_count || (state.unsaved_count == 0 && state.is_running);
+    bool is_stuck = state.unsaved_count > 0 || state.has_lost;
+    pthread_mutex_unlock(&state.mutex);
+    return is_writing ? RESCUE_WRITING : is_stuck ? RESCUE_STUCK : RESCUE_DONE;
 }
 
 static void *work(void *unused)
@@ -392,6 +437,7 @@ void rescue_end(struct rescue *rescue)
     state.unsaved_bytes += rescue->data_bytes;
     spill_cache_yield(state.unsaved_bytes); /* the directories are usually on one disk */
     pthread_mutex_lock(&state.mutex);
+    state.unsaved_count++;
     list_append(&state.queue, &rescue->link);
     pthread_cond_broadcast(&state.changed);
     if (!state.is_running && pthread_create(&thread, NULL, work, NULL) == 0) {
@@ -399,4 +445,32 @@ void rescue_end(struct rescue *rescue)
         state.is_running = true;
     }
     pthread_mutex_unlock(&state.mutex);
+}
+
+/* --- Receipts */
+
+struct rescue_receipt *rescue_receipt_new(struct rescue *rescue)
+{
+    CHECK(rescue->receipt == NULL);
+    rescue->receipt = mem_zalloc(sizeof *rescue->receipt);
+    rescue->receipt->references = 2;
+    return rescue->receipt;
+}
+
+bool rescue_receipt_is_valid(const struct rescue_receipt *receipt)
+{
+    return receipt->references > 1 || (receipt->file != NULL && access(receipt->file, F_OK) == 0);
+}
+
+void rescue_withdraw(struct rescue_receipt *receipt)
+{
+    receipt->is_withdrawn = true;
+}
+
+void rescue_receipt_free(struct rescue_receipt *receipt)
+{
+    if (--receipt->references == 0) {
+        mem_free(receipt->file);
+        mem_free(receipt);
+    }
 }

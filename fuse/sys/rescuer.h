@@ -12,17 +12,30 @@
 #include <sys/types.h>
 
 struct rescue;
+struct rescue_receipt;
 struct spill_slot;
 
 /* Chooses the directory, but does not create it. `directory` is "" for the default, and
  * `mountpoint` is absolute. Call it before mounting. Returns NULL, or why `directory` is unusable.
  * Without this call nothing is saved. */
 const char *rescue_open(const char *directory, uint64_t bytes_max, const char *mountpoint);
-/* Call it after mounting, with the mount's st_dev. Logs a reminder if the directory has files. */
+/* Logs a reminder if the directory has files. */
+void rescue_remind(void);
+/* Call it after mounting, with the mount's st_dev. */
 void rescue_note_mounted(dev_t device);
 /* Whether the mount must accept no more bytes from this user: too many versions are waiting for
  * room, and one of them is the user's. */
 bool rescue_is_congested(uid_t user);
+
+enum rescue_progress {
+    RESCUE_DONE, /* every version so far is durable */
+    RESCUE_WRITING,
+    RESCUE_STUCK, /* a version has found no room, or no usable directory */
+};
+enum rescue_progress rescue_progress(void);
+/* The directory that took the last version, or else the first choice; "" if there is none. */
+const char *rescue_path(void);
+
 /* Waits until every version is saved or given up. Returns false if any was given up. */
 bool rescue_close(void);
 
@@ -35,5 +48,13 @@ void rescue_add(struct rescue *rescue, uint64_t offset, const void *bytes, size_
 void rescue_add_slot(struct rescue *rescue, uint64_t offset, struct spill_slot *slot, size_t size);
 /* Has the version saved, and frees it. */
 void rescue_end(struct rescue *rescue);
+
+/* A receipt follows one version. Make it before rescue_end. */
+struct rescue_receipt *rescue_receipt_new(struct rescue *rescue);
+/* Whether the version is still to be saved, or its file still exists. It asks the disk. */
+bool rescue_receipt_is_valid(const struct rescue_receipt *receipt);
+/* The version need not be saved any more. A file that exists stays. */
+void rescue_withdraw(struct rescue_receipt *receipt);
+void rescue_receipt_free(struct rescue_receipt *receipt);
 
 #endif

@@ -22,6 +22,7 @@ struct machine {
     size_t names_max;         /* in the cache */
     bool stages_transactions; /* as if they were large */
     bool is_rescue_full;      /* so that one more waiting file stops writes */
+    bool is_shutting_down;
     uint32_t waiting_users;   /* a bit for each uid that has such a file */
     uint64_t saved_count;
     uint32_t chunk_bytes;     /* larger files are stored in chunks; 0: as in production */

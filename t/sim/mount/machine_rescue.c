@@ -105,3 +105,38 @@ void rescue_end(struct rescue *rescue)
     mem_free(saved->bytes);
     mem_free(rescue);
 }
+
+enum rescue_progress rescue_progress(void)
+{
+    return machine_current()->waiting_users != 0 ? RESCUE_STUCK : RESCUE_DONE;
+}
+
+const char *rescue_path(void)
+{
+    return "/rescue";
+}
+
+/* Nobody removes a saved file here. */
+struct rescue_receipt {
+    bool is_withdrawn;
+};
+
+struct rescue_receipt *rescue_receipt_new(struct rescue *rescue)
+{
+    return mem_zalloc(sizeof(struct rescue_receipt));
+}
+
+bool rescue_receipt_is_valid(const struct rescue_receipt *receipt)
+{
+    return !receipt->is_withdrawn;
+}
+
+void rescue_withdraw(struct rescue_receipt *receipt)
+{
+    receipt->is_withdrawn = true;
+}
+
+void rescue_receipt_free(struct rescue_receipt *receipt)
+{
+    mem_free(receipt);
+}

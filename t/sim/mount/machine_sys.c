@@ -11,6 +11,7 @@
 #include "fuse/sys/host.h"
 #include "fuse/sys/notifier.h"
 #include "fuse/sys/process.h"
+#include "fuse/sys/system.h"
 #include "fuse/sys/spill.h"
 
 /* syslog.h and base/logger.h both define these. */
@@ -132,12 +133,30 @@ void process_unwatch(int watch)
 {
 }
 
+/* --- system.h */
+
+enum system_state system_state(void)
+{
+    return machine_current()->is_shutting_down ? SYSTEM_STOPPING : SYSTEM_RUNNING;
+}
+
+bool system_is_owner(uid_t user)
+{
+    return user == 0;
+}
+
 /* --- caller.h and holders.h */
 
 bool caller_is_dying(pid_t thread)
 {
     const struct vfs_process *process = vfs_find_process(machine_current()->vfs, thread);
     return process && process->is_dying;
+}
+
+bool caller_is_exiting(pid_t thread)
+{
+    const struct vfs_process *process = vfs_find_process(machine_current()->vfs, thread);
+    return process && process->is_exiting;
 }
 
 bool caller_has_group(pid_t thread, gid_t group)
