@@ -31,7 +31,7 @@ PROTOS  := $(patsubst proto/%.proto,%,$(wildcard proto/*.proto))
 PROTO_C := $(PROTOS:%=$(BUILD)/proto/%.pb-c.c)
 PROTO_H := $(PROTOS:%=$(BUILD)/proto/%.pb-c.h)
 
-BINARIES := $(BUILD)/bin/cairnd $(BUILD)/bin/cairn $(if $(MOUNT_LACKS),,$(BUILD)/bin/cairn-fuse)
+BINARIES := $(BUILD)/bin/cairnd $(BUILD)/bin/cairn $(if $(MOUNT_LACKS),,$(BUILD)/bin/cairn-fuse $(BUILD)/bin/umount.fuse.cairn)
 
 # Targets that users type build through mk/build.sh, which uses all cores and shows progress. Other
 # rules depend on `programs`.
@@ -82,7 +82,7 @@ $(BUILD)/bin/cairn: $(call links,tools $(call needs,tools))
 	@$(CC) $(ALL_LDFLAGS) -o $@ $(filter %.o,$^) -Wl,--whole-archive $(call ARCHIVE,tools) -Wl,--no-whole-archive \
 	  -Wl,--start-group $(filter-out $(call ARCHIVE,tools),$(filter %.a,$^)) -Wl,--end-group $(LIBS) $(JSON_LIBS) -lm
 
-FUSE_OBJECTS := $(patsubst %.c,$(BUILD)/obj/%.o,$(wildcard fuse/*.c fuse/*/*.c))
+FUSE_OBJECTS := $(patsubst %.c,$(BUILD)/obj/%.o,$(filter-out fuse/umount.c,$(wildcard fuse/*.c fuse/*/*.c)))
 $(BUILD)/obj/fuse/%.o: ALL_CPPFLAGS += $(FUSE_CPPFLAGS)
 # libfuse removed a parameter of this function in a minor release, so the compiler is asked.
 FUSE_EXPIRE_PROBE := int main(void) { return fuse_lowlevel_notify_expire_entry(0, 0, "", 0); }
@@ -92,6 +92,11 @@ $(BUILD)/bin/cairn-fuse: $(FUSE_OBJECTS) $(call links,$(call needs,fuse))
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
 	@$(CC) $(ALL_LDFLAGS) -o $@ $(FUSE_OBJECTS) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS) $(FUSE_LIBS)
+
+$(BUILD)/bin/umount.fuse.cairn: $(BUILD)/obj/fuse/umount.o
+	@mkdir -p $(@D)
+	@echo "  LINK    $@"
+	@$(CC) $(ALL_LDFLAGS) -o $@ $<
 
 $(BUILD)/obj/src/tools/%.o: ALL_CPPFLAGS += $(LIBPQ_CPPFLAGS)
 

@@ -63,7 +63,8 @@ install-mount:
 	@install -m 755 $(FROM)/bin/cairn-fuse $(DESTDIR)$(PREFIX)/bin
 	@ln -sf $(PREFIX)/bin/cairn-fuse $(DESTDIR)/sbin/mount.cairn
 	@ln -sf $(PREFIX)/bin/cairn-fuse $(DESTDIR)/sbin/mount.fuse.cairn
-	@mk/man/pages $(FROM)/bin $(DESTDIR)$(MANDIR) cairn-fuse.1
+	@install -m 755 $(FROM)/bin/umount.fuse.cairn $(DESTDIR)/sbin
+	@mk/man/pages $(FROM)/bin $(DESTDIR)$(MANDIR) cairn-fuse.1 umount.fuse.cairn.8
 	@echo "installed cairn-fuse under $(DESTDIR)$(PREFIX), and $(DESTDIR)/sbin/mount.cairn"
 
 PG_LIBDIR     = $(DESTDIR)$(shell $(PG_CONFIG) --pkglibdir)

@@ -262,6 +262,16 @@ bool backlog_has(const struct mount *mount, const struct inode *inode)
     return backlog_next(mount, inode, &(uint64_t){ 0 }, UINT64_MAX) != NULL;
 }
 
+unsigned backlog_count(const struct mount *mount, uint64_t last)
+{
+    unsigned count = 0;
+    LIST_FOR(link, &mount->pool.backlog.entries)
+    {
+        count += ENTRY(link)->serial <= last;
+    }
+    return count;
+}
+
 static struct wait *add_wait(struct mount *mount, struct wait model)
 {
     struct wait *wait = mem_alloc(sizeof *wait);

@@ -42,6 +42,8 @@ struct data *backlog_next(const struct mount *mount, const struct inode *inode, 
                           uint64_t last);
 /* Whether there is any such file so far. */
 bool backlog_has(const struct mount *mount, const struct inode *inode);
+/* The closes up to the pool's serial `last` that are neither stored nor saved. */
+unsigned backlog_count(const struct mount *mount, uint64_t last);
 /* Waits for the deferred entries so far. Then calls `done` with the operation, which must call
  * op_wake. The error is EIO after the mount's timeout without progress, or EINTR. */
 void op_await_deferred(struct op *op, data_done done, op_step step);

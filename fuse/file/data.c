@@ -1091,6 +1091,7 @@ void data_rescue(const struct data *data, const char *reason)
 void data_save(struct data *data, const char *reason)
 {
     bool has_bytes = data_size(data) > 0 && (data_has_bytes_to_store(data) || data_is_new(data));
+    data->mount->pool.dropped_count++;
     safety_copy_forget(data);
     if (has_bytes && !data_has_hit_limit(data)) {
         data_rescue(data, reason);

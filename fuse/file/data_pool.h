@@ -41,6 +41,7 @@ struct data_pool {
     struct list all; /* struct data */
     struct buffer_budget budget;
     uint64_t last_serial;
+    uint64_t dropped_count;             /* calls of data_save */
     struct list pauses;                 /* struct file_pause */
     uint64_t due_us;                    /* no file is due for a commit earlier; monotonic */
     uint64_t scanned_us, scanned_count; /* the last search for those that are due */

@@ -341,14 +341,19 @@ bool writeback_start_late(struct data *data)
     return true;
 }
 
-bool writeback_end(struct mount *mount)
+bool writeback_has_unreported_loss(const struct mount *mount)
 {
-    bool is_complete = backlog_end(mount);
+    bool is_complete = true;
     LIST_FOR(link, &mount->pool.writeback.losses)
     {
         is_complete &= LOSS(link)->is_reported;
     }
-    return is_complete;
+    return !is_complete;
+}
+
+bool writeback_end(struct mount *mount)
+{
+    return backlog_end(mount) && !writeback_has_unreported_loss(mount);
 }
 
 /* --- Order */

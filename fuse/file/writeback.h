@@ -52,6 +52,8 @@ void writeback_note_removal(struct mount *mount, const struct inode *holder);
 void writeback_note_put(const struct data *data, uint64_t size);
 /* A rename or link has given this name to a stored file. */
 void writeback_note_name(struct mount *mount, const struct inode *directory, const char *name);
+/* Whether a deferred change has failed, and no process has received the error. */
+bool writeback_has_unreported_loss(const struct mount *mount);
 /* Before the process exits: saves all unstored changes. Returns false if there were any, or if a
  * loss has not been reported. */
 bool writeback_end(struct mount *mount);

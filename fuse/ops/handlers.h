@@ -49,6 +49,8 @@ void ops_ioctl(fuse_req_t request, fuse_ino_t number, unsigned command, void *ar
                size_t out_size);
 /* Answers a GETXATTR that is a report or a question of `cairn lock`. Returns false for any other. */
 bool ioctl_take_xattr(fuse_req_t request, const char *name, size_t size);
+/* The same for the queries of unmount_query.h. */
+bool unmount_take_xattr(fuse_req_t request, const char *name, size_t size);
 
 /* make.c */
 void ops_mkdir(fuse_req_t request, fuse_ino_t parent, const char *name, mode_t mode);

@@ -1,9 +1,16 @@
 /* STATFS: the space and the keys of the whole cluster, or those of the path's quota. The figures are
  * reused for a second. It never fails, because tools that walk all mounts would stop: if no node
- * answers in time, it repeats the last figures, or zeroes. */
+ * answers in time, it repeats the last figures, or zeroes.
+ *
+ * Only umount(8) gets an error. Given an absolute path, it takes the mount's type from statfs, which
+ * says "fuse", and so would not run umount.fuse.cairn. After an error it reads the mount table. An
+ * entry in /run/mount/utab has that effect too, but bind mounts and users' mounts cannot have ours. */
+#include <errno.h>
+
 #include "base/quota.h"
 #include "client/capacity.h"
 #include "fuse/file/room.h"
+#include "fuse/sys/caller.h"
 #include "handlers.h"
 
 enum {
@@ -60,6 +67,10 @@ static void reply(struct op *op, int error)
 
 void ops_statfs(fuse_req_t request, fuse_ino_t number)
 {
+    if (caller_is_umount(fuse_req_ctx(request)->pid)) {
+        fuse_reply_err(request, EOPNOTSUPP);
+        return;
+    }
     struct statfs_op *self = OP_START(struct statfs_op, request, NULL);
     struct op *op = &self->op;
     struct mount *mount = op->mount;

@@ -313,7 +313,7 @@ static void start(fuse_req_t request, fuse_ino_t number, enum xattr_verb verb, c
 
 void ops_getxattr(fuse_req_t request, fuse_ino_t number, const char *name, size_t size)
 {
-    if (!ioctl_take_xattr(request, name, size)) {
+    if (!ioctl_take_xattr(request, name, size) && !unmount_take_xattr(request, name, size)) {
         start(request, number, XATTR_GET, name, NULL, size, 0);
     }
 }

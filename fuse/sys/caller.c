@@ -47,6 +47,12 @@ bool caller_is_exiting(pid_t thread)
     return strstr(text, "\nThreads:") != NULL && strstr(text, "\nVmSize:") == NULL;
 }
 
+bool caller_is_umount(pid_t thread)
+{
+    char name[32];
+    return strcmp(proc_read(thread, "comm", name, sizeof name), "umount\n") == 0;
+}
+
 bool caller_has_group(pid_t thread, gid_t group)
 {
     static const char label[] = "\nGroups:";

@@ -14,6 +14,9 @@ bool caller_status_says_dying(const char *status);
 /* Whether the thread is closing its files because it exits. False if /proc does not show it. */
 bool caller_is_exiting(pid_t thread);
 
+/* Whether the thread's program is named umount. */
+bool caller_is_umount(pid_t thread);
+
 /* Whether the thread has this supplementary group. False if the thread is gone or not visible. */
 bool caller_has_group(pid_t thread, gid_t group);
 

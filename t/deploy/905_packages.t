@@ -59,7 +59,8 @@ my %holds = (
         /usr/share/zsh/vendor-completions/_cairn /usr/share/fish/vendor_completions.d/cairn.fish
         /usr/libexec/cairn-offsite /lib/systemd/system/cairn-offsite.service
         /lib/systemd/system/cairn-backup.service /lib/systemd/system/cairn-standby.service /etc/cairn/backup.env /etc/cairn/standby.env)],
-    'cairn-fuse'   => [qw(/usr/bin/cairn-fuse /sbin/mount.cairn /usr/share/man/man8/mount.cairn.8.gz)],
+    'cairn-fuse'   => [qw(/usr/bin/cairn-fuse /sbin/mount.cairn /usr/share/man/man8/mount.cairn.8.gz
+        /sbin/umount.fuse.cairn /usr/share/man/man8/umount.fuse.cairn.8.gz)],
     "postgresql-$major-cairn" => ["/usr/lib/postgresql/$major/lib/cairn_fdw.so", "/usr/lib/postgresql/$major/lib/cairn/cairn_preload.so",
         "/usr/share/postgresql/$major/extension/cairn_fdw.control"],
     'libcairn1'    => [],

@@ -909,7 +909,8 @@ const struct ctl_command ctl_commands[] = {
         .options = {
             { "boot", 0, NULL, "also remove its line from /etc/fstab, and the directory's protection" },
         },
-        .details = "Runs `fusermount3 -u MOUNTPOINT`.",
+        .details = "Waits up to 30 seconds for pending changes, and then runs `fusermount3 -u\n"
+                   "MOUNTPOINT`. Fails if it had to save changes in the rescue directory.",
         .examples = { "cairn umount mnt", "sudo cairn umount --boot /mnt/app" },
     },
     {

@@ -11,6 +11,7 @@
 #include "base/units.h"
 #include "base/mem.h"
 #include "tools/cluster/ctl_cluster.h"
+#include "tools/cluster/unmount_helper.h"
 
 /* An array: whole with -o json, a line an element with -o jsonl. */
 static void print_list(const struct ctl *ctl, json_t *list)
@@ -456,5 +457,6 @@ int ctl_umount(struct ctl *ctl)
 {
     char *arguments[] = { (char[]){ "fusermount3" }, (char[]){ "-u" }, (char[]){ "--" },
                           ctl->argv[0], NULL };
+    unmount_helper_exec(ctl->argv[0]);
     return run_program(arguments);
 }

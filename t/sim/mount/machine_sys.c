@@ -159,6 +159,11 @@ bool caller_is_exiting(pid_t thread)
     return process && process->is_exiting;
 }
 
+bool caller_is_umount(pid_t thread)
+{
+    return false;
+}
+
 bool caller_has_group(pid_t thread, gid_t group)
 {
     return false;
