@@ -479,6 +479,7 @@ static void run_scripts(struct run *run)
     run_alone(&run->actors[0], script_unlink_after_unlock);
     run_alone(&run->actors[0], script_stat_beside_writer);
     run_alone(&run->actors[0], script_open_timed_files);
+    run_alone(&run->actors[0], script_exit_in_outage);
 }
 
 static void run_live(struct world *world)

@@ -123,6 +123,7 @@ void script_shrink_during_opens(struct fiber *fiber);
 void script_truncate_beside_reader(struct fiber *fiber);
 void script_create_during_removals(struct fiber *fiber);
 void script_unlink_after_unlock(struct fiber *fiber);
+void script_exit_in_outage(struct fiber *fiber);
 
 /* --- spool.c: one more such script */
 

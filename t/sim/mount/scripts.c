@@ -717,3 +717,56 @@ void script_unlink_after_unlock(struct fiber *fiber)
         lock_after_unlink(round, fiber);
     }
 }
+
+/* --- A process on host B exits during an outage, and then that host shuts down */
+
+enum { EXIT_WAIT_US = 8 * SECOND_US, OUTAGE_DELAY_US = 30 * SECOND_US };
+
+static void append_and_exit(struct fiber *fiber)
+{
+    struct round *round = &the_round;
+    struct vfs_process *process = &round->renamer->process;
+    struct vfs_file *file;
+    CHECK(vfs_open(process, round->source, O_WRONLY | O_APPEND, &file) == 0);
+    CHECK(vfs_write(file, "x", 1) == 1);
+    delay_requests(round, OUTAGE_DELAY_US);
+    round->step = 1;
+    process->is_exiting = true;
+    vfs_close(file);
+    process->is_exiting = false;
+}
+
+static void expect_exit(struct round *round, bool is_due, const char *when)
+{
+    fiber_sleep(&round->director->process.fiber, EXIT_WAIT_US);
+    if (is_done(round->renamer) != is_due) {
+        run_fail(round->director->run, "an exiting process %s %s", is_due ? "waits" : "ends", when);
+    }
+}
+
+void script_exit_in_outage(struct fiber *fiber)
+{
+    struct round *round = begin_script(fiber, false);
+    struct machine *machine = round->renamer->machine;
+    round->director->run->is_calm = false;
+    remount(round, "hard");
+    fiber_sleep(fiber, LOCKED_US);
+    begin_round(round);
+    uint64_t saved_count = machine->saved_count;
+    round->step = 0;
+    start(round->renamer, append_and_exit);
+    await_step(round, fiber, 1);
+    expect_exit(round, false, "while its machine runs");
+    machine->is_shutting_down = machine->is_rescue_full = true;
+    expect_exit(round, false, "before its copy is saved");
+    machine->is_rescue_full = false;
+    machine->waiting_users = 0;
+    expect_exit(round, true, "during a shutdown");
+    machine->is_shutting_down = false;
+    delay_requests(round, 0);
+    fiber_sleep(fiber, OUTAGE_DELAY_US);
+    if (machine->saved_count != saved_count + 1 ||
+        size_of(round->director, round->source) != SOURCE_BYTES + 1) {
+        run_fail(round->director->run, "a released append was not copied once and stored once");
+    }
+}
