@@ -62,6 +62,7 @@ void data_pool_init(struct data_pool *pool)
                                 .due_us = UINT64_MAX };
     list_init(&pool->all);
     list_init(&pool->pauses);
+    list_init(&pool->rechunkings);
     list_init(&pool->backlog.entries);
     list_init(&pool->backlog.waits);
     list_init(&pool->writeback.losses);
@@ -881,7 +882,7 @@ static int prepare_change(struct data *data, enum data_change kind, uint64_t siz
         !buffer_fits_array(&data->buffer, size)) {
         data_follow_inode(data); /* chunks are uploaded for a key */
     }
-    return 0;
+    return rechunk_before_change(data, kind, size);
 }
 
 static void note_old_pages(struct data *data, bool has_any)
@@ -907,7 +908,6 @@ int data_write(struct data *data, struct data_write *write)
     }
     if (error == 0) {
         uint64_t size_before = buffer->size;
-        rechunk_before_write(data, write->kind);
         error =
             buffer_write(buffer, offset, (const uint8_t *)write->bytes + write->done, size, &done);
         if (done > 0 || buffer->size != size_before) {

@@ -43,6 +43,7 @@ struct data_pool {
     uint64_t last_serial;
     uint64_t dropped_count;             /* calls of data_save */
     struct list pauses;                 /* struct file_pause */
+    struct list rechunkings;            /* rechunk.c */
     uint64_t due_us;                    /* no file is due for a commit earlier; monotonic */
     uint64_t scanned_us, scanned_count; /* the last search for those that are due */
     uint64_t check_us; /* when open files are checked for renames; 0: none is open */

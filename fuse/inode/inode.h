@@ -73,7 +73,9 @@ struct inode {
     struct data *copies;    /* drafts and old versions, newest first */
     struct writers writers; /* whose changes may be unstored (file/former.c) */
     bool is_edited;         /* this mount writes it in place, so it is no log (file/data.c) */
+    bool has_overwrites;    /* and has changed stored bytes while it was small (file/rechunk.c) */
     uint64_t wasted_bytes;  /* by small writes into large chunks (file/rechunk.c) */
+    struct rechunking *rechunking; /* or NULL */
     uint32_t page_drops;    /* invalidations in progress (file/pages.c) */
     uint64_t resized_us;    /* when this host last set the size; monotonic */
     uint32_t resizes;       /* requests that are setting the size */

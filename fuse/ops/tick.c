@@ -10,6 +10,7 @@
 #include "fuse/file/background.h"
 #include "fuse/file/backlog.h"
 #include "fuse/file/former.h"
+#include "fuse/file/rechunk.h"
 #include "fuse/inode/revoke.h"
 #include "fuse/lock/locks.h"
 #include "fuse/names/dir_time.h"
@@ -59,6 +60,7 @@ void mount_tick(struct mount *mount)
     lock_tick(mount, now_us);
     fence_tick(mount, now_us, former_sweep);
     background_tick(mount, now_us);
+    rechunk_tick(mount, now_us);
     refusal_tick(mount, now_us);
     shutdown_tick(mount, now_us);
 }
@@ -96,6 +98,7 @@ int mount_timeout_ms(const struct mount *mount)
 bool mount_commit_all(struct mount *mount)
 {
     bool is_writing = dir_time_flush(mount, UINT64_MAX);
+    is_writing |= rechunk_stop_all(mount);
     return backlog_finish(mount) || is_writing || mount->pool.unlinks.count > 0 ||
            (mount->locks != NULL && locks_finish(mount->locks));
 }

@@ -59,12 +59,15 @@ must($cluster, 'backup', $backup);
 my $original = $bytes;
 
 # --- The mount first has to learn that the cluster has room.
+my $first_proposal = counters_of($cluster, 1)->{proposals};
 my ($keeper, @costs) = open_file($mount);
 push @costs, checkpoint($mount) until @costs == 20 || @costs && $costs[-1] < 1;
 close $keeper;
 cmp_ok($costs[0],  '>', 10,  'at first, each page costs a full chunk');
-cmp_ok($costs[-2], '<', 13,  'the copy leaves the hole out');
+push @costs, checkpoint($mount);    # the previous one may have completed the copy
 cmp_ok($costs[-1], '<', 0.6, 'afterwards, each page costs a small chunk');
+my $proposals = counters_of($cluster, 1)->{proposals} - $first_proposal;
+cmp_ok($proposals - 12 * @costs, '<', 13 * 32, 'the copy leaves the hole out');
 has_bytes($other, 'another host reads the file');
 cmp_ok(checkpoint($other), '<', 0.6, 'and writes as cheaply');
 ok(read_bytes($mount->path('d/link')) eq $bytes, 'the hard link follows');

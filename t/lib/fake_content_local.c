@@ -66,3 +66,31 @@ struct content_chunks content_local_chunks(const struct cairn_content *content)
 void content_local_split(struct cairn_content *content)
 {
 }
+
+struct content_copy *content_copy_open(struct cairn_content *content, void (*moved)(void *arg),
+                                       void *arg)
+{
+    return NULL;
+}
+
+void content_copy_close(struct content_copy *copy, struct cairn *cairn)
+{
+}
+
+void content_copy_step(struct content_copy *copy, struct cairn_content *content,
+                       uint64_t step_bytes)
+{
+}
+
+void content_copy_offer(struct content_copy *copy, struct cairn_content *content)
+{
+}
+
+void content_copy_renew(struct content_copy *copy, struct cairn *cairn)
+{
+}
+
+struct content_copy_state content_copy_state(const struct content_copy *copy)
+{
+    return (struct content_copy_state){ .has_ended = true };
+}

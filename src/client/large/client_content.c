@@ -137,6 +137,38 @@ void content_local_split(struct cairn_content *content)
     core_content_split(content->content);
 }
 
+struct content_copy *content_copy_open(struct cairn_content *content, void (*moved)(void *arg),
+                                       void *arg)
+{
+    sockets_touch(content->cairn->sockets);
+    return core_copy_open(content->content, moved, arg);
+}
+
+void content_copy_close(struct content_copy *copy, struct cairn *cairn)
+{
+    sockets_touch(cairn->sockets);
+    core_copy_close(copy);
+}
+
+void content_copy_step(struct content_copy *copy, struct cairn_content *content,
+                       uint64_t step_bytes)
+{
+    sockets_touch(content->cairn->sockets);
+    core_copy_step(copy, content->content, step_bytes);
+}
+
+void content_copy_offer(struct content_copy *copy, struct cairn_content *content)
+{
+    sockets_touch(content->cairn->sockets);
+    core_copy_offer(copy, content->content);
+}
+
+void content_copy_renew(struct content_copy *copy, struct cairn *cairn)
+{
+    sockets_touch(cairn->sockets);
+    core_copy_renew(copy);
+}
+
 int content_local_convert(struct cairn_content *content)
 {
     sockets_touch(content->cairn->sockets);

@@ -79,7 +79,7 @@ void core_content_close(struct core_content *content)
     if (!content) {
         return;
     }
-    core_content_close(content->rechunker.successor);
+    rechunker_fini(&content->rechunker);
     content_abandon_transfers(content);
     if (content->publisher.is_publishing) {
         core_abandon(content->core, content->publisher.publishing);

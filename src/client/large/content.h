@@ -68,6 +68,12 @@ const void *core_content_peek(struct core_content *content, uint64_t offset, siz
 void core_content_use_shelf(struct core_content *content, const struct content_shelf *shelf);
 struct content_chunks core_content_chunks(const struct core_content *content);
 void core_content_split(struct core_content *content);
+struct content_copy *core_copy_open(struct core_content *content, void (*moved)(void *arg),
+                                    void *arg);
+void core_copy_close(struct content_copy *copy);
+void core_copy_step(struct content_copy *copy, struct core_content *content, uint64_t step_bytes);
+void core_copy_offer(struct content_copy *copy, struct core_content *content);
+void core_copy_renew(struct content_copy *copy);
 int core_content_convert(struct core_content *content);
 void core_content_follow_conversion(struct core_content *content, struct span value);
 bool core_content_is_base(const struct core_content *content, struct span value, bool is_reference);

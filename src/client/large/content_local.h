@@ -34,14 +34,43 @@ bool content_local_can_move(const struct cairn *cairn);
 
 struct content_chunks {
     uint32_t bytes;
-    uint32_t split_bytes; /* after content_local_split; the same if that would do nothing */
+    /* Smaller if the chunks can be split, larger if the value has outgrown them, else the same. */
+    uint32_t better_bytes;
 };
 
 struct content_chunks content_local_chunks(const struct cairn_content *content);
 
 /* Makes the next change copy the whole value into smaller chunks first. It returns CAIRN_BUSY
- * meanwhile. If the copy fails, the change goes on with the present chunks. */
+ * meanwhile. If the copy fails, the change goes on with the present chunks. Use it for a value
+ * that is still in memory, and a content_copy for any other. */
 void content_local_split(struct cairn_content *content);
+
+/* A copy of a stored value into chunks of better_bytes, which is made in the background and in
+ * steps. It may outlive its content, and go on with others of the same key. It *ends* when a content
+ * has taken it, when a request fails, or when the value is shortened, renamed or rechunked. */
+struct content_copy;
+
+struct content_copy_state {
+    bool has_ended;  /* it can only be closed */
+    bool is_working; /* it will call `moved` */
+    uint64_t copied_bytes;
+};
+
+/* Call this after a store. Returns NULL if no copy can be made. `moved` is called from the handle's
+ * steps when the state may have changed, and may close the copy. */
+struct content_copy *content_copy_open(struct cairn_content *content, void (*moved)(void *arg),
+                                       void *arg);
+void content_copy_close(struct content_copy *copy, struct cairn *cairn);
+/* Call this after each store. Unless step_bytes is 0, the copy advances by that much, and also makes
+ * up for what the store has changed. */
+void content_copy_step(struct content_copy *copy, struct cairn_content *content,
+                       uint64_t step_bytes);
+/* Call this before the first change since an open or a store. If the copy lacks little more than the
+ * last changes, the content takes it, and the change completes it as after content_local_split. */
+void content_copy_offer(struct content_copy *copy, struct cairn_content *content);
+/* As content_local_renew. */
+void content_copy_renew(struct content_copy *copy, struct cairn *cairn);
+struct content_copy_state content_copy_state(const struct content_copy *copy);
 
 /* Makes the next store a *conversion*: it puts all bytes into chunks, however few they are, and
  * leaves no tail in the reference. The content must be unchanged since it was opened, and is closed

@@ -31,7 +31,9 @@ struct cell {
     uint64_t used;  /* content->cache.uses at the last access, for LRU eviction */
     void *copy;     /* of the chunk, on the shelf; or NULL */
     uint32_t head;  /* how many bytes precede `bytes` in their allocation */
+    uint32_t written; /* a bit for each part of the cell that was written; see C11 */
     uint8_t state;
+    bool is_copied; /* in a successor; see C9 */
     bool is_dirty;
     bool is_staged; /* it has a chunk that is not published */
 };
@@ -143,7 +145,11 @@ struct content_publisher {
 
 struct content_rechunker {
     struct core_content *successor; /* NULL unless the value is being rechunked */
-    uint64_t copied;                /* C9 */
+    uint32_t cursor;                /* the successor's cell at which the copy goes on */
+    struct buf gathered;            /* the first bytes of that cell */
+    uint64_t copied_bytes;          /* including those that were copied again */
+    bool is_gradual;                /* content_copy.c has begun the successor */
+    bool is_confirmed;              /* its upload was renewed for the adoption */
 };
 
 struct core_content {
@@ -156,6 +162,7 @@ struct core_content {
     struct buf key;
     struct buf inode_key; /* the linked inode's key, if `key` is known to be a hard link */
     bool is_opening;
+    uint64_t followed; /* C11; 0: none */
 
     struct content_cache cache;
     struct content_reader reader;
@@ -170,6 +177,13 @@ static inline uint32_t content_split_of(const struct core_content *content)
 {
     uint32_t split = content->core->chunk_bytes / content->chunk_bytes;
     return split > 1 && split <= CHUNK_SPLIT_MAX ? split : 1;
+}
+
+/* Returns how many bytes a bit of cell.written stands for. */
+static inline uint32_t content_part_bytes(const struct core_content *content)
+{
+    _Static_assert(CHUNK_SPLIT_MAX <= 32, "the bits of cell.written");
+    return (content->chunk_bytes + CHUNK_SPLIT_MAX - 1) / CHUNK_SPLIT_MAX;
 }
 
 static inline uint32_t content_window_of(const struct core_content *content)
@@ -223,8 +237,10 @@ bool content_is_lean(const struct core_content *content);
 /* Starts reading a cell's chunk. Chunks never change, so a stale read from any replica is
  * correct. */
 void content_load(struct core_content *content, uint32_t index, bool is_stale);
-/* As core_content_read, with full read-ahead. It does not affect what other readers have earned. */
-int64_t content_read_in_order(struct core_content *content, uint64_t offset, void *out, size_t size);
+/* As core_content_read, and reads ahead up to `end`. It does not affect what other readers have
+ * earned. */
+int64_t content_read_in_order(struct core_content *content, uint64_t offset, void *out, size_t size,
+                              uint64_t end);
 
 /* --- content_write.c */
 
@@ -281,6 +297,8 @@ void content_note_base(struct core_content *content, struct span value, bool is_
 /* Returns whether the value is stored as chunks: it has chunks already, is too large to be inline,
  * or is an existing value of more than one chunk, for which chunks make the next change cheaper. */
 bool content_is_chunked(const struct core_content *content);
+/* Appends the reference that the cells and the tail make. Returns false if out of memory. */
+bool content_pack_reference(const struct core_content *content, struct buf *out);
 /* Calls the store's callback (C3). */
 void content_finish_store(struct core_content *content, struct cairn_result *result);
 /* Sends the final put of a store, or records an error. */
@@ -288,6 +306,17 @@ void content_publish(struct core_content *content);
 
 /* --- content_rechunk.c */
 
+/* Gives the rechunker a successor of the content's size. Returns 0 or ERR_NO_MEMORY. */
+int rechunker_init(struct content_rechunker *rechunker, const struct core_content *content,
+                   uint32_t chunk_bytes);
+/* Drops the successor, if there is one. */
+void rechunker_fini(struct content_rechunker *rechunker);
+/* Copies the cells that the successor lacks, until copied_bytes reaches `limit`. Returns 0 if that
+ * is done and they are sent, ERR_BUSY if either content will call back, or another error. */
+int rechunker_fill(struct content_rechunker *rechunker, struct core_content *source,
+                   uint64_t limit);
+uint64_t rechunker_missing_bytes(const struct content_rechunker *rechunker,
+                                 const struct core_content *source);
 /* Precedes a change that reaches up to `size`. An error fails the change only if it cannot be made
  * with the present chunks. */
 int content_rechunk(struct core_content *content, uint64_t size);

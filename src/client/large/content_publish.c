@@ -187,7 +187,7 @@ static void make_tail(struct core_content *content)
     }
 }
 
-static bool pack_reference(const struct core_content *content, struct buf *out)
+bool content_pack_reference(const struct core_content *content, struct buf *out)
 {
     const struct cell *last = content->count > 0 ? &content->cells[content->count - 1] : NULL;
     uint32_t count = content->count;
@@ -259,7 +259,7 @@ void content_publish(struct core_content *content)
     struct buf value = { 0 };
     CHECK(content->upload.resend_from == UINT32_MAX); /* C6 */
     bool has_chunks = content_is_chunked(content);
-    if (!(has_chunks ? pack_reference : pack_whole)(content, &value)) {
+    if (!(has_chunks ? content_pack_reference : pack_whole)(content, &value)) {
         content_fail(content, ERR_NO_MEMORY);
         buf_fini(&value);
         return;

@@ -318,9 +318,10 @@ const void *core_content_peek(struct core_content *content, uint64_t offset, siz
     return cell->bytes + from;
 }
 
-int64_t content_read_in_order(struct core_content *content, uint64_t offset, void *out, size_t size)
+int64_t content_read_in_order(struct core_content *content, uint64_t offset, void *out, size_t size,
+                              uint64_t end)
 {
-    return read_cell(content, offset, out, size, content->size);
+    return read_cell(content, offset, out, size, end);
 }
 
 void core_content_expect(struct core_content *content, uint64_t start, uint64_t end)

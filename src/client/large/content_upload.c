@@ -215,6 +215,9 @@ void core_content_renew(struct core_content *content)
         content->core->now_us > content->upload.asked_us + RENEW_US) {
         content_ask_for_numbers(content, content->upload.granted, true);
     }
+    if (content->rechunker.successor) {
+        core_content_renew(content->rechunker.successor);
+    }
 }
 
 static void sent(void *arg, struct cairn_result *result)

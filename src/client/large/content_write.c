@@ -174,6 +174,7 @@ static void cut(struct core_content *content, uint64_t size)
             content_evict_cell(content, i - 1);
         }
     }
+    content->followed = 0; /* C11 */
     content->count = count;
     content->size = size;
     struct cell *last = count > 0 ? &content->cells[count - 1] : NULL;
@@ -211,6 +212,14 @@ int core_content_resize(struct core_content *content, uint64_t size)
     }
     status = content_grow(content, size);
     return status == ERR_BUSY ? wait_for_room(content) : status;
+}
+
+static void note_written(struct core_content *content, struct cell *cell, uint32_t from,
+                         uint32_t size)
+{
+    uint32_t first = from / content_part_bytes(content);
+    uint32_t last = (from + size - 1) / content_part_bytes(content);
+    cell->written |= (uint32_t)((2ull << last) - (1ull << first)); /* C11 */
 }
 
 int64_t core_content_write(struct core_content *content, uint64_t offset, const void *data,
@@ -266,6 +275,7 @@ int64_t core_content_write(struct core_content *content, uint64_t offset, const 
         cell->size = from + most > cell->size ? from + most : cell->size;
         content->upload.last_written = index;
     }
+    note_written(content, cell, from, most);
     content->size = offset + most > content->size ? offset + most : content->size;
     return most;
 }

@@ -5,8 +5,8 @@
  * reader without a lock. This mixes locks with the other workloads; locks/ checks the locks' rules.
  *
  * If the run rechunks, a *filling* with a hole follows the counters. The increments make the mounts
- * split the chunks (fuse/file/rechunk.c). A holder sometimes extends the file and cuts it again, which
- * brings full chunks back. Check: the filling never changes. */
+ * split the chunks (fuse/file/rechunk.c). A holder sometimes extends the file, which gradually brings
+ * full chunks back, or cuts it again. Check: the filling never changes. */
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/file.h>
@@ -120,8 +120,8 @@ static uint32_t increment(struct counter_file *counters, struct actor *actor, st
     }
     if (is_well && actor->run->rechunks && counters->style != STYLE_RANGE &&
         random_one_in(&actor->random, 8)) {
-        is_well = has_succeeded(actor, vfs_ftruncate(file, VFS_FILE_BYTES)) &&
-                  has_succeeded(actor, vfs_ftruncate(file, FILLED_BYTES));
+        int size = random_one_in(&actor->random, 2) ? VFS_FILE_BYTES : FILLED_BYTES;
+        is_well = has_succeeded(actor, vfs_ftruncate(file, size));
     }
     return is_well ? count : 0;
 }

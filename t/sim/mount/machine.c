@@ -159,6 +159,11 @@ const char *machine_find_leak(const struct machine *machine)
     const struct mount *mount = &daemon->mount;
     /* A lost file keeps its directory, which is at most two levels deep. */
     size_t inodes_max = daemon->first_inode_count + 2 * (size_t)mount->pool.writeback.loss_count;
+    /* An unfinished rechunking keeps its file too. */
+    LIST_FOR(link, &mount->pool.rechunkings)
+    {
+        inodes_max += 3;
+    }
     return mount->ops                         ? "an operation"
            : !list_is_empty(&mount->pool.all) ? "a file's data"
            : mount->inodes.count > inodes_max ? "an inode"

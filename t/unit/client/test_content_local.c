@@ -1,11 +1,12 @@
 /* Tests that a content with a shelf keeps every written byte through refusals, outages and the
- * expiry of its upload: a later store succeeds, and a visit finds the bytes until then. */
+ * expiry of its upload: a later store succeeds, and a visit finds the bytes until then. The
+ * bytes also survive a change of the chunk size, at once or by a background copy. */
 #include "fake_cluster.h"
 
 #include "base/level.h"
 #include "base/reference.h"
 #include "client/core_private.h"
-#include "client/large/content.h"
+#include "client/large/content_private.h"
 
 enum { CELL = 100, FULL_CELL = 1024, SIZE_MAX_BYTES = 40 * CELL, SEEDS = 300, STEPS = 60 };
 
@@ -468,6 +469,18 @@ static void random_changes_survive_refusals_and_expiries(void **state)
     }
 }
 
+/* So far that not even a mount may keep small chunks. */
+static void grow_and_cut(void)
+{
+    int status;
+    while (waits(scene.content, status = core_content_resize(scene.content, 30000))) {
+    }
+    assert_true(status == 0 || status == scene.refusal);
+    while (waits(scene.content, status = core_content_resize(scene.content, scene.size))) {
+    }
+    assert_int_equal(status, 0);
+}
+
 /* Full chunks of 1024 bytes are split into 32 to 128, and the value outgrows the smaller ones. */
 static void random_changes_survive_rechunking(void **state)
 {
@@ -482,6 +495,8 @@ static void random_changes_survive_rechunking(void **state)
             uint32_t before = core_content_chunks(scene.content).bytes;
             if (fake_random(scene.fake) % 4 == 0) {
                 core_content_split(scene.content);
+            } else if (fake_random(scene.fake) % 8 == 0) {
+                grow_and_cut();
             }
             take_random_step();
             expect_unstored_bytes_here();
@@ -513,6 +528,174 @@ static void a_split_that_is_impossible_fails_no_write(void **state)
     }
 }
 
+/* --- Background copies */
+
+static void ignore_move(void *arg)
+{
+}
+
+/* Stores the content, and checks its reference. That is not taken from the fake, where a copy's
+ * reservation may have replaced it. */
+static void store_beside_copy(struct buf *reference)
+{
+    struct fake_call call = { 0 };
+    struct core_content *reader;
+    start_store(&call, 0);
+    fake_run(scene.fake, &call.is_done, 600 * 1000);
+    assert_true(call.is_done);
+    assert_int_equal(call.result.status, 0);
+    buf_clear(reference);
+    assert_true(content_pack_reference(scene.content, reference));
+    assert_int_equal(
+        core_content_open(scene.fake->core, span_of(NULL, 0), buf_span(reference), true, &reader),
+        0);
+    expect_bytes(reader);
+    core_content_close(reader);
+}
+
+static void reopen(const struct buf *reference)
+{
+    core_content_close(scene.content);
+    assert_int_equal(
+        core_content_open(scene.fake->core, the_key(), buf_span(reference), true, &scene.content),
+        0);
+    core_content_use_shelf(scene.content, &shelf);
+}
+
+static void resize(size_t size)
+{
+    int status;
+    while (waits(scene.content, status = core_content_resize(scene.content, size))) {
+    }
+    assert_int_equal(status, 0);
+    follow_size();
+}
+
+static size_t draw(size_t count)
+{
+    return (fake_random(scene.fake) >> 8) % count;
+}
+
+static void change_a_little(void)
+{
+    size_t size = scene.size, kind = draw(12);
+    if (kind == 0) {
+        resize(size - draw(size - FULL_CELL));
+        resize(draw(2) ? size : scene.size);
+    } else if (kind <= 3 && size + 400 < SIZE_MAX_BYTES) {
+        assert_int_equal(write_range(size + (kind == 1 ? draw(300) : 0), 1 + draw(100)), 0);
+    } else {
+        assert_int_equal(write_range(draw(size - 40), 1 + draw(40)), 0);
+    }
+}
+
+/* The copy is not told of another client's stores. */
+static void random_changes_survive_background_copies(void **state)
+{
+    int splits = 0, joins = 0;
+    for (uint64_t seed = 0; seed < SEEDS; seed++) {
+        struct buf reference = { 0 };
+        struct content_copy *copy = NULL;
+        begin_with(seed, FULL_CELL, LEVEL_0_5);
+        size_t hole = seed % 4 == 0 ? FULL_CELL : 0;
+        assert_int_equal(write_range(hole, FULL_CELL + 50 - hole), 0);
+        store_beside_copy(&reference);
+        for (int step = 0; step < STEPS; step++) {
+            uint32_t before = core_content_chunks(scene.content).bytes;
+            bool is_foreign = draw(6) == 0;
+            copy = copy ? copy : core_copy_open(scene.content, ignore_move, NULL);
+            if (is_foreign || draw(3) == 0) {
+                reopen(&reference);
+            }
+            if (copy && !is_foreign) {
+                core_copy_offer(copy, scene.content);
+            }
+            change_a_little();
+            store_beside_copy(&reference);
+            if (is_foreign) {
+                reopen(&reference);
+            } else if (copy) {
+                core_copy_step(copy, scene.content, draw(3) * 300);
+            }
+            idle(draw(3) * draw(3));
+            if (copy && content_copy_state(copy).has_ended) {
+                core_copy_close(copy);
+                copy = NULL;
+            }
+            splits += core_content_chunks(scene.content).bytes < before;
+            joins += core_content_chunks(scene.content).bytes > before;
+        }
+        if (copy) {
+            core_copy_close(copy);
+        }
+        buf_fini(&reference);
+        end();
+    }
+    assert_in_range(splits, SEEDS / 2, SEEDS * STEPS);
+    assert_in_range(joins, SEEDS / 20, SEEDS * STEPS);
+}
+
+/* Of two full chunks into 16 small ones. */
+static struct content_copy *begin_copy(uint64_t step_bytes)
+{
+    begin_with(1, FULL_CELL, LEVEL_0_5);
+    assert_int_equal(write_range(0, (size_t)2 * FULL_CELL), 0);
+    assert_int_equal(store(), 0);
+    struct content_copy *copy = core_copy_open(scene.content, ignore_move, NULL);
+    assert_non_null(copy);
+    core_copy_step(copy, scene.content, step_bytes);
+    idle(100);
+    return copy;
+}
+
+static void a_copy_rests_after_its_step_and_is_renewed(void **state)
+{
+    struct content_copy *copy = begin_copy(512);
+    int before = scene.key_writes;
+    for (int minute = 0; minute < 30; minute++) {
+        idle(minute_us / 1000);
+        core_copy_renew(copy);
+    }
+    idle(100);
+    assert_in_range(scene.key_writes - before, 5, 15);
+    core_copy_offer(copy, scene.content);
+    assert_int_equal(content_copy_state(copy).copied_bytes, 512);
+    assert_false(content_copy_state(copy).is_working || content_copy_state(copy).has_ended);
+    core_copy_close(copy);
+    end();
+}
+
+static void an_expired_copy_is_not_adopted(void **state)
+{
+    struct content_copy *copy = begin_copy((size_t)2 * FULL_CELL);
+    expire();
+    core_copy_offer(copy, scene.content);
+    assert_true(content_copy_state(copy).has_ended);
+    core_copy_close(copy);
+    assert_int_equal(write_range(5, 1), 0);
+    assert_int_equal(core_content_chunks(scene.content).bytes, FULL_CELL);
+    idle(100);
+    assert_int_equal(store(), 0);
+    end();
+}
+
+static void a_refused_copy_fails_no_store(void **state)
+{
+    for (int is_read = 0; is_read <= 1; is_read++) {
+        struct content_copy *copy = begin_copy(512);
+        *(is_read ? &scene.read_refusal : &scene.refusal) = is_read ? ERR_NOT_FOUND : ERR_QUOTA;
+        core_copy_step(copy, scene.content, 512);
+        idle(100);
+        assert_true(content_copy_state(copy).has_ended);
+        assert_int_equal(scene.copy_count, 0);
+        core_copy_close(copy);
+        scene.refusal = scene.read_refusal = 0;
+        assert_int_equal(write_range(5, 1), 0);
+        assert_int_equal(store(), 0);
+        end();
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -528,6 +711,10 @@ int main(void)
         cmocka_unit_test(random_changes_survive_refusals_and_expiries),
         cmocka_unit_test(random_changes_survive_rechunking),
         cmocka_unit_test(a_split_that_is_impossible_fails_no_write),
+        cmocka_unit_test(random_changes_survive_background_copies),
+        cmocka_unit_test(a_copy_rests_after_its_step_and_is_renewed),
+        cmocka_unit_test(an_expired_copy_is_not_adopted),
+        cmocka_unit_test(a_refused_copy_fails_no_store),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
