@@ -58,7 +58,7 @@ SIBLINGS_store/txn        := files
 SIBLINGS_request/cache    := usage/quota_list.h
 SIBLINGS_request/expiry   :=
 SIBLINGS_request/files    :=
-SIBLINGS_request/history  := files usage/quota_guard.h
+SIBLINGS_request/history  := files large/chunk_holds.h usage/quota_guard.h
 SIBLINGS_request/index    := usage/quota_guard.h
 SIBLINGS_request/large    := txn snapshot/snapshot.h usage/quota_replaced.h
 SIBLINGS_request/lock     :=
@@ -66,7 +66,7 @@ SIBLINGS_request/scan     := history/past_read.h
 SIBLINGS_request/share    :=
 SIBLINGS_request/snapshot := files/tickets.h
 SIBLINGS_request/txn      := files lock usage/quota_guard.h
-SIBLINGS_request/usage    :=
+SIBLINGS_request/usage    := large/chunk_holds.h
 
 SIBLINGS_node/membership  :=
 SIBLINGS_node/monitor     :=

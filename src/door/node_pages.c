@@ -129,6 +129,7 @@ static void write_latencies(struct buf *out, const struct latencies *latencies)
 #define VERB_history VERB_none
 #define VERB_history_step VERB_none
 #define VERB_compact VERB_none
+#define VERB_chunk_hold VERB_none
 #define VERB_fences VERB_none
 #define VERB_lease_renew VERB_none
 #define VERB_lease_acquire VERB_none

@@ -15,6 +15,7 @@
 #include "query/index_definition.h"
 #include "request/audit.h"
 #include "request/held_payloads.h"
+#include "request/large/chunk_holds.h"
 #include "request/lock/row_locks.h"
 #include "request/scan/count_memo.h"
 #include "request/request_private.h"
@@ -719,6 +720,7 @@ void requests_init(struct requests *requests, const struct request_host *host)
     requests->row_locks = row_locks_new(requests);
     requests->snapshots = snapshots_new(requests);
     requests->history = history_admin_new(requests);
+    requests->chunk_holds = chunk_holds_new(requests);
     requests->count_memos = count_memos_new();
     list_init(&requests->watching);
     list_init(&requests->clients);
@@ -768,6 +770,7 @@ static void log_slow(struct requests *requests, uint64_t now_us)
 #define VERB_NAME_history_step VERB_NAME_none
 #define VERB_NAME_raise VERB_NAME_none
 #define VERB_NAME_compact VERB_NAME_none
+#define VERB_NAME_chunk_hold VERB_NAME_none
 #define VERB_NAME_fences VERB_NAME_none
 #define VERB_NAME_lease_renew VERB_NAME_none
 #define VERB_NAME_lease_acquire VERB_NAME_none
@@ -861,6 +864,8 @@ void requests_fini(struct requests *requests)
     requests->history = NULL;
     snapshots_free(requests->snapshots);
     requests->snapshots = NULL;
+    chunk_holds_free(requests->chunk_holds);
+    requests->chunk_holds = NULL;
     count_memos_free(requests->count_memos);
     requests->count_memos = NULL;
     mem_free(requests->watch_index);

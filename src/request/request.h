@@ -183,6 +183,7 @@ struct requests {
     struct row_locks *row_locks;     /* lock/row_locks.h */
     struct snapshots *snapshots;     /* snapshot.h */
     struct history_admin *history;   /* verb_history_private.h */
+    struct chunk_holds *chunk_holds; /* large/chunk_holds.h */
     struct count_memos *count_memos; /* count_memo.h */
     struct {                         /* query_page.c */
         uint64_t operations;         /* the node's gets and writes, as of the last page */

@@ -31,6 +31,7 @@ static bool is_served_while_loading(uint16_t verb)
     case VERB_INDEXES:
     case VERB_PROMISE:
     case VERB_HOLD:
+    case VERB_CHUNK_HOLD:
     case VERB_PUT:
     case VERB_DELETE:
     case VERB_SETATTR:

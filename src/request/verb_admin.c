@@ -3,6 +3,7 @@
 
 #include "base/version.h"
 #include "request/audit.h"
+#include "request/large/chunk_holds.h"
 #include "request/request_private.h"
 #include "request/usage/quota_list.h"
 #include "store/index/store_index.h"
@@ -207,7 +208,7 @@ static void start_status(struct request *request, const struct frame *frame)
     bytes += index_count * (sizeof *response.indexes + sizeof **response.indexes);
     request_set_kind(request, MEM_ANSWER);
     struct share_load loads[SHARE_USERS_REPORTED];
-    if (!add_users(request, &response, loads) ||
+    if (!add_users(request, &response, loads) || !chunk_holds_report(request, &response) ||
         !request_reserve(request, bytes, 4 + COUNTERS + 2 * groups->count)) {
         request_starve(request);
         return;

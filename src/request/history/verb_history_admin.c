@@ -34,6 +34,7 @@
 #include "base/check.h"
 #include "base/level.h"
 #include "request/history/verb_history_private.h"
+#include "request/large/chunk_holds.h"
 
 enum {
     PAUSE_SLACK_US = 15 * 1000, /* of a pause, beyond the time for the slowest link */
@@ -462,6 +463,9 @@ bool requests_tend_history(struct requests *requests, const struct history_view 
     struct history_admin *admin = requests->history;
     if (requests->host.groups->topology->feature_level < LEVEL_0_2) {
         return false;
+    }
+    if (view->is_full) {
+        chunk_holds_note_full(requests->chunk_holds);
     }
     history_watch_clock(admin, view);
     admin->trimmer.has_read = false;

@@ -26,12 +26,15 @@
  *    versions that it was to restore.
  * S4 Rules within a quota whose full charge is exceeded go first, whatever S1 says. Deletes and
  *    changes of metadata are never refused there, and must not cost other tenants their history.
+ * S5 Replaced values go before any history. The node waits for them for at most a minute
+ *    (request/large/chunk_holds.h).
  *
  * S3 spares a period for three to six minutes, and writes may be refused meanwhile. The staged
  * writes of an undo that did not fit expire after a minute. The entries of history are admitted
  * like deletes, so all of this works on a full store. */
 #include "base/level.h"
 #include "request/history/verb_history_private.h"
+#include "request/large/chunk_holds.h"
 #include "request/usage/quota_guard.h"
 
 enum {
@@ -221,6 +224,8 @@ void history_space_look(struct history_admin *admin, const struct history_view *
     space->short_us = !view->is_full ? 0 : space->short_us ? space->short_us : now_us;
     host->counters->history_trimmed_early =
         space->freed_us != 0 && now_us - space->freed_us < SPACE_REPORTED_US;
+    bool awaits_room = /* S5 */
+        view->is_full && chunk_holds_expect_room(admin->requests->chunk_holds, view->used_bytes);
     if (space->is_freeing) {
         space->flushes = view->flushes;
         space->freed_us = now_us;
@@ -228,7 +233,8 @@ void history_space_look(struct history_admin *admin, const struct history_view *
     }
     bool awaits_flush = space->freed_us != 0 && now_us - space->freed_us < SPACE_WAIT_US &&
                         view->flushes < space->flushes + SPACE_FLUSHES;
-    if (!view->is_full || awaits_flush || !choose_consumer(admin, view->used_bytes)) {
+    if (!view->is_full || awaits_room || awaits_flush ||
+        !choose_consumer(admin, view->used_bytes)) {
         return;
     }
     struct share share = measure_share(admin);

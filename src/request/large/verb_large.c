@@ -10,9 +10,10 @@
  *
  * Each node measures age by its own clock from when it first saw the item, whether or not it was
  * the primary then. A note may therefore wait longer than necessary, but never less: a client that
- * is reading a value while it is replaced has replaced_ms to finish. The exception is a note beyond
- * a quota's allowance (request/usage/quota_replaced.h). It is freed at once, unless a read snapshot
- * needs it.
+ * is reading a value while it is replaced has replaced_ms to finish, or to hold its chunks
+ * (chunk_holds.h). There are two exceptions, unless a read snapshot needs the note. While room is
+ * short, it waits for a shorter time. Beyond a quota's allowance (request/usage/quota_replaced.h),
+ * it is freed at once, even if it is held.
  *
  * An *upload* is the set of chunks that a client writes for one new value. node/node.c calls
  * requests_free_large periodically. The work runs as background requests (txn_begin_own), which
@@ -22,6 +23,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "request/large/chunk_holds.h"
 #include "request/snapshot/snapshot.h"
 #include "request/txn/verb_txn_private.h"
 #include "request/usage/quota_replaced.h"
@@ -36,6 +38,7 @@ enum {
     ROUND_CHUNKS = 512, /* chunks of one note that are dropped per round */
     ROUNDS_MAX = 4,     /* concurrent rounds per node, to leave room for clients */
     PASSED_MAX = 32,    /* busy or young notes to skip before a search stops */
+    CHECKED_MAX = 256,  /* notes that one search looks up in the holds */
 };
 
 static struct blob *pack(const struct request *request, struct command *command)
@@ -61,7 +64,8 @@ static void forget(struct requests *requests, struct replica *replica, struct la
     struct command command = { .type = COMMAND_FREED,
                                .value = span_of(item->key, sizeof item->key) };
     item->seen_ms += TRY_MS; /* try again then if the item still exists */
-    item->early_ms = item->early_ms ? env_now_us(requests->host.env) / 1000 + TRY_MS : 0;
+    item->recheck_ms = env_now_us(requests->host.env) / 1000 + TRY_MS;
+    item->early_ms = item->early_ms ? item->recheck_ms : 0;
     send_command(requests, replica_group(replica), &command);
 }
 
@@ -310,16 +314,71 @@ static bool is_due(struct large_item *item, uint64_t now_ms, bool is_primary, ui
 }
 
 /* Only the holder of a snapshot knows which chunks it shows, so a later primary keeps them all. */
+static void check_snapshots(const struct requests *requests, struct replica *primary,
+                            struct large_item *note)
+{
+    note->is_held = store_note_is_in_snapshot(replica_store(primary), note);
+    note->is_held |= snapshots_are_held_elsewhere(requests->snapshots, replica_group(primary));
+}
+
 static bool is_due_early(const struct requests *requests, struct replica *primary,
                          struct large_item *note, uint64_t now_ms)
 {
     if (note->early_ms == 0 || now_ms < note->early_ms || note->is_busy) {
         return false;
     }
-    note->is_held = store_note_is_in_snapshot(replica_store(primary), note);
-    note->is_held |= snapshots_are_held_elsewhere(requests->snapshots, replica_group(primary));
+    check_snapshots(requests, primary, note);
     note->early_ms = note->is_held ? now_ms + HELD_MS : note->early_ms;
     return !note->is_held;
+}
+
+/* One pass over the notes of a replica. */
+struct search {
+    struct requests *requests;
+    struct replica *replica;
+    struct hold_terms terms;
+    uint64_t now_ms;
+    uint32_t checked;
+    bool is_primary;
+};
+
+/* Whether the note's grace is over, and nothing keeps it. A follower frees nothing, but looks for
+ * holders too, so that it can report them. */
+static bool is_unwanted(struct search *search, struct large_item *note, bool is_old)
+{
+    if (search->now_ms < note->seen_ms + search->terms.grace_ms) {
+        note->holder = 0;
+        note->is_held = false;
+        return false;
+    }
+    if (note->is_busy || search->now_ms < note->recheck_ms || search->terms.awaits_renewals ||
+        ++search->checked > CHECKED_MAX) {
+        return false;
+    }
+    note->holder = chunk_holds_search(search->requests->chunk_holds, search->replica, note);
+    note->is_held = note->holder != 0;
+    if (search->is_primary && !note->is_held && !is_old) {
+        check_snapshots(search->requests, search->replica, note);
+    }
+    if (note->is_held || !search->is_primary) {
+        note->recheck_ms = search->now_ms + search->terms.period_ms;
+        return false;
+    }
+    return true;
+}
+
+static bool may_free(struct search *search, struct large_item *note)
+{
+    const struct requests *requests = search->requests;
+    bool is_old = is_due(note, search->now_ms, search->is_primary, requests->host.replaced_ms);
+    if (requests->freeing >= ROUNDS_MAX) {
+        return false;
+    }
+    if (note->early_ms == 0) {
+        return is_unwanted(search, note, is_old);
+    }
+    return is_old ||
+           (search->is_primary && is_due_early(requests, search->replica, note, search->now_ms));
 }
 
 /* Processes the notes that are due. With `is_first`, it visits all notes, so that each gets its
@@ -327,14 +386,16 @@ static bool is_due_early(const struct requests *requests, struct replica *primar
 static void check_notes(struct requests *requests, struct replica *replica, uint64_t now_ms,
                         bool is_first)
 {
-    bool is_primary = replica_is_primary(replica);
+    struct search search = { .requests = requests,
+                             .replica = replica,
+                             .terms = chunk_holds_terms(requests->chunk_holds),
+                             .now_ms = now_ms,
+                             .is_primary = replica_is_primary(replica) };
     uint32_t passed = 0;
     LIST_FOR_SAFE(link, &store_replica_txns(replica_store(replica))->notes)
     {
         struct large_item *note = container_of(link, struct large_item, link);
-        bool is_old = is_due(note, now_ms, is_primary, requests->host.replaced_ms);
-        if (requests->freeing < ROUNDS_MAX &&
-            (is_old || (is_primary && is_due_early(requests, replica, note, now_ms)))) {
+        if (may_free(&search, note)) {
             process_note(requests, replica, note);
         } else if (!is_first && !note->is_held && ++passed > PASSED_MAX) {
             return;
@@ -378,6 +439,7 @@ void requests_free_large(struct requests *requests)
 {
     const struct groups *groups = requests->host.groups;
     uint64_t now_ms = env_now_us(requests->host.env) / 1000;
+    chunk_holds_tend(requests->chunk_holds);
     if (requests->quotas && has_notes(groups)) {
         quota_replaced_update(requests);
     }

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "request/large/chunk_holds.h"
 #include "request/usage/key_walk.h"
 #include "store/changes.h"
 #include "store/txn/txn_table.h"
@@ -78,13 +79,14 @@ struct candidate {
     struct large_item *note;
     struct replica *replica;
     size_t order; /* among notes that were seen at the same time */
-    bool is_marked;
+    bool has_holder, is_marked;
 };
 
 struct summing {
     struct survey survey;
     struct quota_list *list;
     struct mem_gate *gate;
+    const struct chunk_holds *holds;
     struct replica *replica; /* that is being read */
     size_t primary_count, partition_count;
     struct candidate *candidates; /* the unmarked notes under any quota, as far as memory allows */
@@ -147,6 +149,9 @@ static void charge_here(struct survey *survey, struct large_item *note, struct s
 static int compare_age(const void *a, const void *b)
 {
     const struct candidate *left = a, *right = b;
+    if (left->has_holder != right->has_holder) {
+        return left->has_holder ? 1 : -1; /* a value that is open counts as the youngest */
+    }
     uint64_t left_ms = left->note->seen_ms, right_ms = right->note->seen_ms;
     return left_ms != right_ms ? (left_ms > right_ms) - (left_ms < right_ms)
                                : (left->order > right->order) - (left->order < right->order);
@@ -183,6 +188,11 @@ static void mark_excess(struct summing *summing)
     if (!has_excess || !summing->candidates) {
         return;
     }
+    for (size_t i = 0; i < summing->candidate_count; i++) {
+        struct candidate *candidate = &summing->candidates[i];
+        candidate->has_holder =
+            chunk_holds_search(summing->holds, candidate->replica, candidate->note) != 0;
+    }
     qsort(summing->candidates, summing->candidate_count, sizeof *summing->candidates, compare_age);
     for (size_t i = 0; i < summing->candidate_count; i++) {
         consider(summing, &summing->candidates[i]);
@@ -208,6 +218,7 @@ bool quota_replaced_update(struct requests *requests)
     struct summing summing = { .survey = { .charge = charge_here, .now_ms = now_us / 1000 },
                                .list = list,
                                .gate = env_gate(requests->host.env, MEM_SCAN),
+                               .holds = requests->chunk_holds,
                                .partition_count = groups->topology->partition_count - 1 };
     if (now_us < list->replaced_until_us) {
         return false;

@@ -8,7 +8,7 @@
  * What exceeds a quota's *allowance* is freed early, oldest note first. A node only marks such
  * notes in its memory. Its primaries then free them like any old note (request/large/verb_large.c),
  * so history still keeps what it needs, and replicas apply nothing new. That needs no feature
- * level. Marked notes count no longer.
+ * level. Marked notes count no longer. Notes that clients hold are marked last.
  *
  * There are two sums. Each node sums the values in all its replicas, so a fast writer cannot outrun
  * it. The meter sums those of the whole cluster from the primaries' reports. While that sum has an

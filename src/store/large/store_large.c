@@ -707,6 +707,17 @@ int store_list_freeing(struct store_replica *replica, uint8_t *out, size_t *size
     return 0;
 }
 
+int store_note_ranges(struct store_replica *replica, const struct large_item *note, struct span *out,
+                      struct err *err)
+{
+    struct span value;
+    int rc = store_state_get(replica, span_of(note->key, sizeof note->key), &value, err);
+    if (rc == 0) {
+        *out = ranges_of(value);
+    }
+    return rc;
+}
+
 bool store_note_is_wide(const struct large_item *note)
 {
     return note->key[0] == KIND_WIDE_NOTE;

@@ -98,7 +98,9 @@ struct large_item {
     uint64_t bytes;   /* for a note: the most that they can take */
     /* Local, for a note beyond a quota's allowance: when to free it early; otherwise 0. */
     uint64_t early_ms;
-    bool is_held;     /* local: a read snapshot keeps it from being freed early */
+    /* Local, for a note: the key of a client that holds it, or 0; and when to check that again. */
+    uint64_t holder, recheck_ms;
+    bool is_held;     /* local: a read snapshot or a client keeps it from being freed */
     uint32_t done;    /* local, for a note: chunks freed so far */
     bool is_busy;     /* local: its chunks are being freed */
 };
