@@ -30,7 +30,8 @@ class Reads:
     def reader(self, key: Key) -> BinaryIO:
         """Open the key's value as a seekable binary file, or raise NotFoundError.
 
-        The file does not see later writes. It can raise TooOldError eleven minutes after one.
+        The file does not see later writes. After one, it can raise TooOldError if it was not read
+        for eleven minutes, or sooner on a full node or under a quota.
         """
         request = self._request(key)
         request.attributes.form = c.LARGE

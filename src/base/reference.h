@@ -24,9 +24,9 @@
  *
  * A chunk belongs to one reference at a time. store/large/store_large.c describes how it is freed.
  *
- * The client builds references (client/large/content.c). Nodes and clients validate one with
- * reference_unpack before they read its pieces, because reference_piece does not check its index.
- * Nothing here allocates. */
+ * The client builds references (client/large/content_publish.c). Nodes and clients validate one
+ * with reference_unpack before they read its pieces, because reference_piece does not check its
+ * index. Nothing here allocates. */
 #ifndef BASE_REFERENCE_H
 #define BASE_REFERENCE_H
 

@@ -721,8 +721,11 @@ uint64_t cairn_content_size(const struct cairn_content *content);
 
 /* Blocking. Reads up to `size` bytes at `offset` into `out`. Returns the number of bytes read,
  * which is less than `size` only at the end of the value, or an error. CAIRN_SNAPSHOT_LOST means
- * that the value was replaced or deleted and its chunks have been freed, which happens after the
- * nodes' --keep-replaced (eleven minutes by default). */
+ * that the value was replaced or deleted and its chunks have been freed.
+ *
+ * An open content holds its chunks, as long as the program reads from it or calls cairn_step. The
+ * hold ends after a pause of the nodes' --keep-replaced (eleven minutes by default), or of 20
+ * seconds while a node is full. A quota can end it too. */
 int64_t cairn_content_read(struct cairn_content *content, uint64_t offset, void *out, size_t size);
 
 /* Blocking. Writes `size` bytes at `offset`; a gap after the previous end reads as zeroes. Returns

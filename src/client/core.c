@@ -26,6 +26,7 @@
 #include "client/snapshot/tentative.h"
 #include "client/cache/cache.h"
 #include "client/files/ticket_cache.h"
+#include "client/large/content_hold.h"
 #include "client/read_quorum.h"
 #include "client/write_session.h"
 #include "client/write_outcome.h"
@@ -245,7 +246,8 @@ int core_open(const struct core_options *options, const struct core_transport *t
     list_init(&core->dirty_watches);
     list_init(&core->locks);
     list_init(&core->undos);
-    bool has_memory = timers_reserve(core, 2); /* topology_timer and the session's */
+    content_holds_init(core);
+    bool has_memory = timers_reserve(core, 3); /* for the topology, the session and the holds */
     for (size_t i = 0; i < seed_count && has_memory; i++) {
         struct link *link = link_get(core, seeds[i]);
         has_memory = link != NULL;
@@ -277,6 +279,7 @@ void core_close(struct core *core)
         call_cancel_all(core); /* what a callback submitted just now */
         ask_fini(core);
     }
+    content_holds_fini(core);
     write_doubts_fini(core);
     own_rights_fini(core);
     tickets_fini(core);

@@ -791,11 +791,17 @@ struct core {
 
     struct session session;
     uint64_t staged;    /* transactions that went in pieces */
-    /* Values beyond whole_bytes are stored in chunks of chunk_bytes (content.c). */
+    /* Values beyond whole_bytes are stored in chunks of chunk_bytes (large/content_publish.c). */
     uint32_t whole_bytes, chunk_bytes;
     uint64_t value_bytes; /* the highest limit that a node has told */
     uint64_t uploads, upload_seed[2];
-    uint32_t readers_ahead; /* contents without a key that read ahead (content.c) */
+    uint32_t readers_ahead; /* contents without a key that read ahead (large/content_read.c) */
+    struct {                /* large/content_hold.c */
+        struct list contents;       /* oldest first */
+        struct timer timer;         /* of the next round */
+        struct hold_rounds *rounds; /* NULL before the first */
+        uint64_t turn_us;           /* see content_holds_take_turn */
+    } holds;
     struct {
         uint64_t bytes, bytes_max; /* see large/whole_values.h; a limit of 0 is none */
         uint64_t value_bytes_max;  /* of one value, from the latest greeting */

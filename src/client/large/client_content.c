@@ -10,6 +10,9 @@
 #include "client/client_private.h"
 #include "client/large/content.h"
 #include "client/large/content_expect.h"
+#include "client/large/content_hold.h"
+
+enum { RENEWAL_WAIT_MS = 500 };
 
 struct cairn_content {
     struct cairn *cairn;
@@ -27,6 +30,10 @@ int cairn_content_open(struct cairn *cairn, const void *key, size_t key_size,
     sockets_notice_fork(cairn->sockets); /* the content gets an upload id */
     struct cairn_content *content = MEM_TRY_NEW(NULL, struct cairn_content);
     bool is_reference = from && from->meta.attributes.form == CAIRN_LARGE;
+    if (is_reference) { /* its hold has a timer, and the handle may have been idle */
+        sockets_touch(cairn->sockets);
+        core_set_now(cairn->core, sockets_now_us());
+    }
     int status =
         !content ? ERR_NO_MEMORY
         : key_size > LIMIT_KEY_BYTES
@@ -230,8 +237,31 @@ static int wait_for_content(struct cairn_content *content)
     return status;
 }
 
+/* A slow reader can live on its read-ahead for a long time, and nothing else may step its handle.
+ * Returns 0 or the wait hook's error. */
+static int renew_holds(struct cairn *cairn)
+{
+    static const bool never = false;
+    uint64_t now_us = sockets_now_us(), until_us = now_us + RENEWAL_WAIT_MS * 1000ull;
+    if (!content_holds_take_turn(cairn->core, now_us)) {
+        return 0;
+    }
+    int status = 0;
+    sockets_touch(cairn->sockets);
+    cairn_step(cairn);
+    while (status == 0 && now_us < until_us && !content_holds_are_renewed(cairn->core, now_us)) {
+        status = client_turn_for(cairn, &never, (int)((until_us - now_us) / 1000) + 1);
+        now_us = sockets_now_us();
+    }
+    return status;
+}
+
 int64_t cairn_content_read(struct cairn_content *content, uint64_t offset, void *out, size_t size)
 {
+    int status = renew_holds(content->cairn);
+    if (status != 0) {
+        return status;
+    }
     size_t filled = 0;
     while (filled < size) {
         int64_t got = cairn_content_try_read(content, offset + filled, (uint8_t *)out + filled,

@@ -2,7 +2,7 @@
  * state, and README.md for the files that do the other jobs.
  *
  * Opening sends no request. A reference becomes one cell for each piece, and an inline value is
- * written into dirty cells. Closing abandons all requests, and gives up the upload. */
+ * written into dirty cells. Closing abandons all requests, and gives up the upload and the hold. */
 #include "client/large/content_private.h"
 
 static int take_reference(struct core_content *content, struct span value)
@@ -70,6 +70,9 @@ int core_content_open(struct core *core, struct span key, struct span value, boo
         return status;
     }
     content_note_base(content, value, is_reference);
+    if (is_reference) {
+        content_hold(content);
+    }
     *out = content;
     return 0;
 }
@@ -88,6 +91,7 @@ void core_content_close(struct core_content *content)
         content->core->readers_ahead--;
     }
     content_give_up_upload(content);
+    content_release(content);
     content_free_cells(content);
     buf_fini(&content->tail);
     buf_fini(&content->key);

@@ -18,6 +18,7 @@
 #include "base/upload_id.h"
 #include "client/core_private.h"
 #include "client/large/content.h"
+#include "client/large/content_hold.h"
 #include "client/write_guard.h"
 
 enum cell_state { CELL_IDLE, CELL_LOADING, CELL_SENDING };
@@ -102,6 +103,11 @@ struct content_reader {
     bool is_reader, reads_ahead; /* see content_is_lean */
 };
 
+struct content_hold {
+    struct list link;  /* in core->holds.contents, once it may have published chunks */
+    uint64_t base_sum; /* the publisher's, at the last round */
+};
+
 struct content_progress {
     struct list transfers;
     int error;         /* that no call has taken yet; or 0 */
@@ -166,6 +172,7 @@ struct core_content {
 
     struct content_cache cache;
     struct content_reader reader;
+    struct content_hold hold;
     struct content_progress progress;
     struct content_upload upload;
     struct content_publisher publisher;

@@ -256,6 +256,7 @@ static size_t count_appended(const struct core_content *content, const struct ca
 
 void content_publish(struct core_content *content)
 {
+    content_hold(content);
     struct buf value = { 0 };
     CHECK(content->upload.resend_from == UINT32_MAX); /* C6 */
     bool has_chunks = content_is_chunked(content);

@@ -1,6 +1,6 @@
 #!/usr/bin/perl
 # Shows that a reader tells an append from an edit even if it was idle until the nodes had freed the
-# last chunk of its version.
+# last chunk of its version. The nodes stay below the level at which the reader would hold it.
 #
 # Tier: slow
 use strict;
@@ -13,7 +13,7 @@ use Cairn::Short qw(opened);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
-my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--keep-replaced 3s)]);
+my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--keep-replaced 3s --feature-level-max 16)]);
 $cluster->wait_settled;
 my @mounts = map { Cairn::Mount->new(source => $cluster->endpoints) } 1, 2;
 my ($here, $there) = map { $_->root } @mounts;
