@@ -78,6 +78,22 @@ static void json_quotas(struct buf *out, ProtobufCBinaryData packed)
     buf_printf(out, "%s", count ? "]" : "");
 }
 
+/* One more member of an object, unless there are none. */
+static void json_holders(struct buf *out, const Cairn__V1__StatusResponse *status)
+{
+    for (size_t i = 0; i < status->n_holders; i++) {
+        const Cairn__V1__ChunkHolder *holder = status->holders[i];
+        buf_printf(out, "%s{\"user\":", i ? "," : ",\"holders\":[");
+        json_string(out, holder->user);
+        buf_printf(out, ",\"address\":");
+        json_string(out, holder->address);
+        buf_printf(out, ",\"program\":");
+        json_string(out, holder->program);
+        buf_printf(out, ",\"bytes\":%llu}%s", (unsigned long long)holder->bytes,
+                   i + 1 < status->n_holders ? "" : "]");
+    }
+}
+
 int status_node_json(struct span message, struct buf *out)
 {
     Cairn__V1__StatusResponse *status =
@@ -136,6 +152,7 @@ int status_node_json(struct span message, struct buf *out)
     json_node_ids(out, "cannot_reach", status->cannot_reach);
     json_users(out, status);
     json_quotas(out, status->quotas);
+    json_holders(out, status);
     buf_append(out, "}", 2);
     cairn__v1__status_response__free_unpacked(status, NULL);
     return 0;

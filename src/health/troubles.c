@@ -647,11 +647,29 @@ static void add_unused_space(json_t *troubles, const char *name, const json_t *c
                  units_format_bytes((uint64_t)replaced, size));
         troubles_add(troubles, name, text,
                      "wait: replaced and deleted large values are freed after --keep-replaced (11m "
-                     "by default); deleting more of them frees nothing sooner");
+                     "by default), or within a minute once a node is full, unless they are open");
     }
 }
 
-static void add_resources(json_t *troubles, const char *name, const json_t *counters)
+/* Names the clients that keep replaced values from being freed. */
+static void add_holders(json_t *troubles, const char *name, const json_t *holders)
+{
+    char text[TROUBLES_TEXT_BYTES], size[UNITS_TEXT_BYTES];
+    for (size_t i = 0; i < json_array_size(holders); i++) {
+        const json_t *holder = json_array_get(holders, i);
+        const char *user = cluster_text(holder, "user");
+        snprintf(text, sizeof text, "up to %s held open by %s at %s%s%s",
+                 units_format_bytes((uint64_t)cluster_number(holder, "bytes"), size),
+                 cluster_text(holder, "program"), cluster_text(holder, "address"),
+                 user[0] ? ", user " : "", user);
+        troubles_add(troubles, name, text,
+                     "on that host, close the replaced or deleted files, or restart the programs "
+                     "that have them open");
+    }
+}
+
+static void add_resources(json_t *troubles, const char *name, const json_t *counters,
+                          const json_t *holders)
 {
     char text[TROUBLES_TEXT_BYTES], size[UNITS_TEXT_BYTES];
     size_t count = json_array_size(troubles);
@@ -666,9 +684,12 @@ static void add_resources(json_t *troubles, const char *name, const json_t *coun
                  units_format_bytes((uint64_t)free_bytes, size));
         troubles_add(troubles, name, text, "free space on its disk");
     }
-    add_unused_space(troubles, name, counters,
-                     json_array_size(troubles) > count || cluster_number(counters, "store_full") ||
-                         cluster_number(counters, "disk_full"));
+    bool is_short = json_array_size(troubles) > count || cluster_number(counters, "store_full") ||
+                    cluster_number(counters, "disk_full");
+    add_unused_space(troubles, name, counters, is_short);
+    if (is_short) {
+        add_holders(troubles, name, holders);
+    }
     add_fill(troubles, name, "descriptors", cluster_number(counters, "descriptors_used"),
              cluster_number(counters, "descriptors_max"),
              "restart it with a larger limit (ulimit -n, LimitNOFILE=)");
@@ -716,7 +737,8 @@ static void add_node(json_t *troubles, const json_t *cluster, const char *name, 
     if (!cluster_number(counters, "data_directory_lost")) { /* else it will not catch up */
         add_behind(troubles, cluster, name);
     }
-    add_resources(troubles, name, counters);
+    add_resources(troubles, name, counters,
+                  json_object_get(cluster_node(cluster, name), "holders"));
     add_certificate(troubles, name, counters, now_s);
 }
 
