@@ -13,6 +13,7 @@ enum {
     REPLAYS_MAX = 300,
     SLEEP_US = SECOND_US, /* 100 ms until the store begins, and time for a slow recall */
     HANG_US = 20 * SECOND_US,
+    FREED_US = WORKLOAD_KEEP_REPLACED_MS * 1000 + SECOND_US, /* then only held chunks are left */
 };
 
 struct director {
@@ -164,6 +165,10 @@ static void driver_call(struct files_driver *driver, const struct files_step *st
     the_director.step = step;
     the_director.result = result;
     run_in_process(step->descriptor / 2, process_call);
+    if (the_director.actor->run->has_chunks && result->error == 0 &&
+        (step->call == FILES_UNLINK || step->call == FILES_RENAME)) {
+        fiber_sleep(&the_director.actor->process.fiber, FREED_US);
+    }
 }
 
 static void driver_wait(struct files_driver *driver, unsigned for_us)

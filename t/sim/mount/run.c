@@ -136,7 +136,6 @@ static void run_bend(struct world *world)
     world->scrub_interval_ms = 60000;
     world->map_bytes = 64 << 20;
     world->has_small_map = false;
-    world->keeps_replaced = run->has_chunks && !run->rechunks; /* readers keep their versions */
     world->grain_us = random_one_in(shape, 2) ? 0 : 50u << random_below(shape, 3);
     uint32_t typical_us = (uint32_t)random_between(shape, 30, 700);
     for (uint32_t i = 0; i < NETWORK_MACHINES_MAX; i++) {

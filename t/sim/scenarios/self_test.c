@@ -16,6 +16,7 @@
 #include "sim/scenarios/failover_test.h"
 #include "sim/scenarios/guard_test.h"
 #include "sim/scenarios/handover_test.h"
+#include "sim/scenarios/hold_test.h"
 #include "sim/scenarios/one_round_test.h"
 #include "sim/scenarios/outage_test.h"
 #include "sim/scenarios/unique_test.h"
@@ -107,6 +108,7 @@ static const struct {
     { "verdict", .scenario = verdict_test },
     { "unique", .scenario = unique_test },
     { "quota", .scenario = quota_test },
+    { "hold", .scenario = hold_test },
     { "linear", .test = self_test_linear },
     { "world", .test = self_test_world },
     { "memory", .scenario = memory_test },

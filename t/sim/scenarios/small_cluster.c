@@ -54,6 +54,7 @@ void small_cluster_boot(struct small_cluster *cluster, uint32_t number)
         .partitions = cluster->partitions ? cluster->partitions : 16,
         .replicas = cluster->replicas ? cluster->replicas : REPLICAS,
         .feature_level_max = cluster->level_max,
+        .keep_replaced_ms = cluster->keep_replaced_ms,
         .flush_bytes = 64 << 10,
         .overlay_bytes = 64 << 20,
         .flush_idle_ms = 200,

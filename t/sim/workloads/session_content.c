@@ -6,7 +6,10 @@
  * stored. The put then starts again, until its deadline.
  *
  * In a third of the runs, an edit first reads a *sample*: a random range, in small steps and through
- * a content of its own. That fetches slices, which must agree with the whole chunks. */
+ * a content of its own. That fetches slices, which must agree with the whole chunks.
+ *
+ * In half of the runs, one value at a time *lingers* in an open content, so that its hold is renewed
+ * and relayed through the faults. Its chunks must be freed in the end, like all others. */
 #include "sim/workloads/session_content.h"
 
 #include "base/check.h"
@@ -17,6 +20,7 @@ enum {
     EDIT_PERCENT = 50,
     SAMPLE_STEPS = 4,
     SAMPLE_STEP_BYTES = 40, /* at most */
+    LINGER_US = 2 * WORKLOAD_KEEP_REPLACED_MS * 1000,
 };
 
 struct content_put {
@@ -198,6 +202,26 @@ static void begin_sample(struct content_put *put, struct span reference)
     read_sample(put);
 }
 
+void content_stop_lingering(struct workload *workload)
+{
+    core_content_close(workload->lingering);
+    workload->lingering = NULL;
+}
+
+static void linger(struct session *session, struct span reference)
+{
+    struct workload *workload = session->part->workload;
+    if (workload->config.chunk_bytes % 2 != 0 || workload->is_ending ||
+        workload->schedule->now_us < workload->lingers_until_us) {
+        return;
+    }
+    content_stop_lingering(workload);
+    int status = core_content_open(session->caller->core, span_of(NULL, 0), reference, true,
+                                   &workload->lingering);
+    CHECK(status == 0);
+    workload->lingers_until_us = workload->schedule->now_us + LINGER_US;
+}
+
 static void looked(void *arg, struct cairn_result *result)
 {
     struct content_put *put = arg;
@@ -205,6 +229,9 @@ static void looked(void *arg, struct cairn_result *result)
         return;
     }
     open_content(put, result->status == 0 ? result : NULL);
+    if (result->status == 0 && result->meta.attributes.form == CAIRN_LARGE) {
+        linger(put->session, span_of(result->value, result->value_size));
+    }
     if (result->status == 0 && result->meta.attributes.form == CAIRN_LARGE &&
         put->session->part->workload->config.chunk_bytes % 3 == 0) {
         begin_sample(put, span_of(result->value, result->value_size));
@@ -243,6 +270,7 @@ void content_put(struct session *session, const struct cairn_request *request, c
 
 void content_puts_close(struct workload *workload)
 {
+    content_stop_lingering(workload);
     LIST_FOR(link, &workload->puts)
     {
         struct content_put *put = container_of(link, struct content_put, link);

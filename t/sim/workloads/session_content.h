@@ -15,5 +15,7 @@ void content_put(struct session *session, const struct cairn_request *request, c
 /* Call the first before the clients are killed, and the second afterwards. */
 void content_puts_close(struct workload *workload);
 void content_puts_free(struct workload *workload);
+/* Closes the content that only holds chunks, if there is one. */
+void content_stop_lingering(struct workload *workload);
 
 #endif

@@ -1206,6 +1206,7 @@ void workload_tell_open(const struct workload *workload)
 
 void workload_read_all(struct workload *workload)
 {
+    content_stop_lingering(workload);
     workload->is_final = true;
     workload->final_left = workload->config.sessions;
     start_all(workload, 1000);

@@ -117,6 +117,8 @@ struct workload {
     uint64_t place;      /* in the real order of calls and replies */
     struct random chunked;
     struct list puts;    /* session_content.c's */
+    struct core_content *lingering; /* likewise; may be NULL */
+    uint64_t lingers_until_us;
     bool is_ending;      /* no new requests */
     bool is_final;       /* the final reads */
     uint32_t final_left; /* sessions whose final reads go on */

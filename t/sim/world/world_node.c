@@ -206,7 +206,7 @@ static void run_start(struct schedule_event *event)
         .has_host_accounts = world->shares.each[SHARE_WRITES] != 0,
         .image_bytes_per_second = world->image_bytes_per_second,
         .move_bytes_per_second = world->image_bytes_per_second / 16,
-        .keep_replaced_ms = world->keeps_replaced ? 0 : WORKLOAD_KEEP_REPLACED_MS,
+        .keep_replaced_ms = WORKLOAD_KEEP_REPLACED_MS,
         .upload_ms = UPLOAD_MS,
         .store_no_sync = true,
         .feature_level_max = node->known_level,

@@ -99,7 +99,6 @@ struct world {
     uint32_t flush_idle_ms, scrub_interval_ms, image_chunk_bytes, image_bytes_per_second;
     uint64_t map_bytes;
     bool has_small_map; /* what images pin may fill it */
-    bool keeps_replaced; /* chunks stay for the default of --keep-replaced, not for seconds */
     enum world_bias bias;
     uint32_t mix;            /* of workloads */
     uint64_t swaps_until_us; /* images that are swapped in before strike their process */
