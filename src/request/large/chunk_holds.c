@@ -13,7 +13,7 @@ enum {
     PERIOD_MS_MIN = 200,
     PERIOD_MS_MAX = HOLD_SILENCE_MS / 3,
     AWAITED_PERIODS = 3,         /* K4 */
-    STALL_MS = 1000,             /* beyond a period; a busy node must still get to free notes */
+    STALL_MS = 1000,             /* more time between two sweeps does not count as running */
     RELAY_QUEUE_BYTES = 8 << 20, /* nothing is relayed over a link with a longer queue */
     /* A single refused write counts as full. The shortage outlasts the grace of the notes that
      * exist then. */
@@ -27,17 +27,25 @@ enum {
 struct chunk_holds {
     struct requests *requests;
     struct hold_table table;
-    uint64_t tended_ms, awaited_until_ms; /* K4 */
+    uint64_t tended_ms, running_ms; /* the monotonic and the running time of the last sweep */
+    uint64_t awaited_until_ms;      /* K4 */
     bool is_cut_off;
-    uint64_t short_until_ms;               /* because of any node */
-    uint64_t full_since_ms, full_until_ms; /* the same, because of this one */
-    uint64_t room_due_ms;                  /* by then, a flush has shown what was freed */
-    uint64_t tell_ms, log_ms;              /* the earliest time for the next of each */
+    uint64_t short_since_ms, short_until_ms; /* because of any node */
+    uint64_t full_since_ms, full_until_ms;   /* the same, because of this one */
+    uint64_t room_due_ms;                    /* by then, a flush has shown what was freed */
+    uint64_t tell_ms, log_ms;                /* the earliest time for the next of each */
 };
 
+static uint64_t untended_ms(const struct chunk_holds *holds)
+{
+    return env_now_us(holds->requests->host.env) / 1000 - holds->tended_ms;
+}
+
+/* All times here are running times, because a stalled node cannot hear renewals. */
 static uint64_t now_ms_of(const struct chunk_holds *holds)
 {
-    return env_now_us(holds->requests->host.env) / 1000;
+    uint64_t passed_ms = untended_ms(holds);
+    return holds->running_ms + (passed_ms < STALL_MS ? passed_ms : STALL_MS);
 }
 
 static uint64_t ago(const struct chunk_holds *holds, uint64_t ms)
@@ -68,7 +76,7 @@ void chunk_holds_free(struct chunk_holds *holds)
 
 static bool has_stalled(const struct chunk_holds *holds, uint64_t period_ms)
 {
-    return now_ms_of(holds) > holds->tended_ms + period_ms + STALL_MS;
+    return untended_ms(holds) > period_ms + STALL_MS;
 }
 
 struct hold_terms chunk_holds_terms(const struct chunk_holds *holds)
@@ -80,6 +88,7 @@ struct hold_terms chunk_holds_terms(const struct chunk_holds *holds)
     bool is_short = now_ms < holds->short_until_ms;
     return (struct hold_terms){
         .period_ms = period_ms,
+        .stays_short = is_short && now_ms >= holds->short_since_ms + HOLD_SILENCE_MS,
         .grace_ms = is_short && keep_ms > HOLD_SILENCE_MS ? HOLD_SILENCE_MS : keep_ms,
         .awaits_renewals = has_stalled(holds, period_ms) || now_ms < holds->awaited_until_ms,
     };
@@ -99,12 +108,16 @@ void chunk_holds_tend(struct chunk_holds *holds)
     const struct request_host *host = &holds->requests->host;
     uint64_t now_ms = now_ms_of(holds), period_ms = chunk_holds_terms(holds).period_ms;
     bool is_cut_off = lacks_majority(host->links);
-    bool is_back = (holds->is_cut_off && !is_cut_off) || has_stalled(holds, period_ms);
+    /* A further stall does not restart the wait, or a struggling node would never free anything. */
+    bool is_waiting = holds->running_ms < holds->awaited_until_ms;
+    bool is_back =
+        (holds->is_cut_off && !is_cut_off) || (has_stalled(holds, period_ms) && !is_waiting);
     if (is_back && has_level(host)) {
         holds->awaited_until_ms = now_ms + AWAITED_PERIODS * period_ms; /* K4 */
     }
     holds->is_cut_off = is_cut_off;
-    holds->tended_ms = now_ms;
+    holds->running_ms = now_ms;
+    holds->tended_ms = env_now_us(host->env) / 1000;
     hold_table_expire(&holds->table, ago(holds, host->replaced_ms));
 }
 
@@ -120,6 +133,13 @@ uint64_t chunk_holds_search(const struct chunk_holds *holds, struct replica *rep
         return note->holder; /* nor can its chunks be listed to free them */
     }
     return hold_table_search(&holds->table, ranges, ago(holds, chunk_holds_terms(holds).grace_ms));
+}
+
+static void note_shortage(struct chunk_holds *holds)
+{
+    uint64_t now_ms = now_ms_of(holds);
+    holds->short_since_ms = now_ms < holds->short_until_ms ? holds->short_since_ms : now_ms;
+    holds->short_until_ms = now_ms + SHORT_MS;
 }
 
 /* --- The verb */
@@ -208,7 +228,7 @@ static void hear_peer(struct request *request, const Cairn__V1__ChunkHoldRequest
 {
     struct chunk_holds *holds = request_owner(request)->chunk_holds;
     if (asked && asked->is_full) {
-        holds->short_until_ms = now_ms_of(holds) + SHORT_MS;
+        note_shortage(holds);
     } else if (asked && asked->client) {
         (void)renew(holds, asked, asked->client, ranges);
     }
@@ -296,7 +316,8 @@ void chunk_holds_note_full(struct chunk_holds *holds)
         return; /* no reader could protect its value */
     }
     holds->full_since_ms = now_ms < holds->full_until_ms ? holds->full_since_ms : now_ms;
-    holds->short_until_ms = holds->full_until_ms = now_ms + SHORT_MS;
+    holds->full_until_ms = now_ms + SHORT_MS;
+    note_shortage(holds);
     if (now_ms >= holds->tell_ms) {
         Cairn__V1__ChunkHoldRequest message = CAIRN__V1__CHUNK_HOLD_REQUEST__INIT;
         message.is_full = true;

@@ -28,6 +28,7 @@ struct hold_terms {
     uint64_t period_ms;
     uint64_t grace_ms;    /* of a note, and of a hold that is not renewed */
     bool awaits_renewals; /* K4 */
+    bool stays_short;     /* room has been short for HOLD_SILENCE_MS */
 };
 
 struct chunk_holds *chunk_holds_new(struct requests *requests);

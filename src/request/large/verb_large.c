@@ -346,13 +346,15 @@ struct search {
  * holders too, so that it can report them. */
 static bool is_unwanted(struct search *search, struct large_item *note, bool is_old)
 {
-    if (search->now_ms < note->seen_ms + search->terms.grace_ms) {
+    /* An aborted upload has no reader. A writer's retries would take all room that is freed. */
+    bool is_urgent = note->is_aborted && search->terms.stays_short;
+    if (!is_urgent && search->now_ms < note->seen_ms + search->terms.grace_ms) {
         note->holder = 0;
         note->is_held = false;
         return false;
     }
-    if (note->is_busy || search->now_ms < note->recheck_ms || search->terms.awaits_renewals ||
-        ++search->checked > CHECKED_MAX) {
+    if (note->is_busy || search->now_ms < note->recheck_ms ||
+        (search->terms.awaits_renewals && !is_urgent) || ++search->checked > CHECKED_MAX) {
         return false;
     }
     note->holder = chunk_holds_search(search->requests->chunk_holds, search->replica, note);

@@ -431,6 +431,11 @@ static int give_up(struct store_replica *replica, uint64_t index, const struct c
     rc = plan_note(replica, &planned, &freed, err);
     rc = rc == 0 && !store_plan_reserve(replica, &planned, 1, 0, 0) ? refuse_starved(err) : rc;
     if (rc == 0) {
+        struct note_name name = name_note(&planned);
+        struct large_item *note = txn_table_find_item(replica->txns, note_key(&name, &room));
+        if (note) {
+            note->is_aborted = true;
+        }
         store_large_install(replica, &planned);
     }
     store_plan_fini(&planned);

@@ -101,6 +101,7 @@ struct large_item {
     /* Local, for a note: the key of a client that holds it, or 0; and when to check that again. */
     uint64_t holder, recheck_ms;
     bool is_held;     /* local: a read snapshot or a client keeps it from being freed */
+    bool is_aborted;  /* local, for a note: it is known to list chunks that were never published */
     uint32_t done;    /* local, for a note: chunks freed so far */
     bool is_busy;     /* local: its chunks are being freed */
 };
