@@ -247,6 +247,7 @@ int core_open(const struct core_options *options, const struct core_transport *t
     list_init(&core->locks);
     list_init(&core->undos);
     content_holds_init(core);
+    slice_pool_init(&core->slices);
     bool has_memory = timers_reserve(core, 3); /* for the topology, the session and the holds */
     for (size_t i = 0; i < seed_count && has_memory; i++) {
         struct link *link = link_get(core, seeds[i]);
@@ -280,6 +281,7 @@ void core_close(struct core *core)
         ask_fini(core);
     }
     content_holds_fini(core);
+    slice_pool_clear(&core->slices);
     write_doubts_fini(core);
     own_rights_fini(core);
     tickets_fini(core);

@@ -37,6 +37,7 @@
 #include "base/name.h"
 #include "base/slots.h"
 #include "client/core.h"
+#include "client/large/slice_pool.h"
 #include "proto/client.pb-c.h"
 #include "wire/frame.h"
 #include "wire/message.h"
@@ -802,6 +803,7 @@ struct core {
         struct hold_rounds *rounds; /* NULL before the first */
         uint64_t turn_us;           /* see content_holds_take_turn */
     } holds;
+    struct slice_pool slices; /* of a mount's contents (large/content_cache.c) */
     struct {
         uint64_t bytes, bytes_max; /* see large/whole_values.h; a limit of 0 is none */
         uint64_t value_bytes_max;  /* of one value, from the latest greeting */

@@ -200,8 +200,8 @@ looks up the same random rows by their keys. It uses one transaction, so it lock
 once. The output of both programs is checked in every run.
 
 `sqlite3` opens the database for writing unless it is given `-readonly`. Cairn then
-[keeps no pages](../docs/reference/mount.md#contents), so a warm run fetches the rows again. For
-each of these reads, a node reads and verifies a whole chunk.
+[keeps no pages](../docs/reference/mount.md#contents), so each warm read goes to the mount, which
+has cached its slice. For each cold read, a node reads and verifies a whole chunk.
 
 == history
 Each measurement of a put's cost has a new cluster: one without a rule, one with a rule

@@ -50,7 +50,7 @@ int core_content_open(struct core *core, struct span key, struct span value, boo
     content->chunk_bytes = core->chunk_bytes;
     content->upload.last_written = content->upload.resend_from = UINT32_MAX;
     list_init(&content->progress.transfers);
-    list_init(&content->cache.slices);
+    slice_pool_init(&content->cache.slices);
     content_begin_upload(content);
     int status = !buf_try_reserve(&content->key, core->gate, key.size) ? ERR_NO_MEMORY
                  : is_reference ? take_reference(content, value)

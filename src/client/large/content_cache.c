@@ -4,6 +4,9 @@
  * Dirty cells stay in memory until they are sent. Clean cells and slices share a budget of a few
  * chunks, and the least recently used ones make room for the next.
  *
+ * A mount's contents, which have a shelf, keep their slices in the handle's pool instead. There they
+ * outlast a close, because the kernel keeps no pages of a database that is opened for writing.
+ *
  * Invariants
  * C4  If a cell has bytes in memory, they are valid. A loading cell gets its buffer only when the
  *     chunk has arrived.
@@ -13,7 +16,8 @@
 
 /* Counts are for full chunks; see content_split_of. */
 enum {
-    CLEAN_CELLS_MAX = 8, /* the budget of clean cells and slices */
+    CLEAN_CELLS_MAX = 8,   /* the budget of clean cells and slices */
+    SHARED_CELLS_MAX = 16, /* the budget of the handle's pool */
 };
 
 bool content_make_cells(struct core_content *content, uint32_t count)
@@ -44,33 +48,14 @@ void content_unstage(struct core_content *content, uint32_t first, uint32_t end)
     }
 }
 
-static bool is_slice_of(const struct slice *slice, const struct cell *cell)
+static struct slice_pool *pool_of(struct core_content *content)
 {
-    return memcmp(slice->key, cell->key, sizeof cell->key) == 0;
-}
-
-static void free_slice(struct core_content *content, struct slice *slice)
-{
-    content->cache.slice_bytes -= slice->size;
-    list_remove(&slice->link);
-    mem_free(slice);
-}
-
-/* Frees the slices of a cell's chunk, or all slices if `cell` is NULL. */
-static void free_slices(struct core_content *content, const struct cell *cell)
-{
-    LIST_FOR_SAFE(link, &content->cache.slices)
-    {
-        struct slice *slice = container_of(link, struct slice, link);
-        if (!cell || is_slice_of(slice, cell)) {
-            free_slice(content, slice);
-        }
-    }
+    return content->cache.shelf ? &content->core->slices : &content->cache.slices;
 }
 
 void content_free_cells(struct core_content *content)
 {
-    free_slices(content, NULL);
+    slice_pool_clear(&content->cache.slices);
     content_unstage(content, 0, content->count);
     for (uint32_t i = 0; i < content->cache.resident_count; i++) {
         const struct cell *cell = &content->cells[content->cache.resident[i]];
@@ -124,72 +109,62 @@ static void evict_clean(struct core_content *content, size_t size)
                     content_split_of(content) * content->chunk_bytes;
     size_t needed = (size_t)clean * content->chunk_bytes + size;
     uint64_t used = clean > 0 ? content->cells[content->cache.resident[oldest]].used : UINT64_MAX;
-    struct list *link = content->cache.slices.prev;
-    while (needed + content->cache.slice_bytes > budget) {
-        if (link == &content->cache.slices || container_of(link, struct slice, link)->used > used) {
+    while (needed + content->cache.slices.bytes > budget) {
+        struct slice *slice = slice_pool_oldest(&content->cache.slices);
+        if (!slice || slice->used > used) {
             CHECK(clean > 0);
             content_evict_cell(content, oldest);
             return;
         }
-        struct slice *slice = container_of(link, struct slice, link);
-        link = link->prev;
-        free_slice(content, slice);
+        slice_pool_drop(&content->cache.slices, slice);
     }
+}
+
+static void evict_shared(struct core *core, size_t size)
+{
+    size_t budget = (size_t)SHARED_CELLS_MAX * core->chunk_bytes;
+    while (core->slices.bytes > 0 && core->slices.bytes + size > budget) {
+        slice_pool_drop(&core->slices, slice_pool_oldest(&core->slices));
+    }
+}
+
+static const struct slice *note_use(struct core_content *content, struct slice *slice)
+{
+    if (slice) {
+        slice->used = ++content->cache.uses;
+    }
+    return slice;
 }
 
 bool content_keep_slice(struct core_content *content, const uint8_t key[CHUNK_KEY_BYTES],
                         uint32_t offset, struct span bytes)
 {
     CHECK(bytes.size > 0 && offset + bytes.size <= content->chunk_bytes);
-    evict_clean(content, bytes.size);
-    struct slice *slice = mem_try_alloc(content->core->gate, sizeof *slice + bytes.size);
-    if (!slice) {
-        return false;
+    struct slice_pool *pool = pool_of(content);
+    if (pool == &content->core->slices) {
+        evict_shared(content->core, bytes.size);
+    } else {
+        evict_clean(content, bytes.size);
     }
-    *slice = (struct slice){ .offset = offset,
-                             .size = (uint32_t)bytes.size,
-                             .used = ++content->cache.uses };
-    memcpy(slice->key, key, sizeof slice->key);
-    memcpy(slice->bytes, bytes.data, bytes.size);
-    list_prepend(&content->cache.slices, &slice->link);
-    content->cache.slice_bytes += bytes.size;
-    return true;
+    return note_use(content, slice_pool_add(pool, content->core->gate, key, offset, bytes)) != NULL;
 }
 
 const struct slice *content_find_slice(struct core_content *content, const struct cell *cell,
                                        uint32_t offset)
 {
-    LIST_FOR(link, &content->cache.slices)
-    {
-        struct slice *slice = container_of(link, struct slice, link);
-        if (offset >= slice->offset && offset < slice->offset + slice->size &&
-            is_slice_of(slice, cell)) {
-            slice->used = ++content->cache.uses;
-            if (link != content->cache.slices.next) {
-                list_remove(link);
-                list_prepend(&content->cache.slices, link);
-            }
-            return slice;
-        }
-    }
-    return NULL;
+    return note_use(content, slice_pool_find(pool_of(content), cell->key, offset));
 }
 
-uint32_t content_count_slices(const struct core_content *content, const struct cell *cell)
+uint32_t content_count_slices(struct core_content *content, const struct cell *cell)
 {
-    uint32_t count = 0;
-    LIST_FOR(link, &content->cache.slices)
-    {
-        count += is_slice_of(container_of(link, struct slice, link), cell);
-    }
-    return count;
+    return slice_pool_count(pool_of(content), cell->key);
 }
 
 bool content_adopt_bytes(struct core_content *content, uint32_t index, uint8_t *memory,
                          uint32_t head)
 {
     struct cell *cell = &content->cells[index];
-    free_slices(content, cell);
+    slice_pool_drop_chunk(pool_of(content), cell->key);
     evict_clean(content, content->chunk_bytes);
     size_t capacity = mem_try_grow(
         content->core->gate, &content->cache.resident, content->cache.resident_capacity,

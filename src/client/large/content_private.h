@@ -39,15 +39,6 @@ struct cell {
     bool is_staged; /* it has a chunk that is not published */
 };
 
-/* A cached part of a chunk. By C1, it is never out of date. */
-struct slice {
-    struct list link;
-    uint8_t key[CHUNK_KEY_BYTES];
-    uint32_t offset, size;
-    uint64_t used; /* as in struct cell */
-    uint8_t bytes[];
-};
-
 /* A request in flight: a chunk read or write, a reservation, or a hard link lookup. */
 struct transfer {
     struct list link;
@@ -84,8 +75,7 @@ struct content_cache {
     uint32_t *resident;
     uint32_t resident_count, resident_capacity;
     uint64_t uses;                     /* counts the accesses to cells */
-    struct list slices;                /* most recently used first */
-    size_t slice_bytes;
+    struct slice_pool slices;          /* unused if there is a shelf */
     const struct content_shelf *shelf; /* may be NULL */
 };
 
@@ -234,7 +224,7 @@ bool content_keep_slice(struct core_content *content, const uint8_t key[CHUNK_KE
 /* Returns a slice that has this byte of the cell's chunk, and marks it as used; or NULL. */
 const struct slice *content_find_slice(struct core_content *content, const struct cell *cell,
                                        uint32_t offset);
-uint32_t content_count_slices(const struct core_content *content, const struct cell *cell);
+uint32_t content_count_slices(struct core_content *content, const struct cell *cell);
 
 /* --- content_read.c */
 

@@ -204,7 +204,7 @@ static void read_at_random(size_t budget)
 {
     for (int i = 0; i < 300; i++) {
         read_range(fake_random(fake) % SIZE, (size_t)1 << fake_random(fake) % 22);
-        assert_true(content->cache.slice_bytes + content->cache.resident_count * MIB <= budget);
+        assert_true(content->cache.slices.bytes + content->cache.resident_count * MIB <= budget);
     }
 }
 
@@ -215,6 +215,22 @@ static void slices_and_cells_share_a_budget(void **state)
     fake->core->readers_ahead += 8;
     read_at_random(MIB);
     fake->core->readers_ahead -= 8;
+}
+
+static void a_mounts_slices_outlast_a_close_within_their_budget(void **state)
+{
+    static const struct content_shelf unused;
+    core_content_use_shelf(content, &unused);
+    for (size_t at = MIB; at + MIB <= SIZE; at += MIB) {
+        read_range(at + GRAIN, MIB - 2 * GRAIN);
+        assert_in_range(fake->core->slices.bytes, 1, 16 * MIB);
+    }
+    reopen("big");
+    core_content_use_shelf(content, &unused);
+    read_range(18 * MIB + GRAIN, 100);
+    assert_int_equal(fake->frames[VERB_GET], 0);
+    read_range(MIB + GRAIN, 100);
+    assert_int_equal(fake->frames[VERB_GET], 1);
 }
 
 static void damage_answer(struct fake *cluster, uint8_t *answer, size_t size)
@@ -288,6 +304,7 @@ int main(void)
         TEST(two_readers_both_earn_whole_chunks),
         TEST(a_backward_reader_gets_the_whole_chunk),
         TEST(slices_and_cells_share_a_budget),
+        TEST(a_mounts_slices_outlast_a_close_within_their_budget),
         TEST(a_damaged_answer_is_refused),
         TEST(damage_that_the_node_misses_is_refused),
         cmocka_unit_test(no_slice_reaches_beyond_its_chunk),
