@@ -30,7 +30,6 @@
 #include "client/write_guard.h"
 #include "damage.h"
 #include "fuse/op/errors.h"
-#include "safety_copy.h"
 #include "task.h"
 #include "unlinks.h"
 #include "writeback.h"
@@ -454,9 +453,7 @@ bool backlog_finish(struct mount *mount)
 static void save_at_end(struct data *data)
 {
     if (data_needs_commit(data)) {
-        if (!safety_copy_is_current(data)) {
-            data_save(data, "mount-ended");
-        }
+        data_save(data, "mount-ended");
         data->mount->pool.backlog.has_saved_at_end = true;
     }
 }

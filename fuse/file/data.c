@@ -1091,10 +1091,14 @@ void data_rescue(const struct data *data, const char *reason)
 void data_save(struct data *data, const char *reason)
 {
     bool has_bytes = data_size(data) > 0 && (data_has_bytes_to_store(data) || data_is_new(data));
+    /* umount has reported that copy. At other times, the new reason needs a line in the log. */
+    bool is_saved = data->mount->pool.backlog.is_ending && safety_copy_is_current(data);
     data->mount->pool.dropped_count++;
     safety_copy_forget(data);
     if (has_bytes && !data_has_hit_limit(data)) {
-        data_rescue(data, reason);
+        if (!is_saved) {
+            data_rescue(data, reason);
+        }
     } else {
         char *path = knode_find_path(data->mount, data->inode);
         const char *what = has_bytes                       ? "incomplete file"

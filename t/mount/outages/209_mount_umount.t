@@ -61,6 +61,16 @@ subtest 'with a cluster' => sub {
     like(transcript([ 'umount', root('draft') ]), qr/^umount: .*target is busy.\nexit 32$/, 'a busy mount stays');
     is_deeply([ cairn(qw(get draft/f)), saved('draft') ], [ 'old', [] ], 'and its draft is neither published nor saved');
 
+    mount('refused');
+    open my $file, '>>', root('refused') . '/f' or die "open: $!";
+    syswrite $file, 'a' and $file->sync or die "write: $!";
+    cairn(qw(quota set refused/ --bytes 1));
+    wait_until('the quota to refuse a commit', sub { syswrite($file, 'a') && !$file->sync });
+    close $file;
+    like(transcript([ 'umount', root('refused') ]), qr/1 change was not stored.*exit 1$/s, 'a file that a quota refuses is reported');
+    $mounts{refused}->reap;
+    is(scalar @{ saved('refused') }, 1, 'and is saved only once');
+
     mount('dead');
     kill 'KILL', $mounts{dead}->pid;
     $mounts{dead}->reap;
