@@ -197,6 +197,8 @@ static bool reply_provisionally(struct mount_early *early, const struct fuse_in_
         reply(early, request, 0, &space, sizeof space);
     } else if (request->opcode == FUSE_GETXATTR && is_routine_xattr(request)) {
         reply(early, request, ENODATA, NULL, 0);
+    } else if (request->opcode == FUSE_LISTXATTR) { /* newer versions of `ls -l` accept this */
+        reply(early, request, EOPNOTSUPP, NULL, 0);
     } else {
         return false;
     }

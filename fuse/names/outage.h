@@ -15,7 +15,7 @@ struct outage {
     uint64_t began_us;        /* monotonic; 0: there is no outage */
     uint64_t next_us;         /* no probe before this time */
     struct cairn_scan *probe; /* in flight */
-    uint64_t root_silent_until_us; /* ops/attr.c */
+    uint64_t root_silent_until_us; /* ops/root_wait.c */
 };
 
 /* Reads the root's attributes and the cluster's space in the background, so that there are last known

@@ -6,9 +6,7 @@
  * A directory's link count is 1, which means "unknown" as on btrfs: the nodes keep no count, and one
  * kept by mounts would miss what other clients create. With `-o nlink`, GETATTR lists it.
  *
- * systemd, df and umount inspect every mount point, so GETATTR of the root waits only briefly, and
- * then repeats the last known attributes. Those programs ask several times, so for a while the
- * following requests wait still less. Each one asks the cluster, and so notices its return. */
+ * GETATTR of the root waits only briefly (root_wait.h). */
 #include <errno.h>
 
 #include "fuse/file/pages.h"
@@ -27,15 +25,12 @@
 #include "replay.h"
 #include "reply.h"
 #include "revisit.h"
+#include "root_wait.h"
 
 enum {
     WALK_US = 100 * 1000,    /* from a lookup to the GETATTR of the same call, on a busy host */
     UNSURE_US = 1000 * 1000, /* from a permission check to the OPEN of the same call */
     RAISES_MAX = 4,          /* for one request; a raise can fail, and the file can keep growing */
-    ROOT_WAIT_US = 2000 * 1000,
-    ROOT_WAIT_PART = 5, /* of the mount's timeout; a lookup that follows takes the other four */
-    ROOT_SILENT_WAIT_US = 100 * 1000,
-    ROOT_SILENT_US = 10 * 1000 * 1000,
 };
 
 struct attr {
@@ -249,33 +244,11 @@ static void getattr_reply(struct op *op, int error)
     }
 }
 
-/* The kernel checks permissions with these attributes, so they must not be invented. */
-static bool is_known_root(const struct mount *mount, const struct inode *inode)
-{
-    return inode->number == INODE_ROOT && (inode->noted_us != 0 || mount_is_top(mount, inode));
-}
-
-static bool was_root_silent(const struct op *op)
-{
-    return op->started_us < op->mount->outage.root_silent_until_us;
-}
-
-static void limit_root_wait(struct op *op)
-{
-    uint64_t wait_us = was_root_silent(op) ? ROOT_SILENT_WAIT_US : ROOT_WAIT_US;
-    uint64_t part_us = (uint64_t)op->mount->timeout_ms * 1000 / ROOT_WAIT_PART;
-    op_set_limit(op, part_us < wait_us ? part_us : wait_us);
-}
-
 /* Returns true if the wait for the root was in vain, and it has replied. */
 static bool repeat_root(struct attr *self, int error)
 {
-    struct op *op = &self->op;
-    if (!op->has_limit || error == 0 || (error != EIO && !op->is_expired)) {
+    if (!root_wait_has_failed(&self->op, error)) {
         return false;
-    }
-    if (!was_root_silent(op)) {
-        op->mount->outage.root_silent_until_us = clock_now_us() + ROOT_SILENT_US;
     }
     self->knode->inode->names = 0; /* an old link count could make find skip directories */
     getattr_end(self, false);
@@ -374,9 +347,7 @@ void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
         return;
     }
     struct attr *self = attr_start(request, knode, file);
-    if (is_known_root(self->op.mount, knode->inode)) {
-        limit_root_wait(&self->op);
-    }
+    root_wait_limit(&self->op, knode->inode);
     struct data *data = find_seen(self);
     /* The link count is in another key, which only a refresh reads. */
     bool needs_count =

@@ -23,6 +23,7 @@
 #include "handlers.h"
 #include "open_files.h"
 #include "refusal.h"
+#include "root_wait.h"
 
 enum { NAME_BYTES_MAX = 256, ATTEMPTS_MAX = 32 };
 
@@ -255,8 +256,10 @@ static void refreshed(struct op *op, int error)
     struct mapping_target target;
     bool is_reading = self->verb == XATTR_GET || self->verb == XATTR_LIST;
     bool is_gone = error_is_missing(error);
-    if ((is_reading ? refusal_is_due : refusal_is_due_for_change)(op->mount, self->knode,
-                                                                  is_gone)) {
+    if (root_wait_has_failed(op, error)) {
+        reply(self, "", 0);
+    } else if ((is_reading ? refusal_is_due : refusal_is_due_for_change)(op->mount, self->knode,
+                                                                         is_gone)) {
         op_refuse(op, self->knode);
     } else if (error != 0 && !(is_gone && is_reading)) {
         op_fail(op, error);
@@ -307,6 +310,9 @@ static void start(fuse_req_t request, fuse_ino_t number, enum xattr_verb verb, c
     memcpy(self->name, name, strlen(name) + 1);
     if (value != NULL) {
         memcpy(self->value, value, size);
+    }
+    if (verb == XATTR_LIST && xattr_id(&knode->inode->meta) == 0) { /* the last known list is empty */
+        root_wait_limit(op, knode->inode);
     }
     begin(self);
 }

@@ -75,6 +75,8 @@ my $before = blocked(@as_nobody, 'cat', $public->path('f'));
 is(transcript([ qw(stat -c), '%F %a %u', $mounts{$_}->root ]), "directory 700 0\n", "$_: root gets provisional attributes")
     for qw(public private idle);
 unlike(transcript([ @$_, $public->root ]), qr/^exit/m, "@$_ returns") for ['df'], [qw(ls -ld)];
+like(transcript([ qw(python3 -c), 'import os, sys; print(os.listxattr(sys.argv[1]))', $public->root ]),
+    qr/not supported/, 'listxattr, which newer versions of ls -l call, neither waits nor invents a list');
 like(transcript([ qw(chmod g+w), $public->root ]), qr/temporarily unavailable/, 'no mode is computed from them');
 
 my $after    = blocked(@as_nobody, 'cat', $public->path('f'));

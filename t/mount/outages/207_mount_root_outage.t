@@ -43,6 +43,8 @@ like(rights($all), qr/^755:0$/, 'a mount of all keys does not wait for its link 
 
 my $root = $mounts{uncached}->root;
 unlike(bounded(@$_, $root), qr/exit/, "@$_ answers") for ['df'], [ @nobody, 'df' ], [qw(findmnt --df)], ['mountpoint'], [qw(realpath -e)];
+is(bounded(qw(python3 -c), 'import os, sys; print(os.listxattr(sys.argv[1]))', $root), "[]\n",
+    'so does listxattr, which newer versions of ls -l call');
 my $began = time;
 is(bounded(qw(stat -c %a), ($root) x 20), "751\n" x 20, 'a series of calls does not wait anew for each');
 timing_ok(time - $began, '<', 7, 'twenty calls');
