@@ -54,9 +54,10 @@ sub examples_of {
 
 # Options: `replace` maps texts of the page, such as paths and addresses, to those of the test.
 # `shell` is the Cairn::Shell for the commands; by default, one is started at the first of them.
+# `test` is the number of another test, whose examples this one runs again.
 sub new {
     my ($class, $page, %options) = @_;
-    my ($number) = $0 =~ m{(\d+)_[^/]*$};
+    my $number = $options{test} // ($0 =~ m{(\d+)_[^/]*$})[0];
     my @own = grep { ($_->{test} // '') eq $number } examples_of($page);
     @own or croak "$page has no example for test $number";
     return bless { replace => {}, %options, page => $page, left => \@own }, $class;
@@ -90,9 +91,11 @@ sub run {
     my $before = Test::More->builder->current_test;
     $options{check}->($output) if $options{check};
     my $is_checked = Test::More->builder->current_test > $before || $steps[-1]{output} =~ /\w/;
-    fail("$self->{page}: nothing checks the result of: $steps[-1]{command}") if !$is_checked;
+    fail("$self->{page}: nothing checks the result of: $steps[-1]{command}") if !$is_checked && $self->needs_checks;
     return $output;
 }
+
+sub needs_checks { return 1 }
 
 sub interpreter {
     my ($self, $language) = @_;

@@ -87,7 +87,7 @@ sub follow {
     for my $example ($self->section($heading)) {
         my $has_check = @checks && index($example->{text}, $checks[0]) >= 0;
         my $check     = $has_check ? (splice @checks, 0, 2)[1] : sub { };
-        as_root($example->{boot}, 'systemctl default') if $example->{boot};
+        $self->switch_on($example->{boot}) if $example->{boot};
         my @turns = $example->{is_in_turn} ? map { [$_] } @NAMES : $example->{machines};
         $self->run_on($example, $check, @$_) for @turns;
         $self->{left} = [ grep { $_ != $example } $self->left ];
@@ -102,11 +102,19 @@ sub run_on {
     my %attempts;
     my $with = sub {
         sleep 0.3 if $attempts{ $_[0] }++;
-        my @results = @{ as_reader($_[0], @names) }{@names};
+        my @results = $self->type($_[0], @names);
         my ($wrong) = grep { $_->[0] ne ($example->{exit} // 0) } @results;
         return @{ $wrong // $results[0] };
     };
     $self->run('', %$example{qw(exit repeat)}, with => $with, check => sub { $check->($_[0], @names) });
+}
+
+# A subclass for other machines overrides these two. `type` returns [status, output] for each machine.
+sub switch_on { as_root($_[1], 'systemctl default') }
+
+sub type {
+    my ($self, $commands, @names) = @_;
+    return @{ as_reader($commands, @names) }{@names};
 }
 
 sub run_step {
