@@ -47,6 +47,9 @@ sudo tee -a /etc/fstab <<END
 :/auto /mnt/auto cairn $OLD_OPTIONS,x-systemd.automount 0 0
 END
 sudo cairn mount --boot :/job /mnt/job
+sudo mkdir /mnt/job/cron
+echo '* * * * * root rm /etc/cron.d/once; exec /usr/local/bin/saver /mnt/job/cron/state >/dev/null 2>&1' |
+    sudo tee /etc/cron.d/once
 sudo mount /mnt/old
 sudo cairn mount -o hard,allow_other :/manual /mnt/manual
 sudo systemctl start mnt-auto.automount
@@ -62,6 +65,7 @@ my %writers = (
     'app'    => 'a service that names its mount',
     'odd 5%' => 'a service that only follows remote-fs.target',
     'job'    => 'a job of a login',
+    'job/cron' => 'a job of cron',
     'old'    => 'a service on the old line of fstab, mounted from a login',
     'manual' => 'a service on a mount without a line',
     'auto'   => 'a service on an automount',
