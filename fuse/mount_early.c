@@ -14,7 +14,9 @@
  *     find the bare directory, and take it for an empty one.
  * E4. No permission is checked against provisional attributes that another caller got. The kernel
  *     discards attributes if it has received others since it asked. So those who have waited for
- *     them get ESTALE, and the kernel asks again. */
+ *     them get ESTALE, and the kernel asks again.
+ * E5. systemd's own calls time out even with `-o hard`. It looks up the source of a bind mount, for
+ *     example, and may not yet have started the network that the answer needs. */
 #include "mount_early.h"
 
 #define FUSE_USE_VERSION 314
@@ -34,6 +36,7 @@
 #include "fuse/op/errors.h"
 #include "fuse/sys/caller.h"
 #include "fuse/sys/host.h"
+#include "fuse/sys/system.h"
 #include "mount_options.h"
 
 enum { GRACE_US = 2 * 1000 * 1000, TICK_MS = 100, BLOCK_BYTES = 4096 };
@@ -225,7 +228,8 @@ static int judge_wait(const struct mount_early *early, const struct waiter *wait
         return EINTR;
     }
     bool is_late = (now_us - waiter->arrived_us) / 1000 >= early->options->timeout_ms;
-    return is_late && !early->options->is_hard ? EIO : 0;
+    bool is_systemd = request->pid == 1 && system_has_systemd(); /* E5 */
+    return is_late && (!early->options->is_hard || is_systemd) ? EIO : 0;
 }
 
 void mount_early_tick(struct mount_early *early)

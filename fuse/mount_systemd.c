@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "fuse/sys/proc.h"
+#include "fuse/sys/system.h"
 
 enum { MOVE_MS = 10 * 1000, MOVE_STEP_MS = 10 };
 
@@ -43,7 +44,7 @@ static bool is_root_under_systemd(void)
 {
     struct stat own, first;
     char name[32];
-    return geteuid() == 0 && access("/run/systemd/system", F_OK) == 0 &&
+    return geteuid() == 0 && system_has_systemd() &&
            strcmp(proc_read(1, "comm", name, sizeof name), "systemd\n") == 0 &&
            stat("/proc/self/ns/mnt", &own) == 0 && stat("/proc/1/ns/mnt", &first) == 0 &&
            own.st_ino == first.st_ino;

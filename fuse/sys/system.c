@@ -80,9 +80,14 @@ static void *ask(void *unused)
     return NULL;
 }
 
+bool system_has_systemd(void)
+{
+    return access("/run/systemd/system", F_OK) == 0; /* as sd_booted(3) */
+}
+
 enum system_state system_state(void)
 {
-    if (access("/run/systemd/system", F_OK) != 0) { /* sd_booted(3) */
+    if (!system_has_systemd()) {
         return SYSTEM_RUNNING;
     }
     uint64_t answered_us = state.answered_us;

@@ -11,6 +11,8 @@ enum system_state {
     SYSTEM_STOPPING,
 };
 
+bool system_has_systemd(void);
+
 /* Whether the machine is shutting down. The answer can be five seconds old. It never blocks, but
  * starts a process up to once a second, so call it only while something waits for the answer. */
 enum system_state system_state(void);

@@ -72,12 +72,16 @@ my %writers = (
 );
 $db1->must('sudo systemctl start named packaged old manual auto; sudo setsid --fork saver /mnt/job/state &>/dev/null');
 $db2->prints("sudo cairn get '$_/state'", qr/\Astarted$/, "it runs: $writers{$_}") for sort keys %writers;
+
+# systemd itself looks up the source of a bind mount, at a time when the guest may have no network.
+$db1->must('echo "/mnt/job/cron /srv/bound none bind,_netdev,nofail 0 0" | sudo tee -a /etc/fstab');
 $db3->pull_plug;
 $db1->reboot;
 is($db2->must("sudo cairn --timeout 3m get '$_/state'"), "final\n", "the last write is stored: $writers{$_}")
     for sort keys %writers;
 
 is($db1->must("cat '$_/state'"), "final\n", "$_ is there at the first login") for '/mnt/app', $odd, '/mnt/auto';
+$db1->prints('cat /srv/bound/state', qr/\Afinal$/, 'a bind mount has not stopped the boot');
 $db1->prints('cat /mnt/old/state', qr/\Afinal$/, 'the old line is mounted too');
 $db1->prints('systemctl is-active cairnd cairn-backup', qr/\Aactive\nactive$/, 'the node and the backup run');
 is($db1->must('systemctl --failed --no-legend'), '', 'no unit has failed');
