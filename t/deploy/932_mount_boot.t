@@ -99,6 +99,19 @@ subtest 'refusals' => sub {
     must('rm -r full loop');
 };
 
+subtest 'mounts that depend on it, and a dead one' => sub {
+    must($mount);
+    is_refused('cairn mount --boot :/inner app/inner', 4, 'inside the Cairn mount /mnt/app,');
+    for my $other ('/mnt/app/sub /srv none bind 0 0', 'none /mnt/app/tmp tmpfs defaults 0 0') {
+        write_bytes('/etc/fstab', "$line$other\n");
+        is_refused($_, 4, $other) for $mount, $umount;
+    }
+    write_bytes('/etc/fstab', $line);
+    kill 'KILL', split ' ', must('pgrep --ns $$ --nslist mnt -x cairn-fuse');
+    like(sh($mount), qr/\A1 .*has died.*systemctl restart mnt-app.mount/, 'a dead mount is no success');
+    must("$umount; rmdir app");
+};
+
 subtest 'a line that was written by hand' => sub {
     my $old = ":/app\t/mnt/\\141pp/ cairn hard,allow_other,_netdev,nofail,x-systemd.mount-timeout=infinity,"
         . "uid=7,x-systemd.after=cairnd.service 0 0\n";

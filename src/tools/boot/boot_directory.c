@@ -77,6 +77,10 @@ struct boot_mounts boot_directory_mounts(struct setup_files *files, const char *
     for (size_t i = 0; i < table.count; i++) {
         const struct mount_path_entry *mount = &table.entries[i];
         if (strcmp(mount->mountpoint, path) != 0) {
+            if (strcmp(mount->type, "fuse.cairn") == 0 &&
+                boot_directory_contains(mount->mountpoint, path)) {
+                found.outer = setup_text(files, "%s", mount->mountpoint);
+            }
             continue;
         }
         if (strcmp(mount->type, "autofs") == 0) {

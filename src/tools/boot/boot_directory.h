@@ -18,6 +18,7 @@ const char *boot_directory_unit(struct setup_files *files, const char *path, con
 struct boot_mounts {
     unsigned count;            /* of the mounts on the path itself, without an automount */
     const char *type, *source; /* of the last of them; else "" */
+    const char *outer;         /* the mount point of a Cairn mount above the path; or NULL */
     bool has_automount;
 };
 

@@ -10,13 +10,14 @@
  *   B2  After the first change, a signal that can be caught does not end the command. If it ends a
  *       child, as Ctrl-C does, that step fails.
  *   B3  After SIGKILL or a power failure, repeating the command completes it.
- *   B4  Neither command looks into the mount, which may be dead or waiting for the cluster.
+ *   B4  Neither command makes a call on the mount that would wait for the cluster.
  *
  * Functions that return int return 0, or print an error and return the exit code. */
 #include "tools/boot/ctl_boot.h"
 
 #include <errno.h>
 #include <string.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "tools/boot/boot_directory.h"
@@ -56,8 +57,18 @@ static struct boot_mounts find_mounts(struct boot *boot)
 
 static int lock_and_read(struct boot *boot)
 {
+    const char *dependent = NULL;
     int exit_code = fstab_lock();
-    return exit_code ? exit_code : fstab_find(&boot->files, boot->directory, &boot->present);
+    if (exit_code == 0) {
+        exit_code = fstab_find(&boot->files, boot->directory, &boot->present, &dependent);
+    }
+    if (exit_code == 0 && dependent) {
+        exit_code = ctl_fail(CAIRN_EXISTS,
+                             "another line of " FSTAB_PATH " uses %s, which would block systemd "
+                             "during an outage; first unmount it and remove it: %s",
+                             boot->directory, dependent);
+    }
+    return exit_code;
 }
 
 static bool has_systemd(void)
@@ -220,6 +231,18 @@ static bool is_mounted_as_wanted(struct boot *boot)
     return name ? strcmp(mounts.source, name) == 0 : is_wanted_source(boot, mounts.source);
 }
 
+static int check_alive(const struct boot *boot)
+{
+    struct statvfs space;
+    if (statvfs(boot->directory, &space) != 0 && (errno == ENOTCONN || errno == ECONNABORTED)) {
+        return ctl_fail(CAIRN_FAILED,
+                        "the cairn-fuse of %s has died; stop all programs that use the mount, and "
+                        "then run: sudo systemctl restart %s",
+                        boot->directory, shell_word(boot->unit).text);
+    }
+    return 0;
+}
+
 static int check_bare(struct boot *boot)
 {
     struct boot_mounts mounts = find_mounts(boot);
@@ -227,6 +250,12 @@ static int check_bare(struct boot *boot)
         return ctl_fail(CAIRN_EXISTS,
                         "%s is already mounted on %s; stop its programs, and unmount it first",
                         mounts.count > 0 ? mounts.source : "autofs", boot->directory);
+    }
+    if (mounts.outer) {
+        return ctl_fail(CAIRN_EXISTS,
+                        "%s is inside the Cairn mount %s, so an outage would block systemd; "
+                        "choose a directory on a local disk",
+                        boot->directory, mounts.outer);
     }
     if (!setup_is_empty(boot->directory)) {
         return ctl_fail(CAIRN_EXISTS,
@@ -310,7 +339,7 @@ static int mount_at_boot(struct boot *boot)
     exit_code = exit_code ? exit_code : lock_and_read(boot);
     exit_code = exit_code ? exit_code : check_lines(boot);
     if (exit_code || (boot->present && is_mounted_as_wanted(boot))) {
-        return exit_code;
+        return exit_code ? exit_code : check_alive(boot);
     }
     exit_code = check_bare(boot);
     exit_code = exit_code ? exit_code : check_cluster(boot);

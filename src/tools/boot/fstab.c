@@ -53,11 +53,25 @@ static const char *take_field(struct setup_files *files, const char **at)
     return field;
 }
 
-int fstab_find(struct setup_files *files, const char *directory, struct fstab_line **out)
+/* This compares the texts, because resolving them would wait during an outage. */
+static bool reaches_into(const struct fstab_line *line, const char *directory)
+{
+    if (boot_directory_contains(directory, line->source)) {
+        return true;
+    }
+    const char *rest = boot_directory_contains(directory, line->directory)
+                           ? line->directory + strlen(directory)
+                           : "";
+    return rest[strspn(rest, "/.")] != '\0';
+}
+
+int fstab_find(struct setup_files *files, const char *directory, struct fstab_line **out,
+               const char **dependent)
 {
     const char *rest;
     int exit_code = setup_read(files, FSTAB_PATH, &rest);
     *out = NULL;
+    *dependent = NULL;
     while (exit_code == 0 && rest && *rest) {
         struct fstab_line line = { .text = take_line(files, &rest) };
         const char *at = line.text;
@@ -66,6 +80,10 @@ int fstab_find(struct setup_files *files, const char *directory, struct fstab_li
         line.type = take_field(files, &at);
         line.options = take_field(files, &at);
         if (line.source[0] == '#' || line.directory[0] != '/') {
+            continue;
+        }
+        if (reaches_into(&line, directory)) {
+            *dependent = line.text;
             continue;
         }
         line.directory = boot_directory_resolve(files, line.directory);

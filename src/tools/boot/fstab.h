@@ -22,8 +22,10 @@ struct fstab_line {
 
 /* Waits until no other cairn command works on the file. The lock ends with the process. */
 int fstab_lock(void);
-/* Sets *out to the lines for `directory`, which comes from boot_directory_resolve, or to NULL. */
-int fstab_find(struct setup_files *files, const char *directory, struct fstab_line **out);
+/* Sets *out to the lines for `directory`, which comes from boot_directory_resolve, or to NULL. Sets
+ * *dependent to a line that binds a part of that directory or mounts below it, or to NULL. */
+int fstab_find(struct setup_files *files, const char *directory, struct fstab_line **out,
+               const char **dependent);
 /* Sets line->text from the four fields. */
 void fstab_format(struct setup_files *files, struct fstab_line *line);
 bool fstab_is_cairn(const struct fstab_line *line);
