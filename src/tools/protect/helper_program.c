@@ -54,6 +54,9 @@ int helper_program_run(const char *const *arguments, FILE *echo, struct err *err
     fclose(output);
     if (error == 0 && waitpid(pid, &result, 0) == pid && result == 0) {
         *err = (struct err){ 0 };
+    } else if (!has_message && WIFSIGNALED(result)) {
+        err_set(err, ERR_FAILED, "%s: ended by a signal (%s)", arguments[0],
+                strsignal(WTERMSIG(result)));
     }
     return err->code;
 }
