@@ -173,7 +173,8 @@ static void reply(const struct mount_early *early, const struct fuse_in_header *
 static bool is_routine_xattr(const struct fuse_in_header *request)
 {
     static const char *const prefixes[] = { "security.selinux", "system.posix_acl_",
-                                            MOUNT_CLUSTER_XATTR, "system.cairn.unmount." };
+                                            "system.nfs4_acl", MOUNT_CLUSTER_XATTR,
+                                            "system.cairn.unmount." };
     const char *name = (const char *)arguments_of(request) + sizeof(struct fuse_getxattr_in);
     for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++) {
         if (strncmp(name, prefixes[i], strlen(prefixes[i])) == 0) {
