@@ -101,7 +101,8 @@ sub add_saver {
 sub hold {
     diag "the machines stay up until you interrupt process $$; to log in or run a command:";
     diag '    ', $_->ssh_script, ' [COMMAND]' for @machines;
-    eval { sleep };
+    local @SIG{qw(INT TERM HUP)} = (sub { }) x 3;    # Perl has reset them before END.
+    sleep;
 }
 
 END {
