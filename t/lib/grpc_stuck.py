@@ -45,3 +45,6 @@ if os.environ.get("CAIRN_TIMING"):
 print("the puts took, by quantile:", ["%.1f s" % time for time in took], "the last was of key", done[-1][1])
 for call in stuck:
     call.cancel()
+# Python can hang in its finalization while grpc's thread is still completing those calls.
+sys.stdout.flush()
+os._exit(0)
