@@ -51,7 +51,9 @@ struct snapshots;
 
 /* An id identifies the snapshot, one of its readers, and the coordinator, so that a node that does
  * not know the snapshot can forward a request for it. The coordinator is given by the low bits of
- * its node id, because its position in the topology changes when other nodes leave. */
+ * its node id, because its position in the topology changes when other nodes leave. Node ids are
+ * random, so several can end in those bits. A hash then ranks these nodes for each snapshot, and the
+ * coordinator chooses an id for which it ranks first. */
 enum {
     SNAPSHOT_NODE_BITS = 16,
     SNAPSHOT_READER_BITS = 10,

@@ -47,6 +47,8 @@ static inline struct snapshots *snapshots_of(const struct request *request)
 
 /* --- verb_snapshot_step.c */
 
+/* Returns the id of a new snapshot, by which other nodes can find this one. */
+uint64_t snapshot_make_id(const struct request_host *host);
 void snapshot_hold_init(struct snapshots *snapshots);
 /* Resumes commits and discards the pins. */
 void snapshot_hold_end(struct snapshots *snapshots);

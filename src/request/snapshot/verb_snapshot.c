@@ -321,16 +321,6 @@ static const struct request_verb verb_round = {
     .drop = round_drop,
 };
 
-static uint64_t make_id(const struct request_host *host)
-{
-    uint64_t id = 0;
-    while (id == 0) {
-        id = env_random_u64(host->env) >> (SNAPSHOT_NODE_BITS + SNAPSHOT_READER_BITS);
-    }
-    return id << (SNAPSHOT_NODE_BITS + SNAPSHOT_READER_BITS) |
-           (host->node_id & ((1u << SNAPSHOT_NODE_BITS) - 1));
-}
-
 static bool is_coordinator(const struct request_host *host)
 {
     const struct replica *replica = groups_find(host->groups, first_group(host));
@@ -384,7 +374,7 @@ static void begin_round(struct snapshots *snapshots)
         return;
     }
     *round = (struct snapshot_round){ .request = request,
-                                      .id = make_id(host),
+                                      .id = snapshot_make_id(host),
                                       .began_us = env_now_us(host->env),
                                       .holders = holders,
                                       .coverage = coverage };

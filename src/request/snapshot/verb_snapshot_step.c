@@ -12,6 +12,7 @@
  * the list. A listed snapshot is freed with its last reader, when it expires, or when it is idle
  * and its place is needed. */
 #include "base/check.h"
+#include "base/hash.h"
 #include "request/snapshot/snapshot_private.h"
 
 enum {
@@ -42,6 +43,46 @@ struct snapshot {
     size_t group_count;
     uint64_t holders[]; /* node id by group; 0 for none */
 };
+
+/* --- Ids */
+
+static uint64_t node_bits(uint64_t id)
+{
+    return id & ((1U << SNAPSHOT_NODE_BITS) - 1);
+}
+
+/* Whether the node ranks before `rival`, which may be 0, as the coordinator of this snapshot. */
+static bool outranks(uint64_t node_id, uint64_t rival, uint64_t id)
+{
+    uint64_t salt = hash_u64(snapshot_of_id(id));
+    return rival == 0 || hash_u64(node_id ^ salt) > hash_u64(rival ^ salt);
+}
+
+/* Returns the first in rank of the other nodes that fit this id, or 0. This node is left out because
+ * a coordinator before 0.6.0 need not rank first. */
+static uint64_t find_coordinator(const struct request_host *host, uint64_t id)
+{
+    const struct topology *topology = host->groups->topology;
+    uint64_t first = 0;
+    for (size_t i = 0; i < topology->node_count; i++) {
+        uint64_t node_id = topology->nodes[i].id;
+        if (node_id != host->node_id && node_bits(node_id) == node_bits(id) &&
+            outranks(node_id, first, id)) {
+            first = node_id;
+        }
+    }
+    return first;
+}
+
+uint64_t snapshot_make_id(const struct request_host *host)
+{
+    const uint64_t step = 1ULL << (SNAPSHOT_NODE_BITS + SNAPSHOT_READER_BITS);
+    uint64_t id = (env_random_u64(host->env) & ~(step - 1)) | node_bits(host->node_id);
+    while (id < step || !outranks(host->node_id, find_coordinator(host, id), id)) {
+        id += step;
+    }
+    return id;
+}
 
 /* --- Existing snapshots */
 
@@ -248,20 +289,12 @@ static void end_reader(struct snapshots *snapshots, uint64_t id)
 
 uint64_t snapshot_holder(const struct request *request, uint64_t id, uint32_t group)
 {
-    const struct topology *topology = request->host->groups->topology;
     struct snapshot *snapshot = find(snapshots_of(request), id);
     if (snapshot) {
         note_read(snapshots_of(request), snapshot, request->started_us);
         return group < snapshot->group_count ? snapshot->holders[group] : 0;
     }
-    for (size_t i = 0; i < topology->node_count; i++) {
-        uint64_t node_id = topology->nodes[i].id;
-        bool is_taker = ((node_id ^ id) & ((1u << SNAPSHOT_NODE_BITS) - 1)) == 0;
-        if (is_taker && node_id != request->host->node_id) {
-            return node_id;
-        }
-    }
-    return 0;
+    return find_coordinator(request->host, id);
 }
 
 struct store_snapshot *snapshot_local(const struct request *request, uint64_t id)

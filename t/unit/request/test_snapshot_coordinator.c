@@ -2,7 +2,8 @@
  * role routes the waiting requests again and begins no further round. The second partition has no
  * primary, so every round ends without a snapshot.
  *
- * Without that partition, it tests that a client that leaves during a round keeps no snapshot. */
+ * Without that partition, it tests that a client that leaves during a round keeps no snapshot, and
+ * that other nodes find the coordinator by a snapshot's id. */
 #include "primary_fixture.h"
 
 #include "request/snapshot/snapshot_private.h"
@@ -105,6 +106,33 @@ static void a_forwarded_answer_without_a_client_is_released(void **state)
     primary_fini(&primary);
 }
 
+static void other_nodes_find_the_coordinator_among_similar_ids(void **state)
+{
+    for (uint64_t i = 1; i <= 8; i++) {
+        struct topology_node nodes[] = { { .id = NODE | i << SNAPSHOT_NODE_BITS },
+                                         { .id = NODE },
+                                         { .id = NODE | i << 60 },
+                                         { .id = NODE + 1 } };
+        struct primary primary;
+        struct call call;
+        primary_init(&primary);
+        primary.topology.partition_count = 2;
+        primary.topology.nodes = nodes;
+        primary.topology.node_count = 4;
+        primary_call(&primary, &call, VERB_SNAPSHOT, (struct span){ 0 }, (struct span){ 0 });
+        uint64_t readers_id = primary.requests.snapshots->hold.id | i << SNAPSHOT_NODE_BITS;
+
+        /* The snapshot is not listed before KEEP, as on a node that leads nothing. */
+        struct request read = { .host = &primary.requests.host };
+        for (size_t at = 0; at < 4; at++) {
+            primary.requests.host.node_id = nodes[at].id;
+            assert_true(nodes[at].id == NODE || snapshot_holder(&read, readers_id, GROUP) == NODE);
+        }
+        primary.requests.host.node_id = NODE;
+        primary_fini(&primary);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -112,6 +140,7 @@ int main(void)
         cmocka_unit_test(a_client_that_times_out_keeps_no_snapshot),
         cmocka_unit_test(a_client_that_disconnects_keeps_no_snapshot),
         cmocka_unit_test(a_forwarded_answer_without_a_client_is_released),
+        cmocka_unit_test(other_nodes_find_the_coordinator_among_similar_ids),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
