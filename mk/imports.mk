@@ -10,7 +10,8 @@ $(IMPORTS)/conda/bin/consul:
 
 $(IMPORTS)/nfs/usr/sbin/exportfs:
 	@rm -rf $(IMPORTS)/nfs && mkdir -p $(IMPORTS)/nfs
-	@cd $(IMPORTS)/nfs && apt-get -qq -o APT::Sandbox::User=root download nfs-kernel-server && dpkg-deb -x ./*.deb .
+	@cd $(IMPORTS)/nfs && apt-get -qq -o APT::Sandbox::User=root download nfs-kernel-server rpcbind && \
+	  for package in ./*.deb; do dpkg-deb -x $$package . || exit; done
 
 .PHONY: imports-check imports-check-services imports-check-nfs
 imports-check: ## system: follow the import guide with real servers of Consul, etcd, GlusterFS and NFS; needs root

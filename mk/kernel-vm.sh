@@ -11,7 +11,7 @@ set -eu
 
 fail() { echo "mk/kernel-vm.sh: $*" >&2; exit 2; }
 
-MODULES='virtio_pci 9pnet_virtio 9p fuse nfsd nfsv4 tcp_diag' # with tcp_diag, ss shows a connection's bytes
+MODULES='virtio_pci 9pnet_virtio 9p fuse nfsd nfsv3 nfsv4 tcp_diag' # with tcp_diag, ss shows a connection's bytes
 
 # A metapackage names the current kernel of its series as a dependency.
 fetch() {

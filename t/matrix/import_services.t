@@ -28,12 +28,21 @@ is($guide->must('cairn get -o raw shop/bytes'), "\0\377", 'with their bytes');
 
 # --- etcd
 
-$guide->must('etcd &>etcd.log &');
+$guide->must('etcd &>etcd.log & etcd=$!');
 $guide->await('etcdctl put /registry/a rooted');
 $guide->must(q(printf '\0\377' | etcdctl put /registry/bytes));
 $guide->run('etcdctl', check => sub {
     is($guide->must('cairn get -o raw registry/a; cairn get -o raw registry/bytes'), "rooted\0\377", 'keys lose their slash, and keep their bytes');
 });
+
+$guide->must(<<'SH');
+etcdctl snapshot save etcd.db && etcdctl put /registry/a later && kill $etcd && { wait $etcd || true; }
+rm -r default.etcd && $(command -v etcdutl || echo etcdctl) snapshot restore etcd.db
+cairn del --prefix registry/ && { etcd &>etcd.log & }
+SH
+$guide->await('etcdctl endpoint health');
+$guide->must(q(etcdctl get --prefix '' -w json >etcd.json && cairn import --strip-prefix / etcd.json));
+is($guide->must('cairn get -o raw registry/a'), 'rooted', 'a snapshot is imported through a temporary etcd');
 
 # --- GlusterFS
 
