@@ -71,6 +71,8 @@ like($db1->console, qr{umount.*/mnt/$_\b.* not stored}, "umount reports what /mn
 $db1->power_on;
 like($db1->must("sudo sh -c 'cat /var/lib/cairn-rescue/*$_.log'"), qr/\Astarted\nlast words$/,
     "the last line for /mnt/$_ is in the rescue directory") for @mounts;
+$db1->prints(q(sudo journalctl -t cairn-fuse | grep 'changes saved'), qr{path=$_\.log .*file=/var/lib/cairn-rescue/},
+    "the mount guide's command names the saved file of /mnt/$_") for @mounts;
 $db1->prints('journalctl -b -g "saved files are waiting"', qr{/var/lib/cairn-rescue}, 'and the next boot says so');
 
 # --- A shutdown before the cluster has ever answered
