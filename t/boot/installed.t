@@ -2,12 +2,14 @@
 # Uses `make install` on machines that have none of Cairn's packages. db1 installs under a prefix that
 # is on no search path, creates a cluster, starts a backup and installs again. db3 installs under
 # /usr/local, and joins another cluster. Each reboots while programs save their state on a mount.
-# Neither cluster has a majority without the guest's own node.
+# Neither cluster has a majority without the guest's own node. The cron of db3 also runs the
+# cookbook's hourly script.
 use strict;
 use warnings;
 use Test::More;
 use Cairn::Boot;
 use Cairn::Boot::Source;
+use Cairn::Short qw(slurp);
 
 my ($db1, $db2, $db3) = start_machines();
 for my $machine ($db1, $db3) {
@@ -58,9 +60,15 @@ unlike($db3->must("sudo $MAKE_INSTALL"), qr/sudo ln/, 'under /usr/local, sudo fi
 boot_as_guests($db3);
 $db2->must('cairn invite db3 | ssh db3 sudo cairn join');
 $db3->must('sudo cairn mount --boot :/app /mnt/app; sudo systemctl start saver', new_login => 1);
+my ($job, $script) = slurp('docs/guides/cookbook.md') =~ /`0 \* \* \* \* (.*?) COMMAND`.*?^\$ (cat >hourly .*?^END\n)/ms
+    or die 'the cookbook has no hourly script';
+$db3->must("cd; ${script}chmod +x hourly");
 $db2->prints('cairn get app/service', qr/\Astarted$/, 'the service of db3 runs');
 $db3->reboot;
 is($db3->must('cat /mnt/app/service'), "final\n", 'its last write is there at the first login');
 $db3->prints('systemctl is-active cairnd', qr/\Aactive$/, 'the node that has joined runs again');
+
+$db3->must("echo '* * * * * $job echo ran >>hourly.log 2>&1' | crontab -");
+$db3->prints('cat ~/hourly.log', qr/\Aran$/, "cron runs the cookbook's hourly script");
 
 done_testing;
