@@ -46,7 +46,7 @@ for group; do
     case $group in
     check) more="libcmocka-dev attr procps git openssl python3-grpcio python3-protobuf" ;;
     tests) more="python3-yaml python3-jsonschema nodejs valgrind iproute2 python3-django python3-sqlalchemy
-        python3-psycopg2 inotify-tools python3-watchdog dnsmasq-base bind9-dnsutils rsync rclone gdb
+        python3-psycopg2 inotify-tools python3-watchdog dnsmasq-base bind9-dnsutils rsync rclone gdb xfsprogs
         nghttp2-client sqlite3 zsh fish libjson-xs-perl python3-pip python3-setuptools python3-wheel
         python3-aiohttp python3-gevent python3-freezegun python3-uvloop
         mariadb-server-core mariadb-client-core e2fsprogs nginx strace" ;;

@@ -31,11 +31,12 @@ my @ALLOWED = (
 
     # These need privileges that a user or a container may lack.
     [qr/174_|20[2789]_|386_|5(43|7[01]|89)_|786_|9(32|41)_/, qr{^needs /dev/fuse and root$}, sub { $> != 0 }],
-    [qr/282_|817_|93[03]_/, qr/^needs root$/,   sub { $> != 0 }],
+    [qr/248_|282_|817_|93[03]_/, qr/^needs root$/,   sub { $> != 0 }],
     [qr/596_/, qr/^another user needs root$/,   sub { $> != 0 }],
     [qr/1(12|29|88)_|240_|811_/, qr/^no tmpfs can be mounted/, sub { !succeeds('unshare -m true') }],
     [qr/./,    qr/^no network namespaces here/, sub { !succeeds('unshare -n true') }],
-    [qr/589_/, qr/^no loop device here/,        sub { !succeeds('test -b "$(losetup --find)"') }],
+    [qr/248_|589_/, qr/^no loop device here/,   sub { !succeeds('test -b "$(losetup --find)"') }],
+    [qr/248_/, qr/^the kernel has no xfs$/,     sub { !succeeds('grep -w xfs /proc/filesystems') }],
     [qr/195_/, qr/^no mount namespaces here/,   sub { !succeeds('unshare -m true') }],
     [qr/115_/, qr/^no control groups here/,     sub { !Cairn::Cgroup::is_available() }],
 );
