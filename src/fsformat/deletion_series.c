@@ -85,7 +85,7 @@ bool series_ends_at(const struct deletion_series *series, const struct cairn_log
 }
 
 /* The list is closed, because each name is a guess that can be wrong for another program. */
-static bool may_be_cleanup(struct span key)
+bool series_may_be_cleanup(struct span key)
 {
     const size_t suffix_size = strlen(".lock");
     return sqlite_file_of(key) != SQLITE_DATABASE || sqlite_is_super_journal(key) ||
@@ -146,7 +146,7 @@ void series_add(struct deletion_series *series, const struct cairn_log_entry *en
     series->has_cleanup_pause |= are_apart(entry->time_us, series->oldest_us);
     series->oldest = entry->commit;
     series->oldest_us = entry->time_us;
-    if (series->count == 1 || !may_be_cleanup(key)) {
+    if (series->count == 1 || !series_may_be_cleanup(key)) {
         series->after_cleanup = (struct series_start){ series->count, series->transactions,
                                                        series->oldest, series->oldest_us, 0 };
         series->log.key_size = 0;

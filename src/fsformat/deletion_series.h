@@ -21,6 +21,7 @@
 #ifndef FSFORMAT_DELETION_SERIES_H
 #define FSFORMAT_DELETION_SERIES_H
 
+#include "base/bytes.h"
 #include "base/hashtab.h"
 #include "client/cairn.h"
 
@@ -73,6 +74,8 @@ bool series_ends_at(const struct deletion_series *series, const struct cairn_log
 bool series_may_reach(const struct deletion_series *series, uint64_t time);
 /* Whether its oldest deletion is at most a minute after this commit time. */
 bool series_begins_near(const struct deletion_series *series, uint64_t time);
+/* Whether the key has the name of a journal or lock file. */
+bool series_may_be_cleanup(struct span key);
 void series_add(struct deletion_series *series, const struct cairn_log_entry *entry);
 /* Whether an entry that is no deletion changes what a user would want back. */
 bool series_is_write(const struct cairn_log_entry *entry);

@@ -283,6 +283,18 @@ static int find_first(struct ctl *ctl, struct undo_last *last)
     return status;
 }
 
+static int find_earlier(struct ctl *ctl, struct undo_last *last)
+{
+    if (last->removal.count > 0) {
+        return earlier_deletions_find(ctl, last->key, last->first, last->date_us, &last->earlier);
+    }
+    if (last->key_size > 0 && !key_is_directory(span_of(last->key, last->key_size))) {
+        return earlier_deletions_find_replaced(ctl, last->key, last->commit, last->date_us,
+                                               &last->earlier);
+    }
+    return 0;
+}
+
 /* Half a directory must not look like a success. */
 static int refuse_trimmed(struct ctl *ctl, const struct undo_last *last)
 {
@@ -319,6 +331,7 @@ int undo_last_find(struct ctl *ctl, const struct past_scope *scope, const char *
             past_prefix(out->key, out->key_size, name));
     }
     status = status ? status : find_first(ctl, out);
+    status = status ? status : find_earlier(ctl, out);
     if (status != 0) {
         return past_fail(ctl, status, scope);
     }
@@ -394,6 +407,7 @@ void undo_last_explain(const struct ctl *ctl, const struct undo_last *last)
     if (last->removal.may_lack_log || last->series.may_lack_log) {
         warn_of_cleanup(ctl, last);
     }
+    earlier_deletions_warn(ctl, &last->earlier);
 }
 
 void undo_last_fini(struct undo_last *last)

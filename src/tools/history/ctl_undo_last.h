@@ -3,6 +3,7 @@
 #define TOOLS_CTL_UNDO_LAST_H
 
 #include "tools/history/ctl_series.h"
+#include "tools/history/earlier_deletions.h"
 
 struct undo_last {
     struct cairn_commit commit;
@@ -14,6 +15,7 @@ struct undo_last {
     uint64_t size, old_size;              /* of the changed key */
     struct deletion_series series;  /* the one under that prefix that ends with the transaction */
     struct deletion_series removal; /* the same within the directory that it has removed */
+    struct earlier_deletions earlier;
     /* If it has completed the removal of a directory or the creation of a file, the author's changes
      * of `key` are to be undone from `first` on. Otherwise key_size is 0, and `first` is `commit`. */
     struct cairn_commit first;

@@ -28,6 +28,7 @@ my @KINDS = (
     [ log      => qr/^ +to undo .* this author's later changes:/ ],
     [ series   => qr/to undo all of them:/ ],
     [ pause    => qr/the end of that pause:/ ],
+    [ omitted  => qr/^to undo those too,/ ],
     [ crash    => qr/only if SQLite had crashed/ ],
     [ listing  => qr/^to see its changes:/ ],
     [ cleaning => qr/to remove it sooner:/ ],
@@ -213,8 +214,8 @@ sub paste_log {
     try_undo($site, @$_) for @offers;
 }
 
-# --last restores the last of the removed names. It prints a command for the others, and one that
-# leaves out what was deleted before a pause.
+# --last restores the last of the removed names. It prints a command for the others, one that leaves
+# out what was deleted before a pause, and one that adds the deletions before the series.
 sub try_last {
     my ($site, $arguments, $removal, @removed) = @_;
     my $series = promise_of_series($site, $removal);
@@ -226,6 +227,8 @@ sub try_last {
     try_undo($site, 'series', $_, $series) for @$all;
     my $has_stalled = $removal->{ended} - $removal->{began} > 5;
     try_undo($site, 'pause', $_, { from => $removal->{index}, scope => $removed[-1], is_midway => $has_stalled }) for @$pause;
+    try_undo($site, 'omitted', $_, { from => step_at($site, id_of($_))->{index}, scope => $removed[-1], is_midway => 1 })
+        for printed(omitted => $undo->{output});
     take_back($site, $undo);
     remove_snapshots($site, $undo->{index});
 }
