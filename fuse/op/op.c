@@ -204,6 +204,8 @@ void op_fail(struct op *op, int error)
 {
     if (error == EINTR && op->is_expired) {
         error = EIO;
+    } else if (error == EIO && op->has_given_up) {
+        error = EINTR; /* the client library reports that as a timeout */
     }
     if (error == EIO && !op->has_limit && clock_now_us() + EARLY_US >= op->ends_us &&
         op->started_us >= op->mount->resumed_us) {
