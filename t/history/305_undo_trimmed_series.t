@@ -48,6 +48,7 @@ is(typed($root, 'ls b/old'), "1\n2\n", 'so older files return');
 
 overflow('c', 'rm c/up/*');
 unlike(typed($root, 'cairn log ./c/up/9; cairn undo -n --last ./c/up/9'), qr/incomplete/, "one file's deletion is whole");
+like(try_typed($root, 'cairn undo --last ./c/up/1'), qr/\A3 .*trimmed.*backup/, 'a trimmed deletion is left to a backup');
 like(typed($root, 'cairn undo --last ./c/up'), qr/\A(?!.*all of them).*changed 1 key.*incomplete.*partially/s,
     'after rm *, --last does not promise all files');
 is($mount->unmount, 0, 'unmounted');

@@ -336,7 +336,9 @@ int undo_last_find(struct ctl *ctl, const struct past_scope *scope, const char *
         return past_fail(ctl, status, scope);
     }
     if (out->commit.time == 0) {
-        return ctl_fail(CAIRN_NOT_FOUND, "the history has no change%s to undo%s",
+        return ctl_fail(CAIRN_NOT_FOUND,
+                        "the history has no change%s to undo%s; `cairn history list` shows how far "
+                        "it has been trimmed, and an older change needs a snapshot or a backup",
                         by ? " by this author" : "",
                         scope->key.size > 0 ? " (for a directory, end it with /)" : "");
     }
