@@ -67,6 +67,27 @@ sub count_keys {
         is(eval { $cluster->reap($n, 20) }, 1, "n$n ends, with its old folder") or diag $cluster->log_text($n);
         like($cluster->log_text($n), qr/n1 was recovered without this node and now belongs to a new cluster: .*--join/, 'and says why') or diag $cluster->log_text($n);
     }
+
+    # After a power cut, they start before the recovered node does.
+    $cluster->kill9(1);
+    $cluster->start($_) for 2, 3;
+    is(eval { $cluster->reap($_, 20) }, 1, "n$_ remembers that") for 2, 3;
+    like($cluster->log_text(2), qr{to return to the old cluster, .* delete DATA/superseded}, 'and names the way back');
+    unlink $cluster->folder($_) . '/superseded' or die "superseded: $!" for 2, 3;
+    $cluster->start($_) for 2, 3;
+    wait_until('the old cluster', sub { ($cluster->cairn('get', 'versioned'))[1] =~ /\A1$/ });
+    $cluster->kill9($_) for 2, 3;
+
+    $cluster->start($_) for 1, 2;
+    $cluster->reap(2, 20);
+    $cluster->kill9(1);
+    is((recover($cluster->folder(2), '--accept-loss'))[0], 0, 'such a node can still be recovered itself');
+    $cluster->start(2);
+    $cluster->wait_ready;
+    is(count_keys($cluster, 'kept'), 501, 'and then serves');
+    $cluster->kill9(2);
+    $cluster->start(1);
+    $cluster->wait_ready;
     is(count_keys($cluster, 'new'), 500, 'they harm nobody');
     remove_tree($cluster->folder($_)) for 2, 3;
     $cluster->join_node($_) for 2, 3;

@@ -33,6 +33,7 @@
 #include "cluster/placement.h"
 #include "node/membership/displaced.h"
 #include "node/membership/heard_topology.h"
+#include "node/membership/superseded.h"
 #include "node/node_private.h"
 #include "wire/message.h"
 
@@ -326,6 +327,7 @@ int genesis_start(struct node *node, struct err *err)
 {
     int status = displaced_check(node, err);
     status = status == 0 ? identity_load(node, err) : status;
+    status = status == 0 ? superseded_check(node, err) : status;
     if (status == 0) {
         node->recall = rollback_new(node);
         node->requests.host.node_id = node->id;

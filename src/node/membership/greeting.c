@@ -15,6 +15,7 @@
  * greeting shows that it must not run: for example, the cluster uses a newer feature level, was
  * formed without this node, or already has a process with this node's id. */
 #include "node/membership/displaced.h"
+#include "node/membership/superseded.h"
 #include "node/node_private.h"
 
 enum {
@@ -212,6 +213,7 @@ static int check_cluster(struct node *node, struct peer_link *link, const Cairn_
                     : "%s belongs to another cluster",
                 hello->name);
         if (replaced && env_now_us(node->env) - node->started_us < STARTING_US) {
+            superseded_record(node);
             node_fail(node, err);
         }
         return err->code;
