@@ -74,6 +74,9 @@ static void adopt_rebased(struct data *data)
     if (changes->kind == DATA_EDITED) {
         data_save(data, "conflict");
     }
+    if (changes->kind == DATA_PATCHED) {
+        data->task->attempts = 0; /* if it gave up, the unlock would drop the changes */
+    }
     data_adopt(data);
     if (changes->kind == DATA_EDITED) {
         description_note_dropped(data, false);
