@@ -90,6 +90,7 @@ void description_close(struct description *description)
 {
     struct mount *mount = description->data->mount;
     list_remove(&description->in_knode);
+    pages_note_close(description->knode);
     leave_data(description);
     knode_forget(mount, description->knode, 1);
     if (description->new_pages != NULL) {
@@ -221,8 +222,9 @@ enum data_change description_change_kind(const struct description *description)
         return DATA_REPLACED;
     }
     /* A client that overwrites an owned file takes no lock, so its version must not be patched. */
-    return description_has_range_lock(description) && data->ownerships == 0 ? DATA_PATCHED
-                                                                            : DATA_EDITED;
+    bool is_owner =
+        data->databases > 0 || (data->ownerships > 0 && description->memory_use != MEMORY_EXEMPT);
+    return description_has_range_lock(description) && !is_owner ? DATA_PATCHED : DATA_EDITED;
 }
 
 int description_write_error(const struct description *description)

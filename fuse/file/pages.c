@@ -25,6 +25,10 @@
  * P8  When a reply gives the kernel a smaller size, it zeroes the rest of the last page in place.
  *     sendfile may have left that page in a socket, also beyond the close. So a closed file's pages
  *     are dropped first, and the kernel is made to ignore smaller sizes until then.
+ * P9  Hosts that lock different ranges may change one page at once. So from the first write lock on
+ *     a part of the file, the pages have twins (twins.c). Under a write lock, a page that is written
+ *     back counts as a write of only its changed bytes, and P7 does not apply. The lock's range
+ *     cannot tell which bytes those are: TDB locks one byte for a whole chain of records.
  *
  * For P1, an open that needs other data is refused once, so that its retry gets another knode.
  * While a draft shares a reader's knode, lookups return another one, unless a writer may have
@@ -44,10 +48,13 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/file_family.h"
 #include "base/mem.h"
+#include "fuse/lock/locker.h"
 #include "fuse/names/name_cache.h"
 #include "fuse/sys/host.h"
 #include "fuse/sys/notifier.h"
+#include "twins.h"
 
 enum {
     /* Until the caller of truncate has run again, the kernel ignores all sizes and would fill its
@@ -189,7 +196,7 @@ void pages_note_filled(struct knode *knode, const struct data *data, uint64_t st
     }
 }
 
-bool pages_are_old(const struct knode *knode, uint64_t start, uint64_t end)
+static bool pages_are_old(const struct knode *knode, uint64_t start, uint64_t end)
 {
     LIST_FOR(link, &knode->descriptions)
     {
@@ -201,12 +208,75 @@ bool pages_are_old(const struct knode *knode, uint64_t start, uint64_t end)
     return false;
 }
 
+/* --- Pages that several hosts change (P9) */
+
+/* SQLite's locks stand for the whole file. */
+void pages_note_write_lock(const struct description *description, uint64_t first, uint64_t last)
+{
+    struct knode *knode = description->knode;
+    bool is_whole = (first == 0 && last >= data_size(description->data)) ||
+                    (first >= SQLITE_PENDING_BYTE && last <= SQLITE_SHARED_LAST);
+    if (knode->twins == NULL && !is_whole && pages_may_be_written(knode, description->data)) {
+        knode->twins = twins_new();
+        pages_drop(description->data->mount, knode); /* those that are loaded have no twins */
+    }
+}
+
+/* Dropping the pages frees their twins. An owned file needs none, so it keeps its pages instead. */
+void pages_note_bytes(const struct description *description, uint64_t start, uint64_t end,
+                      struct span bytes)
+{
+    struct knode *knode = description->knode;
+    if (twins_are_many(knode->twins) && description->data->ownerships == 0) {
+        pages_drop(description->data->mount, knode);
+    }
+    twins_note_bytes(knode->twins, start, end, bytes, !twins_are_many(knode->twins));
+}
+
+/* The kernel writes a page back through any description that has mapped the file. */
+static bool has_patching_writer(const struct knode *knode)
+{
+    LIST_FOR(link, &knode->descriptions)
+    {
+        const struct description *at = KNODE_DESCRIPTION(link);
+        if (at->locker != NULL && (at->locker->holds & HOLDS_WRITE_RANGE) &&
+            description_change_kind(at) == DATA_PATCHED) {
+            return true;
+        }
+    }
+    return false;
+}
+
+int pages_write_back(const struct knode *knode, struct data *data, struct data_write *write)
+{
+    uint64_t end = write->offset + write->size;
+    bool is_patch = twins_cover(knode->twins, write->offset, end) && has_patching_writer(knode);
+    write->kind = is_patch ? DATA_PATCHED : DATA_EDITED;
+    write->is_old_page = !is_patch && pages_are_old(knode, write->offset, end);
+    return is_patch ? twins_write(knode->twins, data, write) : data_write(data, write);
+}
+
+/* A drop that is under way must not end on a later set of twins. */
+static void free_unused_twins(struct knode *knode)
+{
+    if (list_is_empty(&knode->descriptions) && knode->drops == 0) {
+        twins_free(knode->twins);
+        knode->twins = NULL;
+    }
+}
+
+void pages_note_close(struct knode *knode)
+{
+    free_unused_twins(knode);
+}
+
 /* --- Invalidation */
 
 struct drop {
     struct mount *mount;
     struct knode *knode; /* with a lookup */
     uint64_t grows_to;
+    uint64_t of_twins; /* from twins_begin_drop */
 };
 
 static void dropped(void *arg, int error)
@@ -224,6 +294,8 @@ static void dropped(void *arg, int error)
     if (--knode->drops == 0) {
         knode->padding_size = knode->new_padding_size;
     }
+    twins_end_drop(knode->twins, drop->of_twins);
+    free_unused_twins(knode);
     knode->inode->page_drops--;
     knode_forget(drop->mount, knode, 1);
     free(drop);
@@ -232,7 +304,7 @@ static void dropped(void *arg, int error)
 static struct drop *drop_new(struct mount *mount, struct knode *knode, uint64_t grows_to)
 {
     struct drop *drop = mem_alloc(sizeof *drop);
-    *drop = (struct drop){ mount, knode, grows_to };
+    *drop = (struct drop){ mount, knode, grows_to, twins_begin_drop(knode->twins) };
     knode->lookups++;
     knode->drops++;
     knode->inode->page_drops++;

@@ -40,8 +40,16 @@ bool pages_prepare_size(struct mount *mount, struct knode *knode, uint64_t size)
 void pages_note_foreign_version(struct data *data, uint64_t same_size);
 /* The kernel is about to put the data's present bytes of this range into its pages. */
 void pages_note_filled(struct knode *knode, const struct data *data, uint64_t start, uint64_t end);
-/* Whether any page of the range may have been filled from a former version (P7). */
-bool pages_are_old(const struct knode *knode, uint64_t start, uint64_t end);
+
+/* The description takes a write lock on these bytes, both included. It may start an invalidation. */
+void pages_note_write_lock(const struct description *description, uint64_t first, uint64_t last);
+/* Its knode's pages get `bytes` at `start`, and then zeros up to `end`. It may start one too. */
+void pages_note_bytes(const struct description *description, uint64_t start, uint64_t end,
+                      struct span bytes);
+/* data_write for mapped pages. It sets the write's kind (P7, P9). */
+int pages_write_back(const struct knode *knode, struct data *data, struct data_write *write);
+/* A description has left the knode. */
+void pages_note_close(struct knode *knode);
 
 /* Whether raising the size needs a chunk that has not arrived. Wait with op_data_progress then. */
 bool pages_await_chunk(const struct knode *knode, struct data *data);

@@ -57,6 +57,7 @@ struct knode {
     gid_t gid;
     uint64_t unsure_until_us; /* a permission check may have used older ones (ops/attr.c) */
     struct shown_numbers shown;
+    struct twins *twins; /* NULL unless P9 applies */
 
     /* ops/replay.c: the sizes that the child of notify/ has got */
     struct replayed {

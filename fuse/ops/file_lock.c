@@ -188,6 +188,9 @@ static void refreshed(struct op *op, int error)
         op_data_progress(op, working, refreshed);
         return;
     }
+    if (self->request.lock.is_write) {
+        pages_note_write_lock(description, self->request.lock.first, self->request.lock.last);
+    }
     pages_note_lock(description);
     op_await_pages(op, working->inode, refresh_journal);
 }

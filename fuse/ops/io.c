@@ -12,6 +12,7 @@
 #include "fuse/file/carry.h"
 #include "fuse/file/description.h"
 #include "fuse/file/pages.h"
+#include "fuse/file/twins.h"
 #include "fuse/op/errors.h"
 #include "fuse/shm/region.h"
 #include "handlers.h"
@@ -22,6 +23,7 @@ enum {
     OPEN_COVERS_US = 10 * 1000, /* for this long after open, only reads at EOF check the size */
     RESIZE_SETTLES_US = 100 * 1000,
     ZEROS_BYTES = 64 << 10,
+    PAGE_RANGES_MAX = 1 << 16, /* more are stored at once, because each page can add thousands */
 };
 
 /* The kernel keeps a description open until it has the replies to all requests for it. */
@@ -85,24 +87,26 @@ static bool may_find_newer_chunks(const struct io *self, int error)
 
 /* --- Read */
 
-static void reply_small(fuse_req_t request, const struct buffer *buffer, uint64_t offset,
-                        size_t size)
+static struct span peek_small(const struct buffer *buffer, uint64_t offset, size_t size)
 {
     uint64_t available = offset < buffer->size ? buffer->size - offset : 0;
-    fuse_reply_buf(request, available > 0 ? (const char *)buffer->bytes + offset : "",
+    return span_of(available > 0 ? (const char *)buffer->bytes + offset : "",
                    size < available ? size : (size_t)available);
 }
 
-static void note_read(const struct description *description, uint64_t start, size_t size,
-                      bool is_page)
+/* The request is for `size` bytes. */
+static void reply_read(fuse_req_t request, const struct description *description, uint64_t start,
+                       size_t size, bool is_page, struct span bytes)
 {
     uint64_t end = start + size;
     if (is_page) {
+        pages_note_bytes(description, start, end, bytes);
         pages_note_filled(description->knode, description->data, start, end);
     }
     if (is_page && end > data_size(description->data)) {
         pages_note_padding(description->knode, data_size(description->data));
     }
+    fuse_reply_buf(request, (const char *)bytes.data, bytes.size);
 }
 
 /* From the request of a truncation until its caller runs again, the kernel keeps the old size. It
@@ -179,8 +183,8 @@ static void read_loaded(struct op *op, int error)
         return;
     }
     if (error == 0 && data->buffer.content == NULL) {
-        note_read(self->description, self->offset, self->size, self->is_page);
-        reply_small(op->request, &data->buffer, self->offset, self->size);
+        reply_read(op->request, self->description, self->offset, self->size, self->is_page,
+                   peek_small(&data->buffer, self->offset, self->size));
         op_free(op);
         return;
     }
@@ -197,8 +201,8 @@ static void read_loaded(struct op *op, int error)
     } else if (error != 0) {
         op_fail(op, error);
     } else {
-        note_read(self->description, self->offset, self->size, self->is_page);
-        fuse_reply_buf(op->request, bytes, self->done);
+        reply_read(op->request, self->description, self->offset, self->size, self->is_page,
+                   span_of(bytes, self->done));
         op_free(op);
     }
 }
@@ -229,8 +233,8 @@ static void read_admitted(fuse_req_t request, struct shm_call *call)
                     file_may_hide_other(data, fuse_req_ctx(request)->pid);
     if (!must_ask && data->buffer.content == NULL && !meets_resize(description, end) &&
         !meets_appends(description, end)) {
-        note_read(description, (uint64_t)offset, size, is_page);
-        reply_small(request, &data->buffer, (uint64_t)offset, size);
+        reply_read(request, description, (uint64_t)offset, size, is_page,
+                   peek_small(&data->buffer, (uint64_t)offset, size));
         return;
     }
     struct io *self = io_start(request, description);
@@ -270,14 +274,19 @@ static int write_bytes(fuse_req_t request, struct description *description, stru
 {
     uint64_t end = write->offset + write->size;
     int error = description_write_error(description);
-    write->is_old_page = is_page && pages_are_old(description->knode, write->offset, end);
-    error = error != 0 ? error : data_write(data, write);
-    if (write->done > 0) {
+    if (error == 0) {
+        error =
+            is_page ? pages_write_back(description->knode, data, write) : data_write(data, write);
+    }
+    if (write->done > 0 && data->changes.kind != DATA_CLEAN) { /* a page may have no changes */
         description_note_change(description, write->kind);
     }
     if (error == 0) {
         struct knode *knode = description->knode;
         bool is_applied = is_page || description->caching != CACHING_DIRECT;
+        if (is_applied) {
+            pages_note_bytes(description, write->offset, end, span_of(write->bytes, write->size));
+        }
         if (is_applied && !is_page) {
             pages_note_filled(knode, data, write->offset, end);
         }
@@ -438,7 +447,6 @@ void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t 
     struct data *data = description->data;
     /* The kernel writes mapped pages in nobody's name. */
     data->writer = file->writepage ? description->opener.process.uid : fuse_req_ctx(request)->uid;
-    /* A mapped page may hold bytes outside the locked range, so it is no patch. */
     struct data_write write = {
         .kind = file->writepage                           ? DATA_EDITED
                 : write_appends(description, file->flags) ? DATA_APPENDED
@@ -449,9 +457,10 @@ void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t 
     };
     /* The kernel sends no FSYNC for O_SYNC if its pages are bypassed. After the last close, nothing
      * but this reply delays the exit of a process that has a mapping. */
-    bool must_store = file->writepage ? description->closing == CLOSING_ALL
-                                      : description->caching == CACHING_DIRECT &&
-                                            (file->flags & (O_SYNC | O_DSYNC));
+    bool must_store =
+        file->writepage
+            ? description->closing == CLOSING_ALL || data->changes.ranges.count > PAGE_RANGES_MAX
+            : description->caching == CACHING_DIRECT && (file->flags & (O_SYNC | O_DSYNC));
     bool is_ready = is_ready_for(data, &write);
     int error = is_ready && !reaches_drafts(description, write.kind, file->writepage)
                     ? write_bytes(request, description, data, &write, file->writepage)
@@ -547,6 +556,7 @@ static void allocate(struct op *op, int error)
     } else if (!op_failed(op, error)) {
         file_drop_privileges(op->request, data);
         description_note_change(description, kind);
+        twins_note_zeros(description->knode->twins, self->zeros_start, self->zeros_end);
         pages_note_change(data, description->knode, true);
         allocate_in_drafts(op, 0);
     }

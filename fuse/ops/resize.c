@@ -6,6 +6,7 @@
 
 #include "fuse/file/carry.h"
 #include "fuse/file/pages.h"
+#include "fuse/file/twins.h"
 #include "fuse/op/errors.h"
 #include "fuse/sys/host.h"
 #include "handlers.h"
@@ -225,6 +226,7 @@ static void resize(struct op *op, int error)
     }
     self->changed_us = clock_now_us();
     data_set_attributes(self->data, &self->set);
+    twins_note_zeros(self->knode->twins, data_size(self->data), UINT64_MAX);
     pages_note_change(self->data, self->knode, true);
     if (pages_would_show_padding(self->knode, self->data)) {
         pages_drop(op->mount, self->knode); /* or a lookup shows the old size (file/pages.c, P6) */
