@@ -408,6 +408,7 @@ static void unlock(struct op *op)
 {
     struct description *description = LOCKING(op)->description;
     region_note_sync(description);
+    region_note_lock_call(description);
     if (description->access == OPEN_READ_WRITE && description->memory_use != MEMORY_LOCAL) {
         pages_drop(op->mount, description->knode);
         op_await_pages(op, description->data->inode, release);
@@ -439,6 +440,7 @@ static void set_lock(struct locking *self, int type, bool waits)
     } else if (file_access_is_standby(self->placing.op.mount->cairn)) {
         refuse_on_standby(&self->placing.op);
     } else {
+        region_note_lock_call(self->description);
         take(self, type == F_WRLCK, waits);
     }
 }

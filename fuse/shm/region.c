@@ -19,6 +19,9 @@
  *     mapped the others, which can take longer than R2 waits.
  * R7  The *data files* of LMDB and Berkeley DB are regions from their first read or sync on,
  *     whether they are mapped or not. R2 and R3 do not apply to them.
+ * R8  If parts of the file are locked (file/pages.c, P9), R3 extends from one description to all that
+ *     ask for locks. They may find their pages loaded, and fault only much later. R1 would then make
+ *     them wait for a host that needs their locks.
  *
  * Nothing that is stored depends on the time of R2. If two hosts change the file before either has
  * it as a region, the second store is a conflict (file/pages.c, P7).
@@ -172,6 +175,34 @@ void region_note_sync(struct description *description)
 {
     if (description->member == NULL || !description->member->ownership->is_data_file) {
         exempt(description);
+    }
+}
+
+static bool has_exempt_locker(const struct knode *knode)
+{
+    LIST_FOR(link, &knode->descriptions)
+    {
+        const struct description *at = KNODE_DESCRIPTION(link);
+        if (at->has_locked && at->memory_use == MEMORY_EXEMPT) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void region_note_lock_call(const struct description *description)
+{
+    const struct knode *knode = description->knode;
+    if (knode->twins == NULL || description->data->databases > 0 || !has_exempt_locker(knode)) {
+        return;
+    }
+    LIST_FOR(link, &knode->descriptions)
+    {
+        struct description *at = KNODE_DESCRIPTION(link);
+        if (at->locker != NULL && at->memory_use == MEMORY_UNTOUCHED) {
+            description_handle(at, FD_FAULTED);
+            exempt(at);
+        }
     }
 }
 

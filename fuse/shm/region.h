@@ -16,5 +16,7 @@ void region_note_open(struct description *description);
 void region_note_page_write(const struct description *description);
 /* The description unlocks or syncs its file (R3). */
 void region_note_sync(struct description *description);
+/* The description asks for a lock, or unlocks (R8). */
+void region_note_lock_call(const struct description *description);
 
 #endif
