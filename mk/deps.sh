@@ -49,7 +49,7 @@ for group; do
         python3-psycopg2 inotify-tools python3-watchdog dnsmasq-base bind9-dnsutils rsync rclone gdb xfsprogs
         nghttp2-client sqlite3 zsh fish libjson-xs-perl python3-pip python3-setuptools python3-wheel
         python3-aiohttp python3-gevent python3-freezegun python3-uvloop
-        mariadb-server-core mariadb-client-core e2fsprogs nginx strace" ;;
+        mariadb-server-core mariadb-client-core e2fsprogs nginx strace python3-tdb tdb-tools" ;;
     lint) more="clang-tidy shellcheck flake8 mypy eslint node-typescript systemd" ;;
     postgres) more="debian-archive-keyring patchelf bison bzip2 flex" ;;
     clang) more=clang ;;
