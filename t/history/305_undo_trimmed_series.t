@@ -14,15 +14,17 @@ my $cluster = start_cluster(nodes => 1, standalone => 1, shims => 1, args => [qw
 my $mount   = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=60s');
 my $root    = $mount->root;
 
-# Gives 24 files a rule with room for about half of them, and runs the command that removes them.
+# Gives 24 files a rule with room for about half of them, and removes them. A trim can take all of a
+# quick burst, so the command that removes the two empty files runs afterwards.
 sub overflow {
     my ($top, $removal) = @_;
-    typed($root, "mkdir -p $top/up; for n in \$(seq 24); do head -c 80k /dev/zero >$top/up/\$n; done");
+    typed($root, "mkdir -p $top/up; touch $top/up/x $top/up/y; for n in \$(seq 24); do head -c 80k /dev/zero >$top/up/\$n; done");
     cairn(qw(history keep), "$top/", qw(--for 1d --bytes 1MiB));
-    typed($root, $removal);
+    typed($root, "rm $top/up/[0-9]*");
     wait_until('the history is trimmed', sub {
         !grep { $_->{bytes} > 1 << 20 } @{ json(qw(history list)) };
     }, 120);
+    typed($root, $removal);
 }
 
 overflow('a', 'rm -r a/up');
@@ -47,7 +49,7 @@ unlike(typed($root, 'cairn log ./b; cairn undo --last ./b/old'), qr/incomplete/,
 is(typed($root, 'ls b/old'), "1\n2\n", 'so older files return');
 
 overflow('c', 'rm c/up/*');
-unlike(typed($root, 'cairn log ./c/up/9; cairn undo -n --last ./c/up/9'), qr/incomplete/, "one file's deletion is whole");
+unlike(typed($root, 'cairn log ./c/up/y; cairn undo -n --last ./c/up/y'), qr/incomplete/, "one file's deletion is whole");
 like(try_typed($root, 'cairn undo --last ./c/up/1'), qr/\A3 .*trimmed.*backup/, 'a trimmed deletion is left to a backup');
 like(typed($root, 'cairn undo --last ./c/up'), qr/\A(?!.*all of them).*changed 1 key.*incomplete.*partially/s,
     'after rm *, --last does not promise all files');
