@@ -1,13 +1,12 @@
 #!/usr/bin/perl
 # Shows that hosts can change one mapped file at once under fcntl locks of different ranges. Plain
 # mappings show the rule step by step. Then several processes on two hosts use one database of Samba's
-# TDB, which ignores errors of its unlocks (tdb_user.py).
+# TDB, which ignores errors of its unlocks (t/lib/tdb_user.py).
 #
 # Tier: slow
 use strict;
 use warnings;
 use Cwd qw(abs_path);
-use FindBin;
 use Test::More;
 use Cairn::Cluster qw(run_command scaled);
 use Cairn::Mapped qw(answer finish start);
@@ -75,7 +74,7 @@ for my $case (
 
 sub start_tdb {
     my ($mount, $name, @arguments) = @_;
-    open my $out, '-|', 'timeout', scaled(300), '/usr/bin/python3', "$FindBin::Bin/tdb_user.py", $mount->path($name),
+    open my $out, '-|', 'timeout', scaled(300), '/usr/bin/python3', 't/lib/tdb_user.py', $mount->path($name),
         @arguments or die "python3: $!";
     return $out;
 }
