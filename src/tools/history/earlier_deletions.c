@@ -172,7 +172,7 @@ void earlier_deletions_warn(const struct ctl *ctl, const struct earlier_deletion
     fflush(stdout);
     if (key_is_directory(key)) {
         uint64_t seconds = earlier->lead_us / SECOND_US + 1;
-        ctl_warn("the undo omits %" PRIu64 " earlier deletion%s in %s, from the %" PRIu64
+        ctl_warn("the undo omits %" PRIu64 " earlier deletion%s in %s, made up to %" PRIu64
                  " second%s before; a removal may have been repeated, or have run beside a writer",
                  earlier->count, past_plural(earlier->count), past_prefix(key.data, key.size, name),
                  seconds, past_plural(seconds));
