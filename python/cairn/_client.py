@@ -1,6 +1,5 @@
 """The client, from which everything else is opened."""
 
-import io
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager
 from functools import partial
@@ -8,7 +7,7 @@ from typing import BinaryIO, NoReturn, TypeVar
 
 from . import _batches, _lock, _native as c, _transaction, _watch
 from ._cluster import Cluster, Path
-from ._files import Writer
+from ._files import Buffer, Writer
 from ._pool import Pool
 from ._queue import Queue
 from ._reads import Reads, Snapshot
@@ -115,14 +114,14 @@ class Client(Reads, AbstractContextManager["Client"]):
         """Give a `with` block an empty, seekable binary file, and store it when the block ends.
 
         If the block raises, the key stays unchanged. The options are those of put. Close a wrapper
-        such as io.TextIOWrapper inside the block, or the value lacks what it has buffered.
+        such as gzip.GzipFile inside the block. Only an io.TextIOWrapper is flushed for you.
         """
         request = write_request(c.PUT, key, b"", ttl, if_absent, if_version, fence)
         file = Writer(self._pool, key)
-        buffered = io.BufferedWriter(file)
+        buffered = Buffer(file)
         with closing(file.content), file:
             yield buffered
-            buffered.close()
+            buffered.finish()
             file.store(request)
 
     def transact(self, function: Callable[[_transaction.Transaction], T]) -> T:

@@ -1,5 +1,6 @@
 """Values of any size as binary files."""
 
+import gc
 import io
 from ctypes import c_char
 from typing import Any
@@ -76,3 +77,25 @@ class Writer(_File):
         result = c.Result()
         self.content.call(c.content_store, request, result)
         return version_of(result)
+
+
+class Buffer(io.BufferedWriter):
+    """The file that Client.writer gives to its block.
+
+    A text wrapper has a buffer of its own, and only the collector can find a file's wrappers. That
+    visits every object of the program, so it is done only if there may be an open one.
+    """
+
+    _may_be_wrapped = False
+
+    def readable(self) -> bool:
+        self._may_be_wrapped = True  # each new io.TextIOWrapper asks this
+        return False
+
+    def finish(self) -> None:
+        """Close the file, after flushing the text wrappers that are still open."""
+        if self._may_be_wrapped and not self.closed:
+            for referrer in gc.get_referrers(self):
+                if isinstance(referrer, io.TextIOWrapper):
+                    referrer.flush()
+        self.close()

@@ -2,7 +2,9 @@
 
 import asyncio
 import contextvars
+import csv
 import gc
+import io
 import os
 import pickle
 import select
@@ -37,6 +39,21 @@ class Forgotten(Case):
         call = self.aio.transact(lambda t: t.get("absent") and t.delete(self.key))
         self.assertRaisesRegex(TypeError, "await", asyncio.run, call)
         self.assertEqual(self.db.get(self.key), b"old")
+
+    def test_close_of_a_text_wrapper(self):
+        for count in 1, 5000:
+            with self.db.writer(self.key) as file:
+                rows = csv.writer(io.TextIOWrapper(file, "utf-8", newline=""))
+                rows.writerows(["ab"] * count)
+            self.assertTrue(self.db.get(self.key) == b"a,b\r\n" * count)
+
+    def test_other_writers_do_not_search_for_wrappers(self):
+        with mock.patch("gc.get_referrers") as search:
+            with self.db.writer(self.key) as file:
+                pickle.dump("new", file)
+            with self.db.writer(self.key) as file, io.TextIOWrapper(file, "utf-8") as text:
+                text.write("new")
+        search.assert_not_called()
 
     def test_close_of_a_loop(self):
         gc.collect()
