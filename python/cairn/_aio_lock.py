@@ -87,7 +87,7 @@ class Locker:
         for options in self._terms.attempts():
             resource = Resource(self._drivers, _end, "lock", self._terms.key)
             try:
-                with self._terms.judging(options):
+                with self._terms.judging(options), self._terms.requesting():
                     await _acquire(resource, options)
                     lock = Lock(resource, self._terms.key)
                     self._holders.add(lock, task)

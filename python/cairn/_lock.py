@@ -73,6 +73,12 @@ class Terms:
                 raise
         except ConditionError:
             raise LockHeldError(f"lock {self.key!r}: another client holds it") from None
+
+    @contextmanager
+    def requesting(self) -> Iterator[None]:
+        """Explain libcairn's ERR_USAGE. Connect before this block, because that raises it too."""
+        try:
+            yield
         except UsageError as error:
             if error.name != "ERR_USAGE":
                 raise
@@ -219,7 +225,8 @@ class Locker(AbstractContextManager[Lock]):
             if left_s < math.inf:
                 options.timeout_ms = math.ceil(left_s * 1000)
             resource = Resource(pool, c.unlock, "lock", terms.key, _unpatched("_thread", "RLock"))
-            resource.open(c.lock, options)
+            with terms.requesting():
+                resource.open(c.lock, options)
             return Lock(resource, terms.key)
 
         line = pool.lines.of(encode(terms.key), terms.shared, options.is_try)

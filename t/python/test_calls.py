@@ -269,6 +269,10 @@ class Locks(Case):
         for key, reason in (self.key, "holds data"), ("", "empty"), ("k" * 512, "511"):
             self.assertRaisesRegex(cairn.UsageError, reason, take_lock, self.db, key)
 
+    def test_unusable_client_does_not_blame_the_key(self):
+        self.db.close()
+        self.assertRaisesRegex(cairn.UsageError, "client is closed", take_lock, self.db, self.key)
+
     def test_lost(self):
         db = self.db
         with self.assertRaises(cairn.LockLostError), db.lock(self.key, ttl=8) as lock:
