@@ -12,8 +12,10 @@ import sys
 import threading
 import weakref
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager, suppress
+from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterator
+from contextlib import (
+    AbstractContextManager, AsyncContextDecorator, ContextDecorator, contextmanager, suppress,
+)
 from contextvars import ContextVar
 from ctypes import c_void_p
 from dataclasses import dataclass
@@ -37,6 +39,11 @@ L = TypeVar("L", bound="BaseLock")
 
 # A lock repeats its own requests. Their timeout limits how long an outage delays its release.
 REQUEST_MS = 5000
+
+# What a decorator returns if it has left a function with async or yield to run later.
+_DEFERRED = (Awaitable, Generator, AsyncGenerator, ContextDecorator, AsyncContextDecorator)
+_RUNS_UNLOCKED = ("a function with async or yield would run without the lock; use cairn.aio, or a "
+                  "`with` block inside the function")
 
 
 @dataclass(frozen=True)
@@ -197,6 +204,11 @@ def _release_all(holders: Holders[Lock]) -> None:
         lock._resource.close(blocking=True)
 
 
+def _defers(function: object) -> bool:
+    return inspect.iscoroutinefunction(function) or inspect.isgeneratorfunction(function) \
+        or inspect.isasyncgenfunction(function)
+
+
 class Locker(AbstractContextManager[Lock]):
     """What Client.lock returns. Each `with` block and each decorated call takes the lock."""
 
@@ -250,13 +262,15 @@ class Locker(AbstractContextManager[Lock]):
             lock._resource.close(blocking=True)  # if the release fails, the lock expires
 
     def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
-        if inspect.iscoroutinefunction(function) or inspect.isgeneratorfunction(function) \
-                or inspect.isasyncgenfunction(function):
-            raise TypeError("a function with async or yield would run without the lock; use "
-                            "cairn.aio, or a `with` block inside the function")
+        if _defers(function):
+            raise TypeError(_RUNS_UNLOCKED)
+        may_defer = _defers(inspect.unwrap(function, stop=_defers))
 
         @functools.wraps(function)
         def locked(*arguments: P.args, **options: P.kwargs) -> T:
             with self:
-                return function(*arguments, **options)
+                result = function(*arguments, **options)
+            if may_defer and isinstance(result, _DEFERRED):
+                raise TypeError(_RUNS_UNLOCKED)
+            return result
         return locked

@@ -3,6 +3,7 @@
 import asyncio
 import contextvars
 import csv
+import functools
 import gc
 import io
 import os
@@ -12,7 +13,7 @@ import signal
 import subprocess
 import time
 import warnings
-from contextlib import suppress
+from contextlib import asynccontextmanager, contextmanager, suppress
 from unittest import mock
 
 import cairn.aio
@@ -101,6 +102,27 @@ class Frameworks(Case):
         self.assertRaises(cairn.LockHeldError, step, locker.__enter__)
         step(locker.__exit__, None)
         self.assertIsNone(self.db.get(self.key))
+
+    def test_lock_above_another_decorator(self):
+        def decorated(function, convert=lambda result: result):
+            return functools.wraps(function)(lambda: convert(function()))
+
+        async def coroutine():
+            return self.db.get(self.key)
+
+        def generator():
+            yield self.db.get(self.key)
+
+        async def stream():
+            yield
+        self.enterContext(warnings.catch_warnings(action="ignore"))
+        locker = self.db.lock(self.key)
+        for function in (*map(decorated, (coroutine, generator, stream)),
+                         contextmanager(generator), asynccontextmanager(stream)):
+            self.assertRaisesRegex(TypeError, "without the lock", locker(function))
+        self.assertIsNotNone(locker(decorated(coroutine, asyncio.run))())
+        self.assertIsNotNone(locker(decorated(generator, list))()[0])
+        self.assertEqual(list(locker(lambda: (each for each in "ab"))()), ["a", "b"])
 
     def test_missing_poll_as_under_eventlet(self):
         with mock.patch.dict(vars(select)):
