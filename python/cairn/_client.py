@@ -140,7 +140,7 @@ class Client(Reads, AbstractContextManager["Client"]):
         return Snapshot(self._pool)
 
     def watch(self, prefix: Key = "", *, exact: bool = False, initial: bool = False,
-              since: str | None = None) -> _watch.Watch:
+              since: str | bytes | None = None) -> _watch.Watch:
         """Iterate over all later changes of the keys with this prefix, or of one `exact` key.
 
         `initial` first reports the existing keys, and `since` continues from a Watch.token. Each

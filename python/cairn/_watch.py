@@ -12,7 +12,7 @@ from ._clock import now
 from ._errors import TooOldError, UsageError
 from ._pool import Pool
 from ._resource import Resource
-from ._values import Duration, decode, is_hidden, key_of, seconds, value_of, version_of
+from ._values import Duration, decode, encode, is_hidden, key_of, seconds, value_of, version_of
 
 # A mirror gathers changes until they pause for the first time, but no longer than the second.
 QUIET_S, GATHER_S = 0.002, 0.1
@@ -34,11 +34,12 @@ class Feed:
     """What a watch of either client asks libcairn for, and what it makes of the records."""
 
     def __init__(self, prefix: bytes, exact: bool = False, initial: bool = False,
-                 since: str | None = None, meta_only: bool = False, may_skip: bool = False) -> None:
-        if since == "" or (since and initial) or (exact and not prefix):
+                 since: str | bytes | None = None, meta_only: bool = False,
+                 may_skip: bool = False) -> None:
+        since = None if since is None else encode(since)
+        if since == b"" or (since and initial) or (exact and not prefix):
             raise UsageError("`since` needs a token and excludes `initial`; `exact` needs a key")
-        options = self.options = c.WatchOptions(initial=initial, since=since and since.encode(),
-                                                meta_only=meta_only)
+        options = self.options = c.WatchOptions(initial=initial, since=since, meta_only=meta_only)
         if exact:
             options.key, options.key_size = prefix, len(prefix)
         else:

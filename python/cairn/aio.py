@@ -152,7 +152,7 @@ class Client(Reads):
         return Snapshot(self._drivers)
 
     def watch(self, prefix: Key = "", *, exact: bool = False, initial: bool = False,
-              since: str | None = None) -> Watch:
+              since: str | bytes | None = None) -> Watch:
         """Iterate over the changes of the keys with this prefix, or of one `exact` key.
 
         Once `async with` or `await` has returned the watch, it reports all later changes.

@@ -208,6 +208,14 @@ class Watches(Case):
             wait_until(lambda: watch.poll(0))
         self.assertEqual(next(db.watch(key, initial=True)).value, b"other")
 
+    def test_token_that_was_stored_in_a_key(self):
+        with self.db.watch(self.key) as watch:
+            self.db.put("position", watch.token)
+        self.db.put(self.key, "later")
+        with self.db.watch(self.key, since=self.db.get("position")) as watch:
+            self.assertEqual(watch.poll(60).value, b"later")
+        self.assertRaises(cairn.UsageError, self.db.watch, self.key, since=b"")
+
     def test_token_after_close(self):
         other = connect(timeout=120)
         watches = self.db.watch(self.key), other.watch(self.key)
