@@ -51,6 +51,8 @@ def is_hidden(key: str, prefix: bytes) -> bool:
 
 
 def seconds(duration: Duration) -> float:
+    if isinstance(duration, (str, bytes)):
+        raise TypeError(f"a duration must be a number of seconds or a timedelta, not {duration!r}")
     return duration.total_seconds() if isinstance(duration, timedelta) else duration
 
 
@@ -65,6 +67,8 @@ def timeout_seconds(timeout_ms: int) -> float:
 
 
 def positive(name: str, number: int) -> int:
+    if isinstance(number, (str, bytes)):
+        raise TypeError(f"{name} must be a number, not {number!r}")
     if not 0 < number < 2**64:
         raise UsageError(f"{name} must be a positive 64-bit number, not {number}")
     return number

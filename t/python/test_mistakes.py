@@ -56,6 +56,12 @@ class Forgotten(Case):
                 text.write("new")
         search.assert_not_called()
 
+    def test_conversion_of_a_setting_to_a_number(self):
+        self.assertRaisesRegex(TypeError, "seconds.*not '5'", cairn.connect, timeout="5")
+        for option in "ttl", "fence", "if_version":
+            with self.assertRaisesRegex(TypeError, "must be a number.*not '5'"):
+                self.db.put(self.key, "new", **{option: "5"})
+
     def test_close_of_a_loop(self):
         gc.collect()
         before = len(os.listdir("/proc/self/fd"))
