@@ -56,6 +56,13 @@ $page->run('locks/leader', with => \&keep, check => sub {
     ok(wait_until('the error', sub { log_of($first) =~ /^cairn\.(LockLost|Fenced)Error/m }), 'it learns that');
     is($leader->(), $second, 'and has written nothing more');
     end(@pids);
+
+    my $last = start($recipe =~ s{"locks/leader"}{"locks/leader", ttl=600}r);
+    wait_until('the last leader', sub { $leader->() == $last }, 60);
+    kill TERM => $last;
+    ok(wait_until('the release', sub { ($cluster->cairn(qw(lock --wait 0s locks/leader -- true)))[0] eq '0' }, 30),
+        'after SIGTERM, the lock is free before its TTL');
+    end($last);
 });
 
 $page->run('db.queue', with => \&keep, check => sub {
