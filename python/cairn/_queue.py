@@ -51,9 +51,10 @@ class Queue:
         """Call `work` with one job after another, and store each result that is not None.
 
         A result is stored once, but `work` runs again if it raises, or if its worker dies or
-        stalls for `ttl`. After that many `attempts`, the job moves to the failed ones. Ctrl-C and
-        SIGTERM give the job back without using an attempt. Once started, the call waits through
-        outages. It returns after `stop`, or with `until_empty` when no job waits or runs.
+        stalls for `ttl`. After that many `attempts`, the job moves to the failed ones. In the main
+        thread, Ctrl-C and SIGTERM give the job back without using an attempt. Once started, the
+        call waits through outages. It returns after `stop`, or with `until_empty` when no job waits
+        or runs.
         """
         if not callable(work) or inspect.iscoroutinefunction(work) \
                 or inspect.isgeneratorfunction(work) or inspect.isasyncgenfunction(work):
