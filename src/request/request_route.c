@@ -11,14 +11,11 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "base/snapshot_holder.h"
 #include "request/request_private.h"
 #include "request/snapshot/snapshot.h"
 
 enum {
-    /* How long to wait for the node that holds a part of a read snapshot. A broken connection comes
-     * back at once. After this time the node and its snapshots are probably gone, and the client
-     * should take a new snapshot. */
-    HOLDER_AWAITED_US = 1000 * 1000,
     FORWARD_AHEAD_US = 100 * 1000, /* see left_ms */
     /* A node waits this long for a primary before the client tries the next replica. */
     STRANDED_US = 250 * 1000,
@@ -122,7 +119,8 @@ struct peer_link *request_link_to_snapshot(struct request *request, uint64_t id,
     bool may_ask = !(request->flags & FRAME_NO_FORWARD) && request->hops < LIMIT_HOPS;
     struct peer_link *link = holder ? peer_links_find(host->links, holder) : NULL;
     bool is_there = link && link->peer.conn;
-    bool is_awaited = link && env_now_us(host->env) - request->started_us < HOLDER_AWAITED_US;
+    bool is_awaited =
+        link && env_now_us(host->env) - request->started_us < SNAPSHOT_HOLDER_AWAITED_US;
     *status = may_ask && (is_there || is_awaited) ? 0 : ERR_SNAPSHOT_LOST;
     return *status == 0 && is_there ? link : NULL;
 }

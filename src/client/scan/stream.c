@@ -41,6 +41,7 @@
 #include "base/level.h"
 #include "base/merge.h"
 #include "base/reference.h"
+#include "base/snapshot_holder.h"
 #include "client/core_private.h"
 #include "client/files/ticket_cache.h"
 #include "client/cursor.h"
@@ -570,10 +571,13 @@ static bool source_must_leave(struct core *core, const struct source *source)
     return other && other != link && !link_is_doubtful(core, other);
 }
 
+/* A new attempt withdraws the last one, so a node needs the time to report that a snapshot is lost. */
 static uint64_t source_resend_us(const struct source *source)
 {
+    bool is_of_snapshot = scan_consistency(source->scan) == CAIRN_SNAPSHOT;
+    uint64_t least_us = CORE_HEDGE_US + (is_of_snapshot ? SNAPSHOT_HOLDER_AWAITED_US : 0);
     uint64_t third = source->scan->timeout_us / 3;
-    return third > CORE_HEDGE_US ? third : CORE_HEDGE_US;
+    return third > least_us ? third : least_us;
 }
 
 /* Restarts the timeout while the page, or what is before it on its link, arrives slowly. */
