@@ -596,6 +596,22 @@ void peer_link_dial(struct peer_link *link)
     }
 }
 
+bool peer_links_try_all(struct peer_links *links)
+{
+    bool are_tried = true;
+    for (size_t i = 0; i < links->count; i++) {
+        struct peer_link *link = links->items[i];
+        if (link->knows_us || link->failure[0]) {
+            continue;
+        }
+        are_tried = false;
+        if (!link->conn && !links->is_stopped) {
+            env_timer_start(links->env, &link->retry, 0);
+        }
+    }
+    return are_tried;
+}
+
 static void no_frame(void *ctx, struct conn *conn, const struct frame *frame)
 {
 }

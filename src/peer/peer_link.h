@@ -146,6 +146,9 @@ void peer_link_relay(struct peer_link *link, const char *address);
 struct peer_link *peer_links_add_seed(struct peer_links *links, const char *address);
 /* Starts dialing, unless the link has a connection. */
 void peer_link_dial(struct peer_link *link);
+/* Whether each peer has greeted, or an attempt to reach it has ended. It dials the others at once,
+ * also those that normally call this node. */
+bool peer_links_try_all(struct peer_links *links);
 /* Changes the peer's name, which may change which side dials. */
 void peer_link_rename(struct peer_link *link, const char *own_name, const char *name);
 /* Ends the link to a node that has left the cluster. The connection closes, the owner gets lost(),

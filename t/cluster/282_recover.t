@@ -62,9 +62,11 @@ sub count_keys {
     is(count_keys($cluster, 'new'), 500, 'what was written since outlasts a crash');
 
     # The lost nodes come back with their old data. Together they could form the old cluster.
+    my %log_size = map { $_ => length $cluster->log_text($_) } 2, 3;
     $cluster->start($_) for 2, 3;
     for my $n (2, 3) {
         is(eval { $cluster->reap($n, 20) }, 1, "n$n ends, with its old folder") or diag $cluster->log_text($n);
+        unlike(substr($cluster->log_text($n), $log_size{$n}), qr/ ready nodes=/, 'before it serves');
         like($cluster->log_text($n), qr/n1 was recovered without this node and now belongs to a new cluster: .*--join/, 'and says why') or diag $cluster->log_text($n);
     }
 

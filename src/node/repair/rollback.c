@@ -660,7 +660,7 @@ void rollback_tick(struct rollback *rollback)
 {
     struct node *node = rollback->node;
     if (rollback->is_asleep && !lease_grace_is_active(&node->lease_grace) &&
-        !is_waiting(rollback, env_now_us(node->env))) {
+        !is_waiting(rollback, env_now_us(node->env)) && peer_links_try_all(&node->links)) {
         rollback->is_asleep = false;
         LOG_DEBUG(node->logger, "rollback check finished: this node now takes part in Raft");
     }

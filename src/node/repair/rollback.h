@@ -10,7 +10,8 @@
  *
  * Until the others have told, the node is asleep: it hears no Raft message and campaigns for nothing. It wakes as soon as every node
  * has told that anybody hears of, at the latest after an election timeout, in which it may not vote anyway.
- * It waits 2 s longer for a node that another one is connected to.
+ * It waits 2 s longer for a node that another one is connected to. Finally it dials each node that has not called, and waits for that
+ * one attempt: a node that was recovered without this one never calls (membership/superseded.h).
  *
  * Record of a group in the field `memory`, RECALL_BYTES: group u32, has_led u32 (one bit; from LEVEL_MEMBERS on above it the lower 31 of the replica's
  * id, since a node may have another one of the group later), then now, term, vote_term, voted_term, ack_term, index,
