@@ -69,7 +69,8 @@ sub find_wanted {
     my $last = first { covers($promise, $_) } reverse @changes;
     $is_lost &&= text($undo->{before}, $path) ne text($last->{after}, $path);
     return (spared => $undo->{before}) if $is_lost && !$is_listed && has_changed($undo, $path);
-    return if $promise->{is_midway} && ($first == $steps[0] || $path =~ /-(wal|journal)$/);
+    my $is_temporary = $first->{is_undo} && !$first->{before}{$path};    # only an undo has shown it
+    return if $promise->{is_midway} && ($first == $steps[0] || $is_temporary || $path =~ /-(wal|journal)$/);
     return if $promise->{may_omit} && $path =~ $promise->{may_omit} && !$undo->{after}{$path};
     return (whole => $first->{before});
 }
