@@ -46,11 +46,12 @@ static bool is_at(const struct deletion_series *series, struct cairn_commit comm
     return series->oldest.time == commit.time && series->oldest.partition == commit.partition;
 }
 
-static bool is_deleted_later(const struct deletion_series *series,
-                             const struct cairn_log_entry *entry)
+/* A journal comes back by itself. The series must go on to the write that shows it to be cleanup. */
+static bool was_restored(const struct deletion_series *series, const struct cairn_log_entry *entry)
 {
     const void *time = hashtab_find(&series->deleted, hash_bytes(entry->key, entry->key_size));
-    return (uintptr_t)time > entry->commit.time;
+    return (uintptr_t)time > entry->commit.time &&
+           !series_may_be_cleanup(span_of(entry->key, entry->key_size));
 }
 
 static uint64_t allowed_pause_us(const struct deletion_series *series, bool is_in_directory)
@@ -80,7 +81,7 @@ bool series_ends_at(const struct deletion_series *series, const struct cairn_log
                                ? has_directory_of(series, span_of(entry->key, entry->key_size))
                                : series->directory_size > 0;
     return series->count > 0 && !is_at(series, entry->commit) &&
-           (series->follows_own_write || (is_deletion && is_deleted_later(series, entry)) ||
+           (series->follows_own_write || (is_deletion && was_restored(series, entry)) ||
             entry->time_us + allowed_pause_us(series, is_in_directory) < series->oldest_us);
 }
 

@@ -57,4 +57,21 @@ is(rows('tried'), "0 ok\n100\n", 'the command also works after the user has seen
 remove_after('spill', q{! sqlite3 a.db 'pragma cache_size=5; begin; update t set x = x + 1' '.system sync a.db; kill -9 $PPID'}, 'a.db-journal');
 unlike(typed($root, 'cairn undo --last ./spill'), qr/cleanup/, 'a journal that was written last needs no warning');
 is(rows('spill'), "0 ok\n100\n", 'because it returns');
+
+# The newest change of this directory is the deletion of a finished commit's journal.
+typed($root, 'mkdir done; cd done; sqlite3 a.db "create table t(x)" "insert into t values (1)"');
+$said = typed($root, 'cairn undo --last ./done');
+like($said, qr/warning: .*SQLite rolls back/, '--last says what a journal alone does');
+is(rows('done'), "0 ok\n0\n", 'which is true');
+pasted($root, $said, 'all later changes there');
+is(rows('done'), "0 ok\n1\n", 'and the printed command brings the row back');
+
+# Another author leaves a journal, as journal_mode=truncate does. The series meets that key twice.
+typed($root, <<'END');
+mkdir both; cd both; sqlite3 a.db 'attach "b.db" as b' 'create table t(x)' 'create table b.t(x)'
+sqlite3 a.db 'attach "b.db" as b' 'begin' 'insert into t values (1)' 'insert into b.t values (1)' 'commit'
+cairn put app/both/a.db-journal ''
+cd ..; rm -r both; cairn undo --last ./both
+END
+ok(-e "$root/both/b.db" && !-e "$root/both/b.db-journal", "an earlier commit's journal does not return");
 done_testing;

@@ -273,6 +273,16 @@ static bool is_sqlite_cleanup(struct ctl *ctl, const struct undo_last *last)
     }
 }
 
+static bool is_end_of_journal(struct ctl *ctl, const struct undo_last *last)
+{
+    struct span key = span_of(last->key, last->key_size);
+    uint8_t head[SQLITE_SIZED_HEAD_BYTES];
+    struct cairn_meta database;
+    return sqlite_file_of(key) == SQLITE_JOURNAL && last->size == 0 && last->old_size > 0 &&
+           read_database(ctl, span_of(key.data, key.size - sqlite_suffix_size(key)),
+                         last->commit.time - 1, &database, head);
+}
+
 static int find_first(struct ctl *ctl, struct undo_last *last)
 {
     int status = 0;
@@ -345,6 +355,7 @@ int undo_last_find(struct ctl *ctl, const struct past_scope *scope, const char *
     if (out->removal.is_trimmed) {
         return refuse_trimmed(ctl, out);
     }
+    out->restores_journal = is_end_of_journal(ctl, out);
     out->key_size = out->first.time == out->commit.time ? 0 : out->key_size;
     return 0;
 }
@@ -408,6 +419,11 @@ void undo_last_explain(const struct ctl *ctl, const struct undo_last *last)
     }
     if (last->removal.may_lack_log || last->series.may_lack_log) {
         warn_of_cleanup(ctl, last);
+    }
+    if (last->restores_journal) {
+        fflush(stdout);
+        ctl_warn("with this journal, SQLite rolls back the database's last transaction when it "
+                 "next opens it; from then on, only the command with --to reverses the undo");
     }
     earlier_deletions_warn(ctl, &last->earlier);
 }

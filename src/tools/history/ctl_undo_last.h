@@ -16,6 +16,7 @@ struct undo_last {
     struct deletion_series series;  /* the one under that prefix that ends with the transaction */
     struct deletion_series removal; /* the same within the directory that it has removed */
     struct earlier_deletions earlier;
+    bool restores_journal; /* of an SQLite database, and nothing else */
     /* If it has completed the removal of a directory or the creation of a file, the author's changes
      * of `key` are to be undone from `first` on. Otherwise key_size is 0, and `first` is `commit`. */
     struct cairn_commit first;

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/file_family.h"
 #include "base/file_id.h"
 #include "base/hash.h"
 #include "base/internal_key.h"
@@ -41,9 +42,14 @@ static enum cover cover_of(const struct cairn_history_report *catalog, struct sp
     return best;
 }
 
-/* A command line cannot have a NUL, so such a key gives way to its directory. */
+/* A command line cannot have a NUL, so such a key gives way to its directory. SQLite's log goes back
+ * only together with its database, so it gives way to the prefix of both. */
 static void set_scope(struct way_back *way, struct span keys, bool is_prefix)
 {
+    if (!is_prefix && sqlite_file_of(keys) != SQLITE_DATABASE) {
+        keys.size -= sqlite_suffix_size(keys);
+        is_prefix = true;
+    }
     while (keys.size > 0 && memchr(keys.data, '\0', keys.size)) {
         keys = undo_parent(keys);
     }
@@ -83,7 +89,8 @@ static int survey_commit(struct way_back *way, const struct cairn_history_report
         enum cover cover = cover_of(catalog, key);
         if (!internal_key_is_inside(key) && cover != COVER_NONE) {
             widen_scope(way, key);
-            *needs_snapshot |= cover != COVER_WHOLE;
+            /* SQLite uses up a restored journal, after which no id reverses the undo. */
+            *needs_snapshot |= cover != COVER_WHOLE || sqlite_file_of(key) == SQLITE_JOURNAL;
         }
     }
     cairn_log_close(log);
