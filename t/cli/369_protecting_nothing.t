@@ -19,16 +19,18 @@ sub said {
     return join ' ', (run_command(\@command))[ 0, 2 ];
 }
 
-is(said('put', $_, 'v'), '0 ', "put $_") for qw(app/k /etcd/k);
+is(said('put', $_, 'v'), '0 ', "put $_") for qw(app/k /etcd/k .profile);
 my $number = 0;
 for my $prefix ("$top/mnt/app", './data', ':/app', 'db1:7400:/app') {
     $number++;
     like(said(@$_, $prefix), qr/\A0 cairn: warning: .*"\Q$prefix\E".*protects no files.*\n\z/, "@$_ $prefix")
         for [qw(history keep --for 1h)], [ qw(snapshot create), "s$number" ];
 }
+like(said(@$_, '.'), qr/\A2 .*cannot use \. as a path/, "@$_ . is refused outside a mount")
+    for [qw(history keep --for 1h)], [qw(snapshot create dot)], [qw(snapshot schedule --daily 7)];
 like(said(qw(snapshot schedule --daily 7 :/app)), qr/\A0 .*protects no files/, 'a schedule');
 is(said(qw(history keep --for 1h), @$_), '0 ', "a rule for @$_ is quiet")
-    for ['/etcd/'], ['later/'], ['http://later/'], [qw(-- /later/)];
+    for ['/etcd/'], ['later/'], ['http://later/'], [qw(-- /later/)], [qw(-- .)];
 
 like(said(qw(backup -), @$_), qr/\A2 .*standard output/, "backup - @$_") for [], [qw(--keep 7)];
 ok(!-e "$top/-", 'creates no directory');

@@ -132,4 +132,8 @@ like(sh("cairn put $root/k x; for i in 1 2; do cairn del --prefix $root/old/; do
     'a script may delete its keys twice');
 like(sh("cairn history keep $root/team --for 1d"), qr{app/team/}, 'the history commands still take the path');
 
+sh("cairn user add bob --read app/team/ --save $scratch/bob; echo x >team/seen");
+like(sh("CAIRN_TOKEN_FILE=$scratch/bob cairn log $_"), qr{app/team/seen}, "a user with few grants passes $_") for './team', "$root/team";
+unlike($cluster->log_text(1), qr/event=denied.*bob/, 'and the node logs no denial');
+
 done_testing();

@@ -182,13 +182,11 @@ int ctl_history_keep(struct ctl *ctl)
     exit_code = exit_code ? exit_code
                           : filter_read(ctl, span_of(request.prefix, request.prefix_size), &filter);
     exit_code = exit_code ? exit_code : find_rule(ctl, &request, &old, &before);
+    exit_code = exit_code ? exit_code : path_check_protected(ctl);
     if (exit_code == 0) {
         char *after = describe_limits(request.keep_us, request.max_bytes, &filter);
         exit_code = keep(ctl, &request, &filter, before, after);
         mem_free(after);
-    }
-    if (exit_code == 0) {
-        path_warn_unprotected(ctl);
     }
     mem_free(before);
     filter_fini(&filter);
@@ -358,6 +356,10 @@ int ctl_snapshot_create(struct ctl *ctl)
     if (life && !past_parse_period("--for", life, &life_us)) {
         return CTL_USAGE_EXIT;
     }
+    int exit_code = path_check_protected(ctl);
+    if (exit_code != 0) {
+        return exit_code;
+    }
     int status = snapshot_create_expiring(ctl_open(ctl), name, keys, life_us, &report);
     if (status == CAIRN_EXISTS) {
         return ctl_fail(status, "the snapshot %s exists; choose another name, or remove it first",
@@ -378,7 +380,6 @@ int ctl_snapshot_create(struct ctl *ctl)
         }
     }
     free(report);
-    path_warn_unprotected(ctl);
     return 0;
 }
 

@@ -30,6 +30,8 @@
 
 #include "base/mem.h"
 #include "client/file_access.h"
+#include "client/users.h"
+#include "cluster/rights.h"
 #include "tools/cli/ctl_typed.h"
 #include "tools/cli/mount_path.h"
 #include "tools/cli/shell_word.h"
@@ -221,6 +223,11 @@ static bool is_in_catalog(struct translation *self, struct span prefix, bool or_
     return is_found;
 }
 
+static bool is_dots(const char *text)
+{
+    return strcmp(text, ".") == 0 || strcmp(text, "..") == 0;
+}
+
 /* Rule 3. As a prefix, "." would match every hidden file at the top, so it counts as "./". */
 static bool names_keys(struct translation *self)
 {
@@ -228,10 +235,9 @@ static bool names_keys(struct translation *self)
     if (!self->takes_key && is_in_catalog(self, typed, false)) {
         return true;
     }
-    bool is_dots = strcmp(self->typed, ".") == 0 || strcmp(self->typed, "..") == 0;
     bool is_prefix = !self->takes_key ||
                      (self->takes_prefix && past_scope_of(self->ctl, self->typed).key.size == 0);
-    if (is_prefix && !is_dots) {
+    if (is_prefix && !is_dots(self->typed)) {
         return last_seen(self, typed, true) != 0;
     }
     char *directory = mem_printf("%s/", self->typed);
@@ -249,6 +255,27 @@ static bool has_similar_keys(struct translation *self)
     size_t size = slash ? (size_t)(slash + 1 - self->typed) : 0;
     return !path_is_taken_in_scripts(self->ctl->command) && size > 0 &&
            size <= CAIRN_KEY_BYTES_MAX && exists(self, span_of(self->typed, size), true, NULL);
+}
+
+/* Whether the user's grants can cover keys that are spelled like this path. Nodes would log each
+ * search for other keys as a denial. */
+static bool may_read_such_keys(struct translation *self)
+{
+    struct buf list = { 0 };
+    struct rights *rights = NULL;
+    struct err ignored;
+    uint64_t version;
+    int status = users_read(ctl_open(self->ctl), true, &list, &version);
+    if (status == CAIRN_TIMEOUT || status == CAIRN_UNAVAILABLE || status == CAIRN_CONNECT) {
+        note_status(self, status);
+    }
+    char *start = mem_printf("%.*s/", (int)strspn(self->typed, "."), self->typed);
+    bool may_read = status != 0 || rights_unpack(buf_span(&list), version, &rights, &ignored) ||
+                    rights->count == 0 || rights_list_some(rights->users, span_of_string(start));
+    mem_free(start);
+    rights_free(rights);
+    buf_fini(&list);
+    return may_read;
 }
 
 /* A path that does not exist is what it was last. If it never existed, it is a directory only for a
@@ -516,7 +543,7 @@ static int translate(struct translation *self, const struct mountinfo *table)
     }
     if (self->is_declared) {
         exists(self, span_of_string("/"), false, NULL); /* check_cluster needs an answer */
-    } else if (has_similar_keys(self) || names_keys(self)) {
+    } else if (may_read_such_keys(self) && (has_similar_keys(self) || names_keys(self))) {
         return keep_key(self);
     }
     if (self->status != 0) {
@@ -653,23 +680,30 @@ int path_translate(struct ctl *ctl, bool is_declared)
     return exit_code;
 }
 
-void path_warn_unprotected(struct ctl *ctl)
+int path_check_protected(struct ctl *ctl)
 {
     int index = argument_of(ctl->command);
     if (index < 0 || index >= ctl->argc || index >= ctl->literal_from || ctl->path) {
-        return;
+        return 0;
     }
     struct translation self = { .ctl = ctl,
                                 .typed = ctl->argv[index],
                                 .timeout_ms = ctl->timeout_ms };
     struct span prefix = span_of_string(self.typed);
     bool is_source = strstr(self.typed, ":/") && !strstr(self.typed, "://");
+    ctl_escape(prefix.data, prefix.size, self.shown, sizeof self.shown);
+    if (is_dots(self.typed)) { /* such a rule would also keep "." from being a path */
+        return ctl_usage("cannot use %s as a path on a Cairn mount; pass a mounted directory or "
+                         "its prefix, or put -- first for the keys that begin with \"%s\"",
+                         self.shown, self.shown);
+    }
     if ((is_source || is_spelled_as_path(self.typed)) && !exists(&self, prefix, true, NULL) &&
         self.status == 0) {
         ctl_warn("no key begins with \"%s\", so this protects no files; pass a directory that is "
                  "mounted on this host, or its prefix, such as app/ for a mount of :/app",
-                 ctl_escape(prefix.data, prefix.size, self.shown, sizeof self.shown));
+                 self.shown);
     }
+    return 0;
 }
 
 void path_free(struct ctl *ctl)

@@ -19,10 +19,10 @@ bool path_needs_confirmation(const struct ctl_command *command);
 /* Reads all prefixes, and may set the endpoints. Call it before the handle is opened. `is_declared`
  * says that the user passed --path. Returns 0, or prints an error and returns the exit code. */
 int path_translate(struct ctl *ctl, bool is_declared);
-/* For a command that has protected a prefix by a rule or a snapshot. Warns if that argument looks
+/* For a command that is to protect a prefix by a rule or a snapshot. Warns if that argument looks
  * like a path or a mount's source, but has stayed a prefix and matches no key. Nothing else would
- * show that mistake before an undo fails. */
-void path_warn_unprotected(struct ctl *ctl);
+ * show that mistake before an undo fails. It refuses "." and "..", and returns like path_translate. */
+int path_check_protected(struct ctl *ctl);
 /* Frees the keys that have replaced paths. */
 void path_free(struct ctl *ctl);
 

@@ -101,6 +101,7 @@ int ctl_snapshot_schedule(struct ctl *ctl)
     struct plan plan = { 0 };
     uint64_t printed = 0;
     int exit_code = plan_read(ctl, &plan);
+    exit_code = exit_code ? exit_code : path_check_protected(ctl);
     for (size_t i = 0; exit_code == 0 && i < plan.count; i++) {
         const struct snapshot_schedule *schedule = &plan.schedules[i];
         char prefix[PAST_KEY_TEXT_BYTES], every[PAST_DURATION_BYTES];
@@ -117,9 +118,6 @@ int ctl_snapshot_schedule(struct ctl *ctl)
     }
     if (printed > 0) {
         past_json_end(ctl, printed);
-    }
-    if (exit_code == 0) {
-        path_warn_unprotected(ctl);
     }
     for (size_t i = 0; i < plan.count; i++) {
         mem_free(plan.names[i]);
