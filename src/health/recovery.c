@@ -17,8 +17,8 @@ void recovery_add_troubles(json_t *troubles, const json_t *cluster)
         char *text = mem_printf("the recovery left %lld broken key%s%s%s", broken,
                                 broken == 1 ? "" : "s", names ? ": " : "", names ? names : "");
         troubles_add(troubles, NULL, text,
-                     "`cairn check` lists them; replace them with `cairn restore --missing`, or "
-                     "delete them and run `cairn check` again");
+                     "`cairn check` lists them; `cairn restore --missing` repairs most; for the "
+                     "others, see \"Broken keys\" in the manual (guides/repair.md)");
         mem_free(text);
     }
 }

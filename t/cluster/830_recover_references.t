@@ -42,6 +42,11 @@ for my $n (1 .. 3) {    # their records survive, but hardly all of their chunks
 my $mark = 'import os, sys; [os.setxattr(path, "user.a", b"1") for path in sys.argv[1:]]';
 is((run_command([ 'python3', '-c', $mark, map { $mount->path("x$_") } 1 .. 60 ]))[0],
     0, 'files have attributes');
+for my $n (1 .. 60) {    # a lock gives a file an empty list of attributes
+    write_bytes($mount->path("flocked$n"), $value_of{"flocked$n"} = "locked $n");
+    open my $file, '<', $mount->path("flocked$n") or die "flocked$n: $!";
+    flock $file, 2 or die "flock: $!";
+}
 $mount->destroy;
 must($cluster, qw(index create), $_, qw(e --unique)) for qw(b large);    # over keys that will break
 must($cluster, 'backup', "$work/old");
@@ -82,6 +87,7 @@ subtest 'the check agrees with what can be read' => sub {
         push @readable, $key;
         push @{ $names_of{$1} }, $key if $key =~ /^[abc](\d+)$/;
         $wanted{$key} = 'xattrs' if $key =~ /^x/ && !defined xattr($mount->path($key), 'user.a');
+        $wanted{$key} = 'xattrs' if $key =~ /^flocked/ && $fault_of{$key};    # no read shows that
     }
     for my $names (values %names_of) {
         push @miscounted, grep { (stat $mount->path($_))[3] != @$names } @$names;

@@ -208,14 +208,15 @@ static int probe(struct restore *restore, struct span key, const struct cairn_me
     return status ? ctl_fail_key(restore->ctl, status, key.data, key.size) : 0;
 }
 
-/* The file's value has survived, and may be newer than the backup. */
+/* The file's value has survived, and may be newer than the backup. A file that was only locked needs
+ * its empty list. */
 static int restore_only_xattrs(struct pass *pass)
 {
     struct cairn_request file = { .key = pass->record->key.data,
                                   .key_size = pass->record->key.size };
     char inode[CAIRN_CONTENT_KEY_BYTES];
     int exit_code = read_source(pass);
-    if (exit_code != 0 || pass->source.xattrs.size == 0) {
+    if (exit_code != 0) {
         return exit_code;
     }
     if (pass->there.meta.attributes.form == CAIRN_NAME) {
