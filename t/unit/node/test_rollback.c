@@ -16,7 +16,7 @@
 enum { ELECTION_MS = 500, RUNNING_PEER_MS = 2000, PEERS = 2, FIRST_ID = 2, SECOND_ID = 3 };
 enum { OWN_ID = 1, EPOCH = 8, EARLIER_REPLICA = 12, LATER_REPLICA = 66 };
 
-/* Node 1 of three, without replicas. */
+/* Node 1 of three, without replicas. It has already tried to call its peers. */
 struct fixture {
     struct fake_env *fake;
     struct logger logger;
@@ -37,7 +37,7 @@ static int start_node(void **state)
     f->node.config.election_timeout_ms = ELECTION_MS;
     f->node.ticks = 1; /* not a tick that looks at replicas */
     for (size_t i = 0; i < PEERS; i++) {
-        f->links[i] = (struct peer_link){ .slot = i, .node_id = FIRST_ID + i };
+        f->links[i] = (struct peer_link){ .slot = i, .node_id = FIRST_ID + i, .failure = "down" };
         f->node.links.items[f->node.links.count++] = &f->links[i];
     }
     f->node.recall = rollback_new(&f->node);
@@ -82,6 +82,24 @@ static void a_majority_does_not_wait_for_a_peer_that_is_down(void **state)
 {
     report(*state, FIRST_ID, 0);
     assert_false(waits_after(*state, 0));
+}
+
+static void note_dial(struct env_timer *timer)
+{
+    strcpy(container_of(timer, struct peer_link, retry)->failure, "down");
+}
+
+static void it_calls_a_peer_that_has_not_called(void **state)
+{
+    struct fixture *f = *state;
+    struct peer_link *link = &f->links[SECOND_ID - FIRST_ID];
+    f->node.links.env = f->node.env;
+    link->failure[0] = '\0';
+    link->retry.fire = note_dial;
+    report(f, FIRST_ID, 0);
+    assert_true(waits_after(f, 0));
+    fake_fire_timers(f->fake);
+    assert_false(waits_after(f, 0));
 }
 
 static void it_waits_for_a_running_peer_until_that_peer_reports(void **state)
@@ -177,6 +195,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(without_a_majority_it_waits_for_one_election_timeout),
         TEST(a_majority_does_not_wait_for_a_peer_that_is_down),
+        TEST(it_calls_a_peer_that_has_not_called),
         TEST(it_waits_for_a_running_peer_until_that_peer_reports),
         TEST(the_wait_for_a_running_peer_is_bounded),
         TEST(lost_starts_wait_until_the_topology_is_durable),
