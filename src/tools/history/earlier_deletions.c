@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "base/check.h"
 #include "tools/history/ctl_series.h"
 
 enum {
@@ -78,6 +79,7 @@ static bool take(struct search *search, const struct cairn_log_entry *entry)
     } else if (end == 0) {
         hashtab_put(&search->keys, hash, (void *)KEY_EXISTS);
     } else if (end != KEY_EXISTS && entry->kind == CAIRN_LOG_CREATE) {
+        CHECK(search->deletions.data && end <= search->deletions.size);
         ((struct deletion *)(void *)(search->deletions.data + end))[-1].is_temporary = true;
     }
     return is_in_reach(search, entry->time_us + TEMPORARY_US);
