@@ -57,6 +57,8 @@ is(typed($root, 'find roomy out -name f'), "out/f\n", 'they move the file out ag
 my ($wider) = cairn(qw(undo --last roomy/f)) =~ /snapshot remove (\S+)/;
 is(cairn(qw(get out/f --at), $wider), "1\n", 'such a snapshot does have that key');
 
+# The mount stores the time of roomy/ late, and bob may not undo that.
+is($mount->unmount, 0, 'the mount ends');
 my $count = @{ json(qw(snapshot list)) };
 my $id    = upload('roomy/k');
 cairn(qw(put roomy/k later));
