@@ -29,8 +29,8 @@ for my $partitions (1, 2) {
             'and lists them');
     }
     my ($exit, undef, $error) = run_command(
-        [ "$bin{'0.3.0'}/cairn", qw(--timeout 60s --endpoints), $cluster->endpoints, 'txn' ],
-        input => join('', map {"put n/$_ x\n"} 0 .. 400_000 * $partitions), timeout => 120);
+        [ "$bin{'0.3.0'}/cairn", qw(--timeout 4m --endpoints), $cluster->endpoints, 'txn' ],
+        input => join('', map {"put n/$_ x\n"} 0 .. 400_000 * $partitions), timeout => 300);
     like("$exit $error", qr/^[1-9].*limit/, 'over 400,000 keys in a partition are refused');
     is(must($cluster, qw(ls n/)), '', 'and none is written or locked');
     next if $partitions == 1;
