@@ -37,10 +37,11 @@
  * The kernel ignores the reply that follows a raise by P6 or a drop by P8. A new mode or owner
  * therefore comes with a lookup, which shows the old size.
  *
- * Only a reply can lower the kernel's size, and an append's position begins at that size. If it may
- * be too large when an O_APPEND descriptor takes a lock, ops/revisit.c corrects it. For the same
- * reason, the kernel is made to ignore a reply that describes another version than the one to which
- * the knode's owner appends. */
+ * Only a reply can lower the kernel's size, and an append's position begins at that size. The append
+ * then confirms the size, and overtakes the short read of P3. So if the size may be too large when
+ * an O_APPEND descriptor is opened or takes a lock, ops/revisit.c corrects it. For the same reason,
+ * the kernel is made to ignore a reply that describes another version than the one to which the
+ * knode's owner appends. */
 #include "pages.h"
 
 #include <errno.h>
@@ -136,6 +137,11 @@ static void note_size(struct knode *knode, uint64_t size)
 bool pages_may_exceed(const struct knode *knode, const struct data *data)
 {
     return knode->size > data_size(data) || knode->larger_size > data_size(data);
+}
+
+bool pages_may_misplace_appends(const struct description *description)
+{
+    return description->is_append && pages_may_exceed(description->knode, description->data);
 }
 
 /* --- Padding (P6) */

@@ -24,6 +24,8 @@ enum description_caching pages_choose_caching(const struct description *descript
 void pages_note_attributes(struct knode *knode, const struct stat *attributes);
 /* Whether the kernel's size may be larger than the data's. */
 bool pages_may_exceed(const struct knode *knode, const struct data *data);
+/* Whether the description appends, and its position may therefore be too large. */
+bool pages_may_misplace_appends(const struct description *description);
 
 /* The kernel is about to fill the pages with zeros from `size` on. */
 void pages_note_padding(struct knode *knode, uint64_t size);

@@ -104,12 +104,6 @@ static void await_visit(struct op *op, int error)
     prepared(op, 0);
 }
 
-/* An append's position begins at the kernel's size, which only a reply can lower. */
-static bool is_position_too_large(const struct description *description)
-{
-    return description->is_append && pages_may_exceed(description->knode, description->data);
-}
-
 /* The file may have no path, or may have lost it during the visit. */
 static void path_visited(struct op *op, int error)
 {
@@ -118,7 +112,7 @@ static void path_visited(struct op *op, int error)
         op_poll(op, path_visited);
         return;
     }
-    if (error == 0 && is_position_too_large(description)) {
+    if (error == 0 && pages_may_misplace_appends(description)) {
         revisit_description(op->mount, description, op->thread);
     }
     await_visit(op, error);
@@ -128,7 +122,7 @@ static void path_visited(struct op *op, int error)
 static void pages_reloaded(struct op *op, int error)
 {
     const struct description *description = LOCKING(op)->description;
-    if (is_position_too_large(description)) {
+    if (pages_may_misplace_appends(description)) {
         revisit_start(op->mount, description->knode);
     }
     path_visited(op, 0);

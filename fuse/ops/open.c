@@ -16,6 +16,7 @@
 #include "handlers.h"
 #include "open_files.h"
 #include "refusal.h"
+#include "revisit.h"
 
 /* An open that cannot be refused waits for a rival that is younger than this. Most close sooner. */
 enum { RIVAL_US = 100 * 1000, AVOID_US = 10 * 1000 };
@@ -83,12 +84,32 @@ static void open_reply(struct op *op, int error)
     op_free(op);
 }
 
+static void await_visit(struct op *op, int error)
+{
+    if (error == 0 && revisit_is_pending(op, OP_STATE(struct open, op)->knode)) {
+        op_poll(op, await_visit);
+    } else {
+        open_reply(op, error);
+    }
+}
+
+static void pages_reloaded(struct op *op, int error)
+{
+    struct open *self = OP_STATE(struct open, op);
+    if (error == 0 && pages_may_misplace_appends(self->description)) {
+        revisit_start(op->mount, self->knode);
+        await_visit(op, 0);
+    } else {
+        open_reply(op, error);
+    }
+}
+
 /* A failed commit is reported to its writers. */
 static void open_committed(struct op *op, int error)
 {
     struct open *self = OP_STATE(struct open, op);
     pages_note_commit(self->description->data);
-    op_await_pages(op, self->knode->inode, open_reply);
+    op_await_pages(op, self->knode->inode, pages_reloaded);
 }
 
 /* In `job >f 2>f`, both streams share one draft. Otherwise a warning would replace the output. */
@@ -119,7 +140,7 @@ static void open_described(struct open *self)
         if (description_can_read(self->description) && pages_await_commit(self->data)) {
             op_data(op, self->data, DATA_COMMIT, open_committed);
         } else {
-            op_await_pages(op, knode->inode, open_reply);
+            op_await_pages(op, knode->inode, pages_reloaded);
         }
         return;
     }
