@@ -62,9 +62,12 @@ class Reads(View):
 
     async def entry(self, key: Key) -> Entry | None:
         """Return the key's value, version and dates, or None if the key does not exist."""
-        convert = partial(entry_of, decode(encode(key)))
+        return await self._record(key, entry_of)
+
+    async def _record(self, key: Key, convert: Callable[[str, Any], T]) -> T | None:
         try:
-            return await self._drivers.current().call("get", key, self._request(key), convert)
+            return await self._drivers.current().call("get", key, self._request(key),
+                                                      partial(convert, decode(encode(key))))
         except NotFoundError:
             return None
 

@@ -15,7 +15,7 @@ from ._errors import exception, subject_of
 from ._transaction import (
     CONFLICTS, OUTCOMES, UNRELATED_ERRORS, BaseTransaction, pauses, require_finished,
 )
-from ._values import Entry, Key, encode, timeout_seconds
+from ._values import Key, OwnedEntry, encode, owned_entry_of, timeout_seconds
 
 
 def _copy_outcome(address: int) -> tuple[int, bytes]:
@@ -44,10 +44,10 @@ class Transaction(BaseTransaction):
         self._require_running()
         name = encode(key)
         if name not in self._values:
-            self._note_read(name, await Reads(self._drivers).entry(key))
+            self._note_read(name, await Reads(self._drivers)._record(key, owned_entry_of))
         return self._values[name]
 
-    async def _entry(self, key: Key) -> Entry | None:
+    async def _entry(self, key: Key) -> OwnedEntry | None:
         """Like get, but with the version. The transaction must not have written the key."""
         await self.get(key)
         return self._reads[encode(key)]

@@ -18,13 +18,13 @@ import logging
 import random
 import time
 from datetime import timedelta
-from typing import Protocol
 
 from ._clock import now
 from ._errors import (
     ConflictError, LimitError, TooOldError, UnavailableError, UnknownOutcome, UsageError,
 )
-from ._values import Duration, Entry, Key, Value, decode, encode, positive, seconds
+from ._transaction import BaseTransaction
+from ._values import Duration, Entry, Key, OwnedEntry, Value, decode, encode, positive, seconds
 
 log = logging.getLogger("cairn")
 
@@ -121,14 +121,6 @@ class Layout:
         return name
 
 
-class _Writes(Protocol):
-    def put(self, key: Key, value: Value, *, ttl: timedelta | None = None) -> None:
-        """As in a transaction."""
-
-    def delete(self, key: Key) -> None:
-        """As in a transaction."""
-
-
 class Attempt:
     """One claim of a job. Unless it `is_decided` at once, put `count` and then call `work`."""
 
@@ -175,7 +167,7 @@ class Attempt:
         log.error("moving job %r to %s: %s", self.job.key, self._layout.failed, reason)
         self._outcome = {self._layout.failed + self._name: self.job.value}
 
-    def finish(self, transaction: _Writes, current: Entry | None) -> bool:
+    def finish(self, transaction: BaseTransaction, current: OwnedEntry | None) -> bool:
         """Store the outcome, unless the job, as the transaction has read it, has changed (Q1)."""
         assert self._outcome is not None
         if current is None or current.version != self.job.version:
@@ -183,10 +175,10 @@ class Attempt:
         transaction.delete(self.job.key)
         transaction.delete(self.count_key)
         for key, value in self._outcome.items():
-            transaction.put(key, value)
+            transaction._put_like(key, value, current)
         return True
 
-    def uncount(self, transaction: _Writes, current: bytes | None) -> None:
+    def uncount(self, transaction: BaseTransaction, current: bytes | None) -> None:
         """Take the attempt back, unless the transaction has read another attempt's count.
 
         This writes even over the old count, to conflict with an interrupted put that is under way.

@@ -51,9 +51,12 @@ class Reads(View):
 
     def entry(self, key: Key) -> Entry | None:
         """Return the key's value, version and dates, or None if the key does not exist."""
-        convert = partial(entry_of, decode(encode(key)))
+        return self._record(key, entry_of)
+
+    def _record(self, key: Key, convert: Callable[[str, Any], T]) -> T | None:
         try:
-            return self._pool.call("get", key, self._request(key), convert)
+            return self._pool.call("get", key, self._request(key),
+                                   partial(convert, decode(encode(key))))
         except NotFoundError:
             return None
 

@@ -16,7 +16,9 @@ from ._clock import now
 from ._errors import UnavailableError, UnknownOutcome, UsageError, exception, subject_of
 from ._pool import Pool
 from ._reads import Reads
-from ._values import Duration, Entry, Key, Value, encode, timeout_seconds, write_request
+from ._values import (
+    Duration, Entry, Key, OwnedEntry, Value, encode, owned_entry_of, timeout_seconds, write_request,
+)
 
 T = TypeVar("T")
 
@@ -50,7 +52,7 @@ class BaseTransaction:
     """What a transaction of either client has read and written."""
 
     def __init__(self) -> None:
-        self._reads: dict[bytes, Entry | None] = {}
+        self._reads: dict[bytes, OwnedEntry | None] = {}
         self._values: dict[bytes, bytes | None] = {}  # as the function sees them
         self._writes: dict[bytes, Any] = {}
         self._has_ended = False
@@ -76,7 +78,12 @@ class BaseTransaction:
         self._values[key] = value
         self._writes[key] = request
 
-    def _note_read(self, key: bytes, entry: Entry | None) -> None:
+    def _put_like(self, key: Key, value: bytes, model: OwnedEntry) -> None:
+        """Like put, but give the key the owner and the permissions of another one."""
+        self.put(key, value)
+        self._writes[encode(key)].attributes = model.rights
+
+    def _note_read(self, key: bytes, entry: OwnedEntry | None) -> None:
         if key not in self._values:  # another task or thread may have been faster
             self._reads[key] = entry
             self._values[key] = entry.value if entry else None
@@ -121,10 +128,10 @@ class Transaction(BaseTransaction):
         self._require_running()
         name = encode(key)
         if name not in self._values:
-            self._note_read(name, Reads(self._pool).entry(key))
+            self._note_read(name, Reads(self._pool)._record(key, owned_entry_of))
         return self._values[name]
 
-    def _entry(self, key: Key) -> Entry | None:
+    def _entry(self, key: Key) -> OwnedEntry | None:
         """Like get, but with the version. The transaction must not have written the key."""
         self.get(key)
         return self._reads[encode(key)]

@@ -4,6 +4,7 @@ ctypes truncates a number that does not fit, so every number is checked here.
 """
 
 import math
+import stat
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from typing import Any, TypeAlias
@@ -29,6 +30,12 @@ class Entry:
     version: int
     modified_at: datetime
     expires_at: datetime | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OwnedEntry(Entry):
+    """What a transaction has read. `rights` are the attributes for a key that is as private."""
+    rights: Any
 
 
 def encode(data: Value) -> bytes:
@@ -120,11 +127,22 @@ def has_existed(record: Any) -> bool:
 
 
 def entry_of(key: str, record: Any) -> Entry:
+    return Entry(**_entry_fields(key, record))
+
+
+def owned_entry_of(key: str, record: Any) -> OwnedEntry:
+    stored = record.meta.attributes
+    mask = c.ATTR_UID | c.ATTR_GID | (0 if stat.S_IFMT(stored.mode) else c.ATTR_MODE)
+    rights = c.Attributes(stored.mask & mask, stored.mode & 0o666, stored.uid, stored.gid)
+    return OwnedEntry(rights=rights, **_entry_fields(key, record))
+
+
+def _entry_fields(key: str, record: Any) -> dict[str, Any]:
     meta = record.meta
     expires_us = meta.attributes.expires_at_us if meta.attributes.mask & c.ATTR_EXPIRES else 0
-    return Entry(key=key, value=value_of(record), version=meta.version,
-                 modified_at=_date(meta.time_us),
-                 expires_at=_date(expires_us) if expires_us else None)
+    return {"key": key, "value": value_of(record), "version": meta.version,
+            "modified_at": _date(meta.time_us),
+            "expires_at": _date(expires_us) if expires_us else None}
 
 
 def _date(time_us: int) -> datetime:

@@ -60,6 +60,17 @@ is(awaited('failed/e'), "again\n", 'a job fails');
 shell('rm broken; mv failed/e queue/jobs/');
 is(awaited('results/e'), "AGAIN\n", 'and runs when it is moved back');
 
+sub rights { return shell("stat -c '%a %u %g' $_[0]") =~ s/\n//r }
+shell('echo yes >broken; cd queue/jobs; echo private >f.tmp; chown 1234:56 f.tmp; chmod 4740 f.tmp; mv f.tmp f');
+awaited('failed/f');
+is(rights('failed/f'), '640 1234 56', 'a private job stays private when it fails');
+shell('rm broken; mv failed/f queue/jobs/');
+awaited('results/f');
+is(rights('results/f'), '640 1234 56', 'and so is its result');
+shell('ln -s target queue/jobs/g');
+awaited('results/g');
+is(rights('results/g'), '644 0 0', "a symbolic link's permissions do not count");
+
 sql("INSERT INTO kv (key, value) SELECT 'queue/jobs/row' || n, 'row' || n FROM generate_series(1, 50) n");
 my $done = "SELECT count(*) FROM kv WHERE key LIKE 'results/row%' AND value = upper(substr(key, 9))";
 ok(wait_until('the rows', sub { sql($done) == 50 }, 90), 'rows are jobs');
