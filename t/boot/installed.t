@@ -62,13 +62,13 @@ $db2->must('cairn invite db3 | ssh db3 sudo cairn join');
 $db3->must('sudo cairn mount --boot :/app /mnt/app; sudo systemctl start saver', new_login => 1);
 my ($job, $script) = slurp('docs/guides/cookbook.md') =~ /`0 \* \* \* \* (.*?) COMMAND`.*?^\$ (cat >hourly .*?^END\n)/ms
     or die 'the cookbook has no hourly script';
-$db3->must("cd; ${script}chmod +x hourly");
+$db3->must("cd; ${script}chmod +x hourly; sudo mv hourly /root");
 $db2->prints('cairn get app/service', qr/\Astarted$/, 'the service of db3 runs');
 $db3->reboot;
 is($db3->must('cat /mnt/app/service'), "final\n", 'its last write is there at the first login');
 $db3->prints('systemctl is-active cairnd', qr/\Aactive$/, 'the node that has joined runs again');
 
-$db3->must("echo '* * * * * $job echo ran >>hourly.log 2>&1' | crontab -");
-$db3->prints('cat ~/hourly.log', qr/\Aran$/, "cron runs the cookbook's hourly script");
+$db3->must("echo '* * * * * $job echo ran >>hourly.log 2>&1' | sudo crontab -");
+$db3->prints('sudo cat /root/hourly.log', qr/\Aran$/, "cron runs the cookbook's hourly script");
 
 done_testing;
