@@ -59,7 +59,7 @@ sub run {
 sub excuse_slowness {
     my ($exit, $report) = @_;
     my $was_slow = $report =~ s/^db\d: slow \w+; .* lead its partitions\n//mg;
-    return $was_slow && $report =~ s/\Adegraded(?=.*\n(?:note: .*\n)*\z)/ok/ ? (0, $report) : ($exit, $report);
+    return $was_slow && $report =~ s/\Adegraded(?=.*\n(?:(?:note|last backup): .*\n)*\z)/ok/ ? (0, $report) : ($exit, $report);
 }
 
 sub must {
