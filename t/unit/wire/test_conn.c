@@ -200,7 +200,11 @@ static size_t size_of(uint64_t number)
 
 /* --- Echo of large and small frames, some by blob, some copied, some in pieces */
 
-enum { FRAMES = 200 };
+/* 30 frames pair each size with each way to send. An emulator takes minutes to encrypt 200. */
+static uint64_t frame_count(void)
+{
+    return getenv("CAIRN_EMULATED") ? 30 : 200;
+}
 
 static void echo_frame(struct fixture *fixture, const struct frame *frame)
 {
@@ -219,7 +223,7 @@ static void echo_answer(struct fixture *fixture, const struct frame *frame)
     assert_true(span_equal(frame->message, span_of_string("meta")));
     assert_int_equal(frame->payload.size, size_of(frame->request_id));
     assert_true(is_filled(frame->payload, frame->request_id));
-    if (++fixture->answered == FRAMES) {
+    if (++fixture->answered == frame_count()) {
         conn_close(fixture->client);
     }
 }
@@ -256,14 +260,14 @@ static void frames_of_every_size_come_back_in_order(void **state)
     fixture->on_frame = echo_frame;
     fixture->on_answer = echo_answer;
     client_connect(fixture);
-    for (uint64_t number = 0; number < FRAMES; number++) { /* before it is open: they wait */
+    for (uint64_t number = 0; number < frame_count(); number++) { /* before it is open: they wait */
         client_send(fixture, number);
         sum += FRAME_HEADER_BYTES + 4 + size_of(number);
         assert_int_equal(conn_out_bytes(fixture->client), sum);
     }
     env_uv_run(fixture->loop);
-    assert_int_equal(fixture->told, FRAMES);
-    assert_int_equal(fixture->answered, FRAMES);
+    assert_int_equal(fixture->told, frame_count());
+    assert_int_equal(fixture->answered, frame_count());
     assert_int_equal(fixture->client_closed, 1);
     assert_int_equal(fixture->server_closed, 1);
     assert_int_equal(fixture->client_status, 0);
