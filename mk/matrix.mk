@@ -81,13 +81,17 @@ matrix-arm64-build: matrix-arm64-tools | $(ARM64_SYSROOT)
 	  chmod +x $$script; \
 	done
 
+# qemu-user passes neither MADV_POPULATE_READ nor MAP_POPULATE to the kernel, and this test shows
+# what they do.
+ARM64_UNIT_TESTS = $(filter-out %/test_env_page_cache,$(UNIT_TESTS))
+
 # Emulation is slow, so the random tests make fewer rounds, and CPU time is not judged.
 matrix-arm64-unit: export CAIRN_EMULATED = 1
 matrix-arm64-unit: export LOG_SEEDS ?= 20
 matrix-arm64-unit: export LOG_DAMAGE_SEEDS ?= 20
 matrix-arm64-unit: export MODEL_SEEDS ?= 40
 matrix-arm64-unit: matrix-arm64-build
-	@CMOCKA_MESSAGE_OUTPUT=TAP prove -j$(TEST_JOBS) --exec '$(ARM64_RUN)' $(call matrix_files,$(ARM64_BUILD),$(UNIT_TESTS))
+	@CMOCKA_MESSAGE_OUTPUT=TAP prove -j$(TEST_JOBS) --exec '$(ARM64_RUN)' $(call matrix_files,$(ARM64_BUILD),$(ARM64_UNIT_TESTS))
 
 matrix-arm64-sim: matrix-arm64-build $(BUILD)/t/sim
 	@$(ARM64_BUILD)/emulated/t/sim --self-test
