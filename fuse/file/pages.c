@@ -29,6 +29,11 @@
  *     a part of the file, the pages have twins (twins.c). Under a write lock, a page that is written
  *     back counts as a write of only its changed bytes, and P7 does not apply. The lock's range
  *     cannot tell which bytes those are: TDB locks one byte for a whole chain of records.
+ * P10 After the file has shrunk, local appends *pin* a size that is too large. On their own knode,
+ *     each begins at that size and then confirms it. On other knodes, their invalidations overtake
+ *     the replies. The short read of P3 would then show zeros, so it is refused, and the visitor
+ *     sends a SETATTR (ops/revisit.c). The kernel sends that between two appends, and always takes
+ *     its reply. A reader's open waits for the same, so that its reads are rarely refused.
  *
  * For P1, an open that needs other data is refused once, so that its retry gets another knode.
  * While a draft shares a reader's knode, lookups return another one, unless a writer may have
@@ -37,11 +42,10 @@
  * The kernel ignores the reply that follows a raise by P6 or a drop by P8. A new mode or owner
  * therefore comes with a lookup, which shows the old size.
  *
- * Only a reply can lower the kernel's size, and an append's position begins at that size. The append
- * then confirms the size, and overtakes the short read of P3. So if the size may be too large when
- * an O_APPEND descriptor is opened or takes a lock, ops/revisit.c corrects it. For the same reason,
- * the kernel is made to ignore a reply that describes another version than the one to which the
- * knode's owner appends. */
+ * Only a reply can lower the kernel's size, and an append's position begins at that size. If it may
+ * be too large when an O_APPEND descriptor takes a lock, ops/revisit.c corrects it. For the same
+ * reason, the kernel is made to ignore a reply that describes another version than the one to which
+ * the knode's owner appends. */
 #include "pages.h"
 
 #include <errno.h>
@@ -61,6 +65,7 @@ enum {
     /* Until the caller of truncate has run again, the kernel ignores all sizes and would fill its
      * pages with zeros up to the old one. */
     SIZE_UNSTABLE_US = 1000 * 1000,
+    APPEND_SETTLES_US = 100 * 1000, /* from the reply until its caller has run again */
 };
 
 static int claim_to_pages(const struct description *description)
@@ -169,6 +174,82 @@ bool pages_would_show_padding(const struct knode *knode, const struct data *data
 {
     return knode->padding_size != 0 && is_followed(knode, data) &&
            data_size(data) >= knode->padding_size;
+}
+
+/* --- A size that appends pin (P10) */
+
+/* The position shows which size the kernel really has. */
+void pages_begin_append(struct description *description, uint64_t position)
+{
+    description->knode->larger_size = position;
+    description->appending_until_us = UINT64_MAX;
+}
+
+void pages_note_append(struct knode *knode, uint64_t end)
+{
+    knode->larger_size = end > knode->larger_size ? end : knode->larger_size;
+}
+
+void pages_end_append(struct description *description)
+{
+    description->appending_until_us = clock_now_us() + APPEND_SETTLES_US;
+}
+
+static bool is_appended_to(const struct knode *knode)
+{
+    LIST_FOR(link, &knode->descriptions)
+    {
+        if (clock_now_us() < KNODE_DESCRIPTION(link)->appending_until_us) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool pages_size_is_pinned(const struct knode *knode, const struct data *data)
+{
+    if (!pages_may_exceed(knode, data)) {
+        return false;
+    }
+    LIST_FOR(link, &knode->inode->knodes)
+    {
+        if (is_appended_to(container_of(link, struct knode, sibling))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void pages_begin_unpin(struct knode *knode)
+{
+    knode->is_unpinning = true;
+    knode->set_size = UINT64_MAX;
+}
+
+/* The kernel never ignores this reply. */
+void pages_note_setattr(struct knode *knode)
+{
+    knode->larger_size = 0;
+    knode->set_size = knode->size < knode->set_size ? knode->size : knode->set_size;
+}
+
+/* The reply may have undone a later raise. */
+void pages_end_unpin(struct knode *knode)
+{
+    const struct description *owner = pages_owner(knode);
+    knode->is_unpinning = false;
+    knode->has_other_size |= knode->set_size < knode->size;
+    if (owner != NULL && is_followed(knode, owner->data)) {
+        pages_raise_size(knode, owner->data);
+    }
+}
+
+/* When the kernel takes the reply, it zeroes what was read beyond that size meanwhile (P8). */
+bool pages_would_get_zeros(const struct knode *knode, const struct data *data, uint64_t end)
+{
+    uint64_t size = data_size(data);
+    return (end > size && pages_size_is_pinned(knode, data)) ||
+           (knode->is_unpinning && end > knode->set_size && size > knode->set_size);
 }
 
 /* --- Pages of a former version (P7) */
@@ -502,7 +583,7 @@ void pages_note_attributes(struct knode *knode, const struct stat *attributes)
     uint64_t *numbers = knode->shown.last;
     knode->has_other_size |= numbers[0] != 0 && knode->size < (uint64_t)attributes->st_size;
     note_size(knode, (uint64_t)attributes->st_size);
-    if (knode->is_revisiting && knode->drops == 0) {
+    if (knode->is_revisiting && !knode->is_unpinning && knode->drops == 0) {
         knode->larger_size = 0; /* the visitor brings this size */
     }
     knode->mode = attributes->st_mode;

@@ -27,6 +27,19 @@ bool pages_may_exceed(const struct knode *knode, const struct data *data);
 /* Whether the description appends, and its position may therefore be too large. */
 bool pages_may_misplace_appends(const struct description *description);
 
+/* P10. An append arrives, is applied, and gets its reply. The offsets are the kernel's. */
+void pages_begin_append(struct description *description, uint64_t position);
+void pages_note_append(struct knode *knode, uint64_t end);
+void pages_end_append(struct description *description);
+/* Whether the kernel's size may be too large, and appends keep a short read from lowering it. */
+bool pages_size_is_pinned(const struct knode *knode, const struct data *data);
+/* The visitor starts, any SETATTR gets its reply, and the visitor has ended. */
+void pages_begin_unpin(struct knode *knode);
+void pages_note_setattr(struct knode *knode);
+void pages_end_unpin(struct knode *knode);
+/* Whether a read into the pages, up to `end`, must be refused. */
+bool pages_would_get_zeros(const struct knode *knode, const struct data *data, uint64_t end);
+
 /* The kernel is about to fill the pages with zeros from `size` on. */
 void pages_note_padding(struct knode *knode, uint64_t size);
 /* Whether a reader could get those zeros if a reply gave the kernel the data's size (P6). */

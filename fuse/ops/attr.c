@@ -476,6 +476,14 @@ static uint64_t time_us(struct timespec time)
     return us != 0 ? us : 1;
 }
 
+void ops_setattr_of_visitor(fuse_req_t request, fuse_ino_t number)
+{
+    struct knode *knode = mount_knode(request, number);
+    if (knode != NULL) {
+        setattr_reply(&attr_start(request, knode, NULL)->op, 0);
+    }
+}
+
 void ops_setattr(fuse_req_t request, fuse_ino_t number, struct stat *stat, int to_set,
                  struct fuse_file_info *file)
 {

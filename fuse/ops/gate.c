@@ -21,6 +21,7 @@
 #include "fuse/lock/owners.h"
 #include "fuse/shm/database.h"
 #include "handlers.h"
+#include "revisit.h"
 
 enum change_kind { CHANGE_SETATTR, CHANGE_OPEN, CHANGE_CREATE, CHANGE_WRITE, CHANGE_FALLOCATE };
 
@@ -285,7 +286,9 @@ void gate_setattr(fuse_req_t request, fuse_ino_t number, struct stat *stat, int 
                   struct fuse_file_info *file)
 {
     struct change change = { CHANGE_SETATTR, number, file, stat, .flags = to_set };
-    if ((to_set & FUSE_SET_ATTR_SIZE) && file == NULL) {
+    if (revisit_is_visitor(mount_of(request), fuse_req_ctx(request)->pid)) {
+        ops_setattr_of_visitor(request, number);
+    } else if ((to_set & FUSE_SET_ATTR_SIZE) && file == NULL) {
         admit_unowned(request, &change, OWNER_FOR_CHANGE);
     } else {
         admit(request, &change);

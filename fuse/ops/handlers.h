@@ -13,6 +13,8 @@ void ops_forget_multi(fuse_req_t request, size_t count, struct fuse_forget_data 
 void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file);
 void ops_setattr(fuse_req_t request, fuse_ino_t number, struct stat *stat, int to_set,
                  struct fuse_file_info *file);
+/* The visitor's SETATTR changes nothing, and only gets the size (revisit.c). */
+void ops_setattr_of_visitor(fuse_req_t request, fuse_ino_t number);
 
 /* resize.c: a SETATTR with a size */
 void truncate_file(fuse_req_t request, struct knode *knode, uint64_t size,

@@ -17,11 +17,13 @@
 #include "fuse/shm/region.h"
 #include "handlers.h"
 #include "open_files.h"
+#include "revisit.h"
 #include "shutdown.h"
 
 enum {
     OPEN_COVERS_US = 10 * 1000, /* for this long after open, only reads at EOF check the size */
     RESIZE_SETTLES_US = 100 * 1000,
+    UNPIN_WAIT_US = 10 * 1000, /* short, because the append may be waiting for the read's page */
     ZEROS_BYTES = 64 << 10,
     PAGE_RANGES_MAX = 1 << 16, /* more are stored at once, because each page can add thousands */
 };
@@ -35,9 +37,10 @@ struct io {
     size_t size, done;
     uint8_t *bytes;
     uint64_t content_serial; /* READ: where the first `done` bytes come from */
-    bool is_page;       /* it is for the kernel's pages, or comes from them */
-    bool has_refreshed; /* see may_find_newer_chunks */
-    bool holds_appends; /* READ */
+    bool is_page;            /* it is for the kernel's pages, or comes from them */
+    bool has_refreshed;      /* see may_find_newer_chunks */
+    bool holds_appends;      /* READ */
+    uint64_t refused_by_us;  /* READ: see refuse_when_unpinned */
     /* WRITE and FALLOCATE */
     struct data_write write;
     bool must_store;
@@ -61,11 +64,19 @@ static void use_data(struct io *self, struct data *data)
     data_close(old);
 }
 
+static void end_write(struct description *description, const struct data_write *write)
+{
+    if (write->kind == DATA_APPENDED) {
+        pages_end_append(description);
+    }
+}
+
 static void io_finish(struct op *op)
 {
     struct io *self = OP_STATE(struct io, op);
     use_data(self, NULL);
     carry_end(&self->carry);
+    end_write(self->description, &self->write);
     free(self->bytes);
 }
 
@@ -130,6 +141,37 @@ static bool meets_appends(const struct description *description, uint64_t end)
            pages_have_reader(description->knode);
 }
 
+static bool meets_pinned_size(const struct description *description, uint64_t end, bool is_page)
+{
+    return is_page && pages_would_get_zeros(description->knode, description->data, end);
+}
+
+/* The kernel would ignore the shortness of this read even after the visit, so it always fails
+ * (file/pages.c, P10). The kernel repeats a failed read-ahead itself, and programs repeat on EINTR. */
+static void refuse_when_unpinned(struct op *op, int error)
+{
+    struct io *self = OP_STATE(struct io, op);
+    if (error == 0 && clock_now_us() < self->refused_by_us &&
+        meets_pinned_size(self->description, self->offset + self->size, true)) {
+        op_poll(op, refuse_when_unpinned);
+    } else {
+        op_fail(op, EINTR);
+    }
+}
+
+static void finish_read(struct io *self, struct span bytes)
+{
+    struct op *op = &self->op;
+    if (meets_pinned_size(self->description, self->offset + self->size, self->is_page)) {
+        revisit_unpin(op->mount, self->description, op->thread);
+        self->refused_by_us = clock_now_us() + UNPIN_WAIT_US;
+        refuse_when_unpinned(op, 0);
+    } else {
+        reply_read(op->request, self->description, self->offset, self->size, self->is_page, bytes);
+        op_free(op);
+    }
+}
+
 /* Points *bytes at the `done` bytes of the reply. A read begins again if the file was replaced or
  * cut while it waited for a chunk. */
 static int read_large(struct io *self, struct buffer *buffer, const void **bytes)
@@ -183,9 +225,7 @@ static void read_loaded(struct op *op, int error)
         return;
     }
     if (error == 0 && data->buffer.content == NULL) {
-        reply_read(op->request, self->description, self->offset, self->size, self->is_page,
-                   peek_small(&data->buffer, self->offset, self->size));
-        op_free(op);
+        finish_read(self, peek_small(&data->buffer, self->offset, self->size));
         return;
     }
     const void *bytes = NULL;
@@ -201,9 +241,7 @@ static void read_loaded(struct op *op, int error)
     } else if (error != 0) {
         op_fail(op, error);
     } else {
-        reply_read(op->request, self->description, self->offset, self->size, self->is_page,
-                   span_of(bytes, self->done));
-        op_free(op);
+        finish_read(self, span_of(bytes, self->done));
     }
 }
 
@@ -232,7 +270,7 @@ static void read_admitted(fuse_req_t request, struct shm_call *call)
     bool must_ask = may_have_grown(description, (uint64_t)offset, end) || !data_is_ready(data) ||
                     file_may_hide_other(data, fuse_req_ctx(request)->pid);
     if (!must_ask && data->buffer.content == NULL && !meets_resize(description, end) &&
-        !meets_appends(description, end)) {
+        !meets_appends(description, end) && !meets_pinned_size(description, end, is_page)) {
         reply_read(request, description, (uint64_t)offset, size, is_page,
                    peek_small(&data->buffer, (uint64_t)offset, size));
         return;
@@ -293,6 +331,9 @@ static int write_bytes(fuse_req_t request, struct description *description, stru
         /* The reply must not be what raises the size over padding (file/pages.c, P6). */
         if (is_applied || !pages_would_show_padding(knode, data)) {
             knode->size = end > knode->size ? end : knode->size;
+        }
+        if (write->kind == DATA_APPENDED) {
+            pages_note_append(knode, end);
         }
         pages_note_change(data, knode, is_applied);
     }
@@ -461,16 +502,21 @@ void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t 
         file->writepage
             ? description->closing == CLOSING_ALL || data->changes.ranges.count > PAGE_RANGES_MAX
             : description->caching == CACHING_DIRECT && (file->flags & (O_SYNC | O_DSYNC));
+    if (write.kind == DATA_APPENDED) {
+        pages_begin_append(description, write.offset);
+    }
     bool is_ready = is_ready_for(data, &write);
     int error = is_ready && !reaches_drafts(description, write.kind, file->writepage)
                     ? write_bytes(request, description, data, &write, file->writepage)
                     : EAGAIN;
     if (error != 0 && error != EAGAIN) {
+        end_write(description, &write);
         fuse_reply_err(request, error);
         return;
     }
     if (error == 0 && !must_store && !awaits_commit(description, &write) &&
         !awaits_pages(description, file->writepage)) {
+        end_write(description, &write);
         fuse_reply_write(request, size);
         return;
     }

@@ -161,6 +161,7 @@ void reply_setattr(struct op *op, struct knode *knode)
 {
     const struct description *owner = pages_owner(knode);
     reply_attr(op, knode, owner != NULL ? owner->data : knode->inode->data, false);
+    pages_note_setattr(knode);
 }
 
 struct knode *reply_new_knode(struct mount *mount, struct inode *inode, const struct name *name)

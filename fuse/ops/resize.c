@@ -77,9 +77,7 @@ static void truncation_reply(struct op *op, int error)
     if (awaits_pages || visits_appenders(self)) {
         op_poll(op, truncation_reply);
     } else {
-        struct knode *knode = self->knode;
-        reply_setattr(op, knode);
-        knode->larger_size = 0; /* the kernel never ignores this reply */
+        reply_setattr(op, self->knode);
     }
 }
 

@@ -4,6 +4,9 @@
  * path, and its lookups get the knode and the directories that the kernel has above it. A file
  * that was removed or has hard links has no such path, and is reached through /proc/PID/fd.
  *
+ * The kernel ignores those replies beside appends. To lower the size then, the visitor calls chown
+ * without an owner or a group, which changes nothing.
+ *
  * A thread could not safely be the visitor: it would keep `/dev/fuse` open while it waits, and a
  * killed mount would hang for ever. */
 #include "revisit.h"
@@ -11,7 +14,7 @@
 #include <stdlib.h>
 
 #include "base/mem.h"
-#include "fuse/file/description.h"
+#include "fuse/file/pages.h"
 #include "fuse/sys/holders.h"
 #include "fuse/sys/host.h"
 #include "fuse/sys/notifier.h"
@@ -38,10 +41,10 @@ bool revisit_is_due(const struct mount *mount, const struct knode *directory)
 }
 
 /* The new visit counts one call. */
-static struct visit *visit_new(struct mount *mount, struct knode *knode, pid_t thread)
+static struct visit *visit_new(struct mount *mount, struct knode *knode)
 {
     struct visit *visit = mem_alloc(sizeof *visit);
-    *visit = (struct visit){ .mount = mount, .knode = knode, .thread = thread, .calls = 1 };
+    *visit = (struct visit){ .mount = mount, .knode = knode, .calls = 1 };
     knode->lookups++;
     knode->is_revisiting = true;
     knode->revisited_us = clock_now_us();
@@ -55,48 +58,93 @@ static void visited(void *arg, int error)
         return;
     }
     visit->knode->is_revisiting = false;
+    if (visit->knode->is_unpinning) {
+        pages_end_unpin(visit->knode);
+    }
     visit->knode->revisited_name_serial = visit->mount->inodes.name_serial;
     knode_forget(visit->mount, visit->knode, 1);
     free(visit);
 }
 
+static bool has_path(const struct mount *mount, const struct inode *inode)
+{
+    return inode_path_error(inode) == 0 && inode->parent != mount->inodes.linked;
+}
+
+static void visit_path(struct visit *visit)
+{
+    struct notifier_visit call = { .path = visit->knode->inode->path,
+                                   .is_chown = visit->knode->is_unpinning,
+                                   .device = visit->mount->device };
+    notifier_visit(visit->mount->notifier, &call, visited, visit);
+}
+
 void revisit_start(struct mount *mount, struct knode *knode)
 {
-    const struct inode *inode = knode->inode;
-    if (knode->is_revisiting || inode_path_error(inode) != 0 ||
-        inode->parent == mount->inodes.linked) {
-        return;
+    if (!knode->is_revisiting && has_path(mount, knode->inode)) {
+        visit_path(visit_new(mount, knode));
     }
-    notifier_visit(mount->notifier, inode->path, visited, visit_new(mount, knode, 0));
 }
 
 static void visit_descriptor(void *arg, int fd)
 {
     struct visit *visit = arg;
+    struct notifier_visit call = { .thread = visit->thread,
+                                   .fd = fd,
+                                   .is_chown = visit->knode->is_unpinning,
+                                   .device = visit->mount->device };
     visit->calls++;
-    notifier_visit_descriptor(visit->mount->notifier, visit->thread, fd, visited, visit);
+    notifier_visit(visit->mount->notifier, &call, visited, visit);
 }
 
 /* /proc does not tell a file's knodes apart, so the visitor tries each descriptor that fits. */
+static void visit_descriptors(struct visit *visit, const struct description *description,
+                              pid_t thread)
+{
+    struct held_file file = { .device = visit->mount->device,
+                              .shown = visit->knode->shown,
+                              .is_append = description->is_append,
+                              .can_read = description_can_read(description),
+                              .is_read_only = !description_can_write(description) };
+    visit->thread = thread;
+    holders_list(thread, &file, visit_descriptor, visit);
+}
+
 void revisit_description(struct mount *mount, const struct description *description, pid_t thread)
+{
+    if (!description->knode->is_revisiting) {
+        struct visit *visit = visit_new(mount, description->knode);
+        visit_descriptors(visit, description, thread);
+        visited(visit, 0);
+    }
+}
+
+/* A descriptor comes first, because the kernel may have cached the path for another knode. */
+void revisit_unpin(struct mount *mount, const struct description *description, pid_t thread)
 {
     struct knode *knode = description->knode;
     if (knode->is_revisiting) {
         return;
     }
-    struct held_file file = { .device = mount->device,
-                              .shown = knode->shown,
-                              .is_append = description->is_append,
-                              .can_read = description_can_read(description) };
-    struct visit *visit = visit_new(mount, knode, thread);
-    holders_list(thread, &file, visit_descriptor, visit);
-    visited(visit, 0);
+    struct visit *visit = visit_new(mount, knode);
+    pages_begin_unpin(knode);
+    visit_descriptors(visit, description, thread);
+    if (visit->calls == 1 && has_path(mount, knode->inode)) {
+        visit_path(visit);
+    } else {
+        visited(visit, 0);
+    }
+}
+
+bool revisit_is_visitor(const struct mount *mount, pid_t thread)
+{
+    return mount->notifier != NULL && notifier_visit_of(mount->notifier, thread) != NULL;
 }
 
 bool revisit_is_pending(const struct op *op, const struct knode *knode)
 {
     return knode->is_revisiting && clock_now_us() < knode->revisited_us + PATIENCE_US &&
-           notifier_visit_of(op->mount->notifier, op->thread) == NULL;
+           !revisit_is_visitor(op->mount, op->thread);
 }
 
 struct knode *revisit_knode(const struct op *op, const struct inode *inode)

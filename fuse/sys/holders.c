@@ -193,10 +193,11 @@ static bool has_no_rival(const struct held_file *file)
 }
 
 /* O_APPEND counts only if it must, because fcntl can change it: make sets it on its output. */
-static bool is_writer(pid_t thread, const char *fdinfo, const struct held_file *file)
+static bool looks_like(pid_t thread, const char *fdinfo, const struct held_file *file)
 {
     unsigned long long flags = proc_number(fdinfo, "flags:", 8);
-    return (flags & O_ACCMODE) == (file->can_read ? O_RDWR : O_WRONLY) &&
+    unsigned access = file->is_read_only ? O_RDONLY : file->can_read ? O_RDWR : O_WRONLY;
+    return (flags & O_ACCMODE) == access &&
            !(file->must_survive_exec && (flags & O_CLOEXEC)) &&
            (has_no_rival(file) || !(flags & O_APPEND) == !file->is_append) &&
            is_of_file(thread, fdinfo, file->device, &file->shown);
@@ -214,7 +215,7 @@ struct copies {
 static bool is_copy(void *arg, pid_t thread, int fd, const char *fdinfo)
 {
     struct copies *copies = arg;
-    if (!is_writer(thread, fdinfo, copies->file)) {
+    if (!looks_like(thread, fdinfo, copies->file)) {
         return false;
     }
     copies->has_position |= proc_number(fdinfo, "pos:", 10) == copies->file->position;
@@ -380,10 +381,10 @@ struct listing {
     void *arg;
 };
 
-static bool list_writer(void *arg, pid_t thread, int fd, const char *fdinfo)
+static bool list_match(void *arg, pid_t thread, int fd, const char *fdinfo)
 {
     const struct listing *listing = arg;
-    if (is_writer(thread, fdinfo, listing->file)) {
+    if (looks_like(thread, fdinfo, listing->file)) {
         listing->each(listing->arg, fd);
     }
     return false;
@@ -393,7 +394,7 @@ void holders_list(pid_t thread, const struct held_file *file, void (*each)(void 
                   void *arg)
 {
     if (holders_are_visible(thread)) {
-        search(thread, list_writer, &(struct listing){ file, each, arg });
+        search(thread, list_match, &(struct listing){ file, each, arg });
     }
 }
 

@@ -29,7 +29,7 @@ static inline bool shown_numbers_have(const struct shown_numbers *shown, uint64_
 struct held_file {
     dev_t device; /* of the mount; 0: any */
     struct shown_numbers shown;
-    bool is_append, can_read;
+    bool is_append, can_read, is_read_only;
     uint64_t position;
     bool is_only_writer;    /* on its mount, so the position and O_APPEND need not match */
     bool is_openers_only;   /* the same within the opener's process */
@@ -60,7 +60,7 @@ pid_t holders_find_copy(const struct holders *holders, pid_t closing, const stru
  * are starting: the opener has closed its last one, and all others end with an exec. */
 bool holders_may_be_spawning(const struct holders *holders, pid_t closing,
                              const struct held_file *file);
-/* Calls `each` for the thread's writable descriptors that have this file and its flags. The position
+/* Calls `each` for the thread's descriptors that have this file and its flags. The position
  * and the fields after it are ignored. */
 void holders_list(pid_t thread, const struct held_file *file, void (*each)(void *arg, int fd),
                   void *arg);

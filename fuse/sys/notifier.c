@@ -7,6 +7,7 @@
 
 #define FUSE_USE_VERSION 314
 #include <errno.h>
+#include <fcntl.h>
 #include <fuse_lowlevel.h>
 #include <limits.h>
 #include <pthread.h>
@@ -18,6 +19,7 @@
 #include <sys/eventfd.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <sys/sysmacros.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -31,13 +33,14 @@ enum { PAGE_THREADS_MAX = 256 }; /* further files wait for one of them */
 struct job {
     struct list link;
     const struct inode *file; /* whose pages it changes; only compared */
-    uint64_t number; /* of the inode, or of the name's directory */
+    uint64_t number;          /* of the inode, or of the name's directory */
     notifier_done done;
     void *arg;
     int error;
     struct notifier_call call;
     uint64_t grows_to; /* not 0: `name` is the last byte of a file of this size */
     bool is_in_proc;   /* `name` is the absolute path of a descriptor */
+    bool is_chown;     /* see struct notifier_visit */
     size_t size;       /* of the name or path */
     char name[];
 };
@@ -77,13 +80,27 @@ static void expire_name(struct fuse_session *session, const struct job *job)
     }
 }
 
+/* On another file system, chown would change the ctime and clear set-ID bits. The path can lead
+ * there if a link or a mount has taken its place, or if the descriptor was closed. */
+static int visit_file(const char *path, const struct job *job)
+{
+    if (!job->is_chown) {
+        struct stat found;
+        return fstatat(AT_FDCWD, path, &found, job->is_in_proc ? 0 : AT_SYMLINK_NOFOLLOW);
+    }
+    struct statx found;
+    int fd = open(path, O_PATH | (job->is_in_proc ? 0 : O_NOFOLLOW));
+    bool is_ours = fd >= 0 && statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, 0, &found) == 0 &&
+                   makedev(found.stx_dev_major, found.stx_dev_minor) == job->call.device;
+    return is_ours ? fchownat(fd, "", (uid_t)-1, (gid_t)-1, AT_EMPTY_PATH) : -1;
+}
+
 static int run_child(void *arg)
 {
     struct worker *worker = arg;
     const struct notifier *notifier = worker->notifier;
     struct job *job = worker->child_job;
     char path[PATH_MAX];
-    struct stat found;
     worker->child = getpid();
     close(fuse_session_fd(notifier->session));
     syscall(SYS_close_range, 0, ~0U, 0); /* the sockets; this call needs Linux 5.9 */
@@ -91,9 +108,9 @@ static int run_child(void *arg)
         return event_call_make(notifier->mountpoint, job->name, &job->call);
     }
     if (job->is_in_proc) {
-        stat(job->name, &found);
+        visit_file(job->name, job);
     } else if (snprintf(path, sizeof path, "%s/%s", notifier->mountpoint, job->name) < PATH_MAX) {
-        lstat(path, &found);
+        visit_file(path, job);
     }
     return 0;
 }
@@ -332,18 +349,16 @@ void notifier_expire_name(struct notifier *notifier, uint64_t parent, const char
     submit(&notifier->names, job_new(parent, 0, name, size, done, arg));
 }
 
-void notifier_visit(struct notifier *notifier, const char *path, notifier_done done, void *arg)
+void notifier_visit(struct notifier *notifier, const struct notifier_visit *visit,
+                    notifier_done done, void *arg)
 {
-    submit(&notifier->visits, job_new(0, 0, path, strlen(path), done, arg));
-}
-
-void notifier_visit_descriptor(struct notifier *notifier, pid_t thread, int fd, notifier_done done,
-                               void *arg)
-{
-    char path[48];
-    snprintf(path, sizeof path, "/proc/%ld/fd/%d", (long)thread, fd);
+    char in_proc[48];
+    snprintf(in_proc, sizeof in_proc, "/proc/%ld/fd/%d", (long)visit->thread, visit->fd);
+    const char *path = visit->path != NULL ? visit->path : in_proc;
     struct job *job = job_new(0, 0, path, strlen(path), done, arg);
-    job->is_in_proc = true;
+    job->is_in_proc = visit->path == NULL;
+    job->is_chown = visit->is_chown;
+    job->call.device = visit->device;
     submit(&notifier->visits, job);
 }
 

@@ -43,11 +43,18 @@ void notifier_grow(struct notifier *notifier, const struct inode *file, uint64_t
 /* Makes the kernel look a name up again; waits for the directory's lock. `done` may be NULL. */
 void notifier_expire_name(struct notifier *notifier, uint64_t parent, const char *name, size_t size,
                           notifier_done done, void *arg);
-/* Has a child process call lstat on a path below the mount point. */
-void notifier_visit(struct notifier *notifier, const char *path, notifier_done done, void *arg);
-/* Has that child call stat on the file that a thread has open as `fd`. */
-void notifier_visit_descriptor(struct notifier *notifier, pid_t thread, int fd, notifier_done done,
-                               void *arg);
+
+struct notifier_visit {
+    const char *path; /* below the mount point; NULL: the file that `thread` has open as `fd` */
+    pid_t thread;
+    int fd;
+    bool is_chown; /* call chown(-1, -1) instead, if the file is on this device */
+    dev_t device;
+};
+
+/* Has a child process call lstat on a file. */
+void notifier_visit(struct notifier *notifier, const struct notifier_visit *visit,
+                    notifier_done done, void *arg);
 /* The `arg` of the visit that this thread is making, or NULL. */
 void *notifier_visit_of(const struct notifier *notifier, pid_t thread);
 

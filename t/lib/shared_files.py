@@ -139,6 +139,41 @@ def sendfile_of_versions(m, n):
     return are_kept, damaged
 
 
+def log_cut_beside_appender(m, n):
+    """Another host keeps emptying a log. Returns whether reads met that, and how many got zeros."""
+    def cut():
+        for _ in range(200):
+            time.sleep(0.02)
+            os.truncate(n + "/f", 0)
+
+    def append():
+        while not cutting.done():
+            os.write(appender, b"a line of the log\n")
+            time.sleep(0.0005)
+
+    def send():
+        with open(os.memfd_create("copy"), "rb") as copy:
+            while os.sendfile(copy.fileno(), reader, copy.tell(), 1 << 20):
+                pass
+            return os.pread(copy.fileno(), 1 << 20, 0)
+
+    put(m + "/f", b"")
+    reader = opened(m + "/f", os.O_RDONLY)  # before the writer, so that read uses the pages too
+    appender = opened(m + "/f", APPEND)
+    pool = ThreadPoolExecutor(2)
+    cutting = pool.submit(cut)
+    appending = pool.submit(append)
+    last, cuts, damaged = b"", 0, 0
+    while not appending.done():
+        for got in send(), os.pread(reader, 1 << 20, 0):
+            cuts += len(got) < len(last)
+            damaged += b"\0" in got
+            last = got
+    cutting.result()
+    appending.result()
+    return cuts > 10, damaged
+
+
 def reader_beside_appender(m, n):
     put(m + "/f", b"a" * 200000)
     with other_writer(n + "/f", APPEND):

@@ -242,7 +242,8 @@ bool holders_are_visible(pid_t thread)
 
 static int flags_of(const struct held_file *file)
 {
-    return (file->can_read ? O_RDWR : O_WRONLY) | (file->is_append ? O_APPEND : 0);
+    int access = file->is_read_only ? O_RDONLY : file->can_read ? O_RDWR : O_WRONLY;
+    return access | (file->is_append ? O_APPEND : 0);
 }
 
 static unsigned count_copies(const struct vfs_process *leader, const struct held_file *file)
@@ -350,6 +351,7 @@ struct notice {
     char name[8 * VFS_NAME_BYTES]; /* or a path to visit */
     pid_t holder;                  /* not 0: visit its descriptor `fd` */
     int slot;
+    bool is_chown; /* the visit calls chown instead of stat */
     uint64_t grows_to;
     uint8_t last;
     notifier_done done;
@@ -397,7 +399,10 @@ static void notifier_work(struct fiber *fiber)
         }
         struct notice *notice = container_of(thread->notices.next, struct notice, link);
         if (notice->holder != 0) {
-            vfs_stat_descriptor(&thread->process, notice->holder, notice->slot);
+            (notice->is_chown ? vfs_chown_descriptor : vfs_stat_descriptor)(
+                &thread->process, notice->holder, notice->slot);
+        } else if (notice->is_chown) {
+            vfs_chown(&thread->process, notice->name);
         } else if (thread == &thread->notifier->visits) {
             vfs_stat(&thread->process, notice->name, &(struct stat){ 0 });
         } else if (notice->grows_to > 0) {
@@ -507,17 +512,16 @@ void notifier_grow(struct notifier *notifier, const struct inode *file, uint64_t
     thread_give(thread_for_pages(notifier, file), &notice);
 }
 
-void notifier_visit(struct notifier *notifier, const char *path, notifier_done done, void *arg)
+void notifier_visit(struct notifier *notifier, const struct notifier_visit *visit,
+                    notifier_done done, void *arg)
 {
-    struct notice notice = { .done = done, .arg = arg };
-    snprintf(notice.name, sizeof notice.name, "/%s", path);
-    thread_give(&notifier->visits, &notice);
-}
-
-void notifier_visit_descriptor(struct notifier *notifier, pid_t thread, int fd, notifier_done done,
-                               void *arg)
-{
-    struct notice notice = { .holder = thread, .slot = fd - FIRST_FD, .done = done, .arg = arg };
+    struct notice notice = { .is_chown = visit->is_chown, .done = done, .arg = arg };
+    if (visit->path != NULL) {
+        snprintf(notice.name, sizeof notice.name, "/%s", visit->path);
+    } else {
+        notice.holder = visit->thread;
+        notice.slot = visit->fd - FIRST_FD;
+    }
     thread_give(&notifier->visits, &notice);
 }
 

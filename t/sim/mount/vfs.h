@@ -129,6 +129,7 @@ int vfs_symlink(struct vfs_process *process, const char *target, const char *pat
 int vfs_readlink(struct vfs_process *process, const char *path);
 int vfs_truncate(struct vfs_process *process, const char *path, off_t size);
 int vfs_chmod(struct vfs_process *process, const char *path, mode_t mode);
+int vfs_chown(struct vfs_process *process, const char *path); /* without an owner or a group */
 int vfs_open(struct vfs_process *process, const char *path, int flags, struct vfs_file **out);
 
 /* --- System calls on descriptors. The caller is the running fiber. */
@@ -188,8 +189,9 @@ const struct vfs_process *vfs_next_leader(const struct vfs *vfs,
 pid_t vfs_last_pid(const struct vfs *vfs);
 /* Whether a leader has a descriptor of the file, in any mode. */
 bool vfs_has_open(const struct vfs_process *leader, const struct shown_numbers *shown);
-/* stat("/proc/HOLDER/fd/FD") */
+/* stat and chown of "/proc/HOLDER/fd/FD" */
 int vfs_stat_descriptor(struct vfs_process *process, pid_t holder, int fd);
+int vfs_chown_descriptor(struct vfs_process *process, pid_t holder, int fd);
 /* `flags` has the access mode and O_APPEND. `file` may be NULL. */
 bool vfs_file_matches(const struct vfs_file *file, const struct shown_numbers *shown, int flags);
 /* Counts a leader's descriptors that match. Without O_APPEND, one must be at `position`. */

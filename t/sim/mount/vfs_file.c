@@ -227,6 +227,9 @@ static int read_cached(struct vfs_file *file, uint8_t *out, size_t size, off_t o
             fiber_wait_in(&process->fiber, &inode->waiters);
         } else {
             error = read_pages(file, page);
+            error = error == -EINTR && !process->is_signalled
+                        ? 0
+                        : error; /* programs repeat the call */
         }
     }
     return error != 0 ? error : (int)(at - offset);
@@ -269,13 +272,26 @@ int vfs_fstat(struct vfs_file *file, struct stat *out)
 }
 
 /* The link in /proc leads straight to the dentry, without a lookup. */
+static struct vfs_inode *hold_descriptor(struct vfs_process *process, pid_t holder, int fd)
+{
+    const struct vfs_process *other = vfs_find_leader(process->vfs, holder);
+    const struct vfs_file *file = other ? other->files[fd] : NULL;
+    return file ? vfs_hold(process, file->dentry)->inode : NULL;
+}
+
 int vfs_stat_descriptor(struct vfs_process *process, pid_t holder, int fd)
 {
     vfs_begin_call(process, "stat", true);
-    const struct vfs_process *other = vfs_find_leader(process->vfs, holder);
-    const struct vfs_file *file = other ? other->files[fd] : NULL;
-    int error =
-        file ? vfs_getattr(process, vfs_hold(process, file->dentry)->inode, NULL, NULL) : -ENOENT;
+    struct vfs_inode *inode = hold_descriptor(process, holder, fd);
+    int error = inode ? vfs_getattr(process, inode, NULL, NULL) : -ENOENT;
+    return vfs_end_call(process, error, "/proc/PID/fd/N", NULL);
+}
+
+int vfs_chown_descriptor(struct vfs_process *process, pid_t holder, int fd)
+{
+    vfs_begin_call(process, "chown", true);
+    struct vfs_inode *inode = hold_descriptor(process, holder, fd);
+    int error = inode ? vfs_setattr(process, inode, NULL, 0, &(struct stat){ 0 }) : -ENOENT;
     return vfs_end_call(process, error, "/proc/PID/fd/N", NULL);
 }
 

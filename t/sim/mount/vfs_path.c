@@ -379,6 +379,18 @@ int vfs_chmod(struct vfs_process *process, const char *path, mode_t mode)
     return run_call(process, "chmod", attempt_chmod, &(struct call){ .path = path, .mode = mode });
 }
 
+static int attempt_chown(struct vfs_process *process, const struct call *call)
+{
+    struct vfs_dentry *dentry;
+    int error = walk(process, call->path, &dentry);
+    return error != 0 ? error : vfs_setattr(process, dentry->inode, NULL, 0, &(struct stat){ 0 });
+}
+
+int vfs_chown(struct vfs_process *process, const char *path)
+{
+    return run_call(process, "chown", attempt_chown, &(struct call){ .path = path });
+}
+
 /* --- Removing */
 
 /* fuse_entry_unlinked and d_delete */
