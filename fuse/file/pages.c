@@ -65,7 +65,7 @@ enum {
     /* Until the caller of truncate has run again, the kernel ignores all sizes and would fill its
      * pages with zeros up to the old one. */
     SIZE_UNSTABLE_US = 1000 * 1000,
-    APPEND_SETTLES_US = 100 * 1000, /* from the reply until its caller has run again */
+    CALL_SETTLES_US = 100 * 1000, /* from a reply until its caller has run again */
 };
 
 static int claim_to_pages(const struct description *description)
@@ -192,7 +192,7 @@ void pages_note_append(struct knode *knode, uint64_t end)
 
 void pages_end_append(struct description *description)
 {
-    description->appending_until_us = clock_now_us() + APPEND_SETTLES_US;
+    description->appending_until_us = clock_now_us() + CALL_SETTLES_US;
 }
 
 static bool is_appended_to(const struct knode *knode)
@@ -206,7 +206,7 @@ static bool is_appended_to(const struct knode *knode)
     return false;
 }
 
-bool pages_size_is_pinned(const struct knode *knode, const struct data *data)
+static bool size_is_pinned(const struct knode *knode, const struct data *data)
 {
     if (!pages_may_exceed(knode, data)) {
         return false;
@@ -218,6 +218,22 @@ bool pages_size_is_pinned(const struct knode *knode, const struct data *data)
         }
     }
     return false;
+}
+
+static bool is_being_resized(const struct inode *inode, uint64_t settles_us)
+{
+    return inode->resizes > 0 ||
+           (inode->resized_us != 0 && clock_now_us() < inode->resized_us + settles_us);
+}
+
+/* A truncation pins the old size too, until its caller has run again. */
+bool pages_await_unpin(const struct description *description)
+{
+    const struct knode *knode = description->knode;
+    bool meets_cut = knode->is_cut && !description_can_write(description) &&
+                     is_being_resized(knode->inode, CALL_SETTLES_US);
+    return meets_cut ||
+           (description_can_read(description) && size_is_pinned(knode, description->data));
 }
 
 void pages_begin_unpin(struct knode *knode)
@@ -248,7 +264,7 @@ void pages_end_unpin(struct knode *knode)
 bool pages_would_get_zeros(const struct knode *knode, const struct data *data, uint64_t end)
 {
     uint64_t size = data_size(data);
-    return (end > size && pages_size_is_pinned(knode, data)) ||
+    return (end > size && size_is_pinned(knode, data)) ||
            (knode->is_unpinning && end > knode->set_size && size > knode->set_size);
 }
 
@@ -546,8 +562,7 @@ enum description_caching pages_choose_caching(const struct description *descript
     const struct inode *inode = data->inode;
     bool may_use = description_can_read(description) && !description->is_append &&
                    pages_rival(description->knode, data, true) == NULL;
-    bool is_resized = inode->resizes > 0 || (inode->resized_us != 0 &&
-                                             clock_now_us() < inode->resized_us + SIZE_UNSTABLE_US);
+    bool is_resized = is_being_resized(inode, SIZE_UNSTABLE_US);
     if (may_use && data->writers == 0 && !data_is_changed(data) && !is_resized &&
         !inode->is_detached &&
         (data_is_current(data) || has_same_chunks(description->knode, data))) {

@@ -31,8 +31,8 @@ bool pages_may_misplace_appends(const struct description *description);
 void pages_begin_append(struct description *description, uint64_t position);
 void pages_note_append(struct knode *knode, uint64_t end);
 void pages_end_append(struct description *description);
-/* Whether the kernel's size may be too large, and appends keep a short read from lowering it. */
-bool pages_size_is_pinned(const struct knode *knode, const struct data *data);
+/* Whether an open should wait for the visitor's SETATTR. */
+bool pages_await_unpin(const struct description *description);
 /* The visitor starts, any SETATTR gets its reply, and the visitor has ended. */
 void pages_begin_unpin(struct knode *knode);
 void pages_note_setattr(struct knode *knode);

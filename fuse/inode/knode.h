@@ -49,6 +49,7 @@ struct knode {
     bool has_other_size;    /* the kernel may have a smaller one, if it ignored that report */
     bool lacks_appends;     /* its size is to be raised when they are stored */
     uint32_t drops;         /* invalidations and raises that are under way */
+    bool is_cut;            /* its latest truncation has lowered the size */
     bool is_unpinning;      /* the visitor is sending a SETATTR (P10) */
     uint64_t set_size;      /* in its reply, which the kernel may take late; UINT64_MAX: none yet */
     /* The least size at which the pages would show padding, or 0. The second counts only the

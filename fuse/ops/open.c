@@ -96,8 +96,7 @@ static void await_visit(struct op *op, int error)
 static void pages_reloaded(struct op *op, int error)
 {
     struct open *self = OP_STATE(struct open, op);
-    if (error == 0 && description_can_read(self->description) &&
-        pages_size_is_pinned(self->knode, self->description->data)) {
+    if (error == 0 && pages_await_unpin(self->description)) {
         revisit_unpin(op->mount, self->description, 0);
         await_visit(op, 0);
     } else {

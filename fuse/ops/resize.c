@@ -247,6 +247,7 @@ void truncate_file(fuse_req_t request, struct knode *knode, uint64_t size,
     self->set = *set;
     self->size = size;
     knode->inode->resizes++;
+    knode->is_cut = size < knode->size || size < knode->larger_size;
     if (self->description != NULL && size > 0) {
         description_begin_change(self->description);
     } else if (self->description != NULL) {
