@@ -83,6 +83,8 @@ OUTER_OPT  := $(or $(OPT),$(if $(STAGE),-O2,-Og))
 OPT        ?= -O2
 DEBUG_INFO := $(if $(STAGE),-g,-g1)
 $(foreach dir,src/daemon src/door src/tools fuse t/unit t/lib,$(BUILD)/obj/$(dir)/%.o): OPT := $(OUTER_OPT)
+# Only src/base inlines xxHash. With -Og, GCC 14 cannot inline the functions that its header demands.
+$(BUILD)/obj/src/base/%.o: ALL_CPPFLAGS += $(if $(filter -Og,$(OPT)),-DXXH_NO_INLINE_HINTS=1)
 
 # The hardening of every release build: the packages, `make install`, the container image and the wheel.
 # It is that of Debian 12's hardening=+all. A level of _FORTIFY_SOURCE that the compiler or the user has

@@ -14,9 +14,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define XXH_INLINE_ALL
-#include <xxhash.h>
-
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/reference.h"
@@ -283,8 +280,7 @@ static uint64_t hash_blocks(const uint8_t *bytes, uint64_t size, uint64_t start,
 {
     uint64_t sum = 0;
     for (uint64_t at = start - start % BLOCK_BYTES; at < end && at < size; at += BLOCK_BYTES) {
-        sum +=
-            XXH3_64bits_withSeed(bytes + at, size - at < BLOCK_BYTES ? size - at : BLOCK_BYTES, at);
+        sum += hash_key(at, span_of(bytes + at, size - at < BLOCK_BYTES ? size - at : BLOCK_BYTES));
     }
     return sum;
 }
