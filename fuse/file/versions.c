@@ -59,14 +59,15 @@ static void leave_readers(struct data *data, bool is_extension)
     data_close(old);
 }
 
+/* With `is_followed`, readers come along even if the new version is no extension. */
 static void move_on(struct data *data, struct buffer *next, const struct cairn_meta *meta,
-                    bool is_extension)
+                    bool is_extension, bool is_followed)
 {
     bool had_bytes = data_is_loaded(data);
     bool has_grown = is_extension && next->size > data_size(data);
     bool is_same = is_extension && next->size == data_size(data) && !data_is_dirty(data);
     if (had_bytes) {
-        leave_readers(data, is_extension);
+        leave_readers(data, is_extension || is_followed);
     }
     buffer_move(&data->buffer, next);
     data->meta = *meta;
@@ -179,7 +180,7 @@ void data_adopt(struct data *data)
         data_handle(data, ON_OVERWRITTEN);
         pages_note_foreign_version(data, task->is_extension ? seen_size(data) : 0);
     }
-    move_on(data, &task->other, &task->other_meta, task->is_extension);
+    move_on(data, &task->other, &task->other_meta, task->is_extension, false);
 }
 
 /* --- A draft */
@@ -206,11 +207,13 @@ void data_finish_draft(struct data *draft)
  * come, and another draft could get in between. */
     bool has_others = drafts_end_empty(draft);
     if (!data_is_dirty(draft) && !(has_others && description_has_hidden(draft))) {
-        /* Emptying a log that is being written makes no new version for tail -f. */
-        bool is_followed = data_size(draft) == 0 && description_has_appender(working);
+        /* Emptying a log that is being written makes no new version for tail -f. The draft may have
+         * got the log's next lines already. */
+        bool is_followed = (data_size(draft) == 0 || !draft->draft.has_own_bytes) &&
+                           description_has_appender(working);
         data_follow_inode(working);
-        move_on(working, &draft->buffer, &draft->meta,
-                is_followed || is_small_extension(draft, working));
+        move_on(working, &draft->buffer, &draft->meta, is_small_extension(draft, working),
+                is_followed);
         working->base = draft->base;
         data_handle(working, draft->freshness == FRESHNESS_OUTDATED ? ON_OUTDATED : ON_CONFIRMED);
         working->creator = draft->creator;

@@ -317,6 +317,16 @@ def emptied_log(m, n):
     return os.pread(reader, 9, 0)
 
 
+def emptied_busy_log(m, n):
+    put(m + "/f", b"old")
+    logger, reader = opened(m + "/f", APPEND), opened(m + "/f", os.O_RDONLY)
+    os.read(reader, 9)
+    with other_writer(m + "/f", REWRITE):
+        os.write(logger, b"first")
+    os.write(logger, b" line")
+    return os.pread(reader, 20, 0)
+
+
 def mappings_across_rewrite(m, n):
     put(m + "/f", b"aa")
     os.open(m + "/f", os.O_RDONLY)

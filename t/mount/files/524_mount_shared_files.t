@@ -47,6 +47,7 @@ shows(draft_discards_edit => "(None, b'new')", 'one host alone gets no ESTALE');
 shows(inner_rewrite => "[b'data\\n', b'data\\n', b'data\\n']", "an unwritten draft does not wipe its descendant's file");
 shows(relocked_lock_file => "b''", 'a lock file that is truncated has one holder at a time');
 shows(emptied_log => "b'line'", 'a reader follows a log that is emptied');
+shows(emptied_busy_log => "b'first line'", 'also if a line is appended meanwhile');
 shows(mappings_across_rewrite => "b'XY'", 'mappings from before and after a rewrite are shared');
 shows(renamed_fifo => "b'hi'", 'a FIFO stays one pipe when another host renames it');
 shows(draft_keeps_pending_mode => "('0o100600', b'secret')", "a draft keeps a new file's mode");
