@@ -195,25 +195,25 @@ void pages_end_append(struct description *description)
     description->appending_until_us = clock_now_us() + CALL_SETTLES_US;
 }
 
-static bool is_appended_to(const struct knode *knode)
+static bool is_appended_to(const struct knode *knode, uint64_t since_us)
 {
     LIST_FOR(link, &knode->descriptions)
     {
-        if (clock_now_us() < KNODE_DESCRIPTION(link)->appending_until_us) {
+        if (since_us < KNODE_DESCRIPTION(link)->appending_until_us) {
             return true;
         }
     }
     return false;
 }
 
-static bool size_is_pinned(const struct knode *knode, const struct data *data)
+static bool size_is_pinned(const struct knode *knode, const struct data *data, uint64_t since_us)
 {
     if (!pages_may_exceed(knode, data)) {
         return false;
     }
     LIST_FOR(link, &knode->inode->knodes)
     {
-        if (is_appended_to(container_of(link, struct knode, sibling))) {
+        if (is_appended_to(container_of(link, struct knode, sibling), since_us)) {
             return true;
         }
     }
@@ -232,8 +232,8 @@ bool pages_await_unpin(const struct description *description)
     const struct knode *knode = description->knode;
     bool meets_cut = knode->is_cut && !description_can_write(description) &&
                      is_being_resized(knode->inode, CALL_SETTLES_US);
-    return meets_cut ||
-           (description_can_read(description) && size_is_pinned(knode, description->data));
+    return meets_cut || (description_can_read(description) &&
+                         size_is_pinned(knode, description->data, clock_now_us()));
 }
 
 void pages_begin_unpin(struct knode *knode)
@@ -260,11 +260,16 @@ void pages_end_unpin(struct knode *knode)
     }
 }
 
-/* When the kernel takes the reply, it zeroes what was read beyond that size meanwhile (P8). */
-bool pages_would_get_zeros(const struct knode *knode, const struct data *data, uint64_t end)
+/* A read that was under way when the file shrank is overtaken by that invalidation (P3). A writer's
+ * is answered nevertheless: it is probably for a mapping, which would get SIGBUS. When the kernel
+ * takes the visitor's reply, it zeroes what was read beyond that size meanwhile (P8). */
+bool pages_would_get_zeros(const struct description *description, uint64_t end, uint64_t arrived_us)
 {
-    uint64_t size = data_size(data);
-    return (end > size && size_is_pinned(knode, data)) ||
+    const struct knode *knode = description->knode;
+    uint64_t size = data_size(description->data);
+    bool is_overtaken =
+        knode->size > size && knode->drops > 0 && !description_can_write(description);
+    return (end > size && (is_overtaken || size_is_pinned(knode, description->data, arrived_us))) ||
            (knode->is_unpinning && end > knode->set_size && size > knode->set_size);
 }
 

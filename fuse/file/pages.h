@@ -38,7 +38,8 @@ void pages_begin_unpin(struct knode *knode);
 void pages_note_setattr(struct knode *knode);
 void pages_end_unpin(struct knode *knode);
 /* Whether a read into the pages, up to `end`, must be refused. */
-bool pages_would_get_zeros(const struct knode *knode, const struct data *data, uint64_t end);
+bool pages_would_get_zeros(const struct description *description, uint64_t end,
+                           uint64_t arrived_us);
 
 /* The kernel is about to fill the pages with zeros from `size` on. */
 void pages_note_padding(struct knode *knode, uint64_t size);

@@ -141,18 +141,13 @@ static bool meets_appends(const struct description *description, uint64_t end)
            pages_have_reader(description->knode);
 }
 
-static bool meets_pinned_size(const struct description *description, uint64_t end, bool is_page)
-{
-    return is_page && pages_would_get_zeros(description->knode, description->data, end);
-}
-
 /* The kernel would ignore the shortness of this read even after the visit, so it always fails
  * (file/pages.c, P10). The kernel repeats a failed read-ahead itself, and programs repeat on EINTR. */
 static void refuse_when_unpinned(struct op *op, int error)
 {
     struct io *self = OP_STATE(struct io, op);
     if (error == 0 && clock_now_us() < self->refused_by_us &&
-        meets_pinned_size(self->description, self->offset + self->size, true)) {
+        pages_would_get_zeros(self->description, self->offset + self->size, op->started_us)) {
         op_poll(op, refuse_when_unpinned);
     } else {
         op_fail(op, EINTR);
@@ -162,7 +157,8 @@ static void refuse_when_unpinned(struct op *op, int error)
 static void finish_read(struct io *self, struct span bytes)
 {
     struct op *op = &self->op;
-    if (meets_pinned_size(self->description, self->offset + self->size, self->is_page)) {
+    if (self->is_page &&
+        pages_would_get_zeros(self->description, self->offset + self->size, op->started_us)) {
         revisit_unpin(op->mount, self->description, op->thread);
         self->refused_by_us = clock_now_us() + UNPIN_WAIT_US;
         refuse_when_unpinned(op, 0);
@@ -270,7 +266,8 @@ static void read_admitted(fuse_req_t request, struct shm_call *call)
     bool must_ask = may_have_grown(description, (uint64_t)offset, end) || !data_is_ready(data) ||
                     file_may_hide_other(data, fuse_req_ctx(request)->pid);
     if (!must_ask && data->buffer.content == NULL && !meets_resize(description, end) &&
-        !meets_appends(description, end) && !meets_pinned_size(description, end, is_page)) {
+        !meets_appends(description, end) &&
+        !(is_page && pages_would_get_zeros(description, end, clock_now_us()))) {
         reply_read(request, description, (uint64_t)offset, size, is_page,
                    peek_small(&data->buffer, (uint64_t)offset, size));
         return;

@@ -140,11 +140,14 @@ def sendfile_of_versions(m, n):
 
 
 def log_cut_beside_appender(m, n):
-    """Another host keeps emptying a log. Returns whether reads met that, and how many got zeros."""
+    """Both hosts keep emptying a log. Returns whether reads met that, and how many got zeros."""
     def cut():
         for _ in range(200):
             time.sleep(0.02)
             os.truncate(n + "/f", 0)
+        for _ in range(30):
+            time.sleep(0.15)
+            shell('truncate -s0 "$1"', m + "/f")
 
     def append():
         while not cutting.done():

@@ -39,7 +39,7 @@ shows(removed_lock_file => '(False, 0)', 'the next holder notices that the lock 
 shows(two_upgrades => '[0, 0, 0, 0]', 'flock upgrades do not deadlock, on one host or two');
 
 shows(sendfile_of_versions => '(True, 0)', 'sendfile copies whole versions');
-shows(log_cut_beside_appender => '(True, 0)', 'a reader gets no zeros from a log that another host empties');
+shows(log_cut_beside_appender => '(True, 0)', 'a reader gets no zeros from a log that is emptied');
 shows(reader_beside_appender => "(b'a', b'b', b'a')", 'a reader does not mix versions');
 shows(read_write_draft => "((b'old', b'old'), b'new')", "a reader's lock does not finish a draft");
 shows(append_during_draft => "(b'old line', b'new line')", 'an append goes to both versions');
