@@ -65,7 +65,7 @@ enum {
     /* Until the caller of truncate has run again, the kernel ignores all sizes and would fill its
      * pages with zeros up to the old one. */
     SIZE_UNSTABLE_US = 1000 * 1000,
-    CALL_SETTLES_US = 100 * 1000, /* from a reply until its caller has run again */
+    CUT_SETTLES_US = 100 * 1000, /* opens wait for such a caller only this long */
 };
 
 static int claim_to_pages(const struct description *description)
@@ -190,9 +190,10 @@ void pages_note_append(struct knode *knode, uint64_t end)
     knode->larger_size = end > knode->larger_size ? end : knode->larger_size;
 }
 
+/* On a busy host, its caller can wait long before it runs again. */
 void pages_end_append(struct description *description)
 {
-    description->appending_until_us = clock_now_us() + CALL_SETTLES_US;
+    description->appending_until_us = clock_now_us() + SIZE_UNSTABLE_US;
 }
 
 static bool is_appended_to(const struct knode *knode, uint64_t since_us)
@@ -231,7 +232,7 @@ bool pages_await_unpin(const struct description *description)
 {
     const struct knode *knode = description->knode;
     bool meets_cut = knode->is_cut && !description_can_write(description) &&
-                     is_being_resized(knode->inode, CALL_SETTLES_US);
+                     is_being_resized(knode->inode, CUT_SETTLES_US);
     return meets_cut || (description_can_read(description) &&
                          size_is_pinned(knode, description->data, clock_now_us()));
 }
