@@ -5,6 +5,7 @@
 #include <string.h>
 
 enum { DIRENTS_MAX = 20 }; /* in one reply, as in a page */
+enum { REPEAT_US = 50 };
 
 static struct fuse_req request_for(const struct vfs_file *file, enum vfs_opcode opcode)
 {
@@ -227,9 +228,11 @@ static int read_cached(struct vfs_file *file, uint8_t *out, size_t size, off_t o
             fiber_wait_in(&process->fiber, &inode->waiters);
         } else {
             error = read_pages(file, page);
-            error = error == -EINTR && !process->is_signalled
-                        ? 0
-                        : error; /* programs repeat the call */
+            if (error == -EINTR && !process->is_signalled) {
+                /* Programs repeat the call. Meanwhile others can lock the pages. */
+                fiber_sleep(&process->fiber, REPEAT_US);
+                error = 0;
+            }
         }
     }
     return error != 0 ? error : (int)(at - offset);
