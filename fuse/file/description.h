@@ -29,9 +29,9 @@ struct description {
     bool is_expelled;   /* it counts as having lost a lock (shm/) */
 
     struct opener opener;
-    uint64_t opened_us;          /* monotonic */
-    uint64_t position;           /* after the last write */
-    uint64_t appending_until_us; /* its latest append may be in the kernel until then (P10) */
+    uint64_t opened_us;     /* monotonic */
+    uint64_t position;      /* after the last write */
+    uint64_t pins_until_us; /* its latest write may pin the size until then (P10) */
     struct holders holders;
     struct locker *locker; /* belongs to ops/file_lock.c; NULL until its first lock request */
     /* pages.c, P7: the pages of its knode that are not of a former version; NULL: all. */

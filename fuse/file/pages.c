@@ -33,7 +33,8 @@
  *     each begins at that size and then confirms it. On other knodes, their invalidations overtake
  *     the replies. The short read of P3 would then show zeros, so it is refused, and the visitor
  *     sends a SETATTR (ops/revisit.c). The kernel sends that between two appends, and always takes
- *     its reply. A reader's open waits for the same, so that its reads are rarely refused.
+ *     its reply. A reader's open waits for the same, so that its reads are rarely refused. A write
+ *     to a longer version than the owner's pins the size in the same way.
  *
  * For P1, an open that needs other data is refused once, so that its retry gets another knode.
  * While a draft shares a reader's knode, lookups return another one, unless a writer may have
@@ -182,25 +183,33 @@ bool pages_would_show_padding(const struct knode *knode, const struct data *data
 void pages_begin_append(struct description *description, uint64_t position)
 {
     description->knode->larger_size = position;
-    description->appending_until_us = UINT64_MAX;
+    description->pins_until_us = UINT64_MAX;
 }
 
-void pages_note_append(struct knode *knode, uint64_t end)
+void pages_note_write(struct description *description, uint64_t end)
 {
-    knode->larger_size = end > knode->larger_size ? end : knode->larger_size;
+    struct knode *knode = description->knode;
+    if (pages_rival(knode, description->data, false) != NULL) {
+        description->pins_until_us = UINT64_MAX;
+    }
+    if (description->pins_until_us == UINT64_MAX && end > knode->larger_size) {
+        knode->larger_size = end;
+    }
 }
 
 /* On a busy host, its caller can wait long before it runs again. */
-void pages_end_append(struct description *description)
+void pages_end_write(struct description *description)
 {
-    description->appending_until_us = clock_now_us() + SIZE_UNSTABLE_US;
+    if (description->pins_until_us == UINT64_MAX) {
+        description->pins_until_us = clock_now_us() + SIZE_UNSTABLE_US;
+    }
 }
 
-static bool is_appended_to(const struct knode *knode, uint64_t since_us)
+static bool has_pinning_writer(const struct knode *knode, uint64_t since_us)
 {
     LIST_FOR(link, &knode->descriptions)
     {
-        if (since_us < KNODE_DESCRIPTION(link)->appending_until_us) {
+        if (since_us < KNODE_DESCRIPTION(link)->pins_until_us) {
             return true;
         }
     }
@@ -214,7 +223,7 @@ static bool size_is_pinned(const struct knode *knode, const struct data *data, u
     }
     LIST_FOR(link, &knode->inode->knodes)
     {
-        if (is_appended_to(container_of(link, struct knode, sibling), since_us)) {
+        if (has_pinning_writer(container_of(link, struct knode, sibling), since_us)) {
             return true;
         }
     }

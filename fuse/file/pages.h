@@ -27,10 +27,10 @@ bool pages_may_exceed(const struct knode *knode, const struct data *data);
 /* Whether the description appends, and its position may therefore be too large. */
 bool pages_may_misplace_appends(const struct description *description);
 
-/* P10. An append arrives, is applied, and gets its reply. The offsets are the kernel's. */
+/* P10. An append arrives; any write is applied, and gets its reply. The offsets are the kernel's. */
 void pages_begin_append(struct description *description, uint64_t position);
-void pages_note_append(struct knode *knode, uint64_t end);
-void pages_end_append(struct description *description);
+void pages_note_write(struct description *description, uint64_t end);
+void pages_end_write(struct description *description);
 /* Whether an open should wait for the visitor's SETATTR. */
 bool pages_await_unpin(const struct description *description);
 /* The visitor starts, any SETATTR gets its reply, and the visitor has ended. */

@@ -64,19 +64,14 @@ static void use_data(struct io *self, struct data *data)
     data_close(old);
 }
 
-static void end_write(struct description *description, const struct data_write *write)
-{
-    if (write->kind == DATA_APPENDED) {
-        pages_end_append(description);
-    }
-}
-
 static void io_finish(struct op *op)
 {
     struct io *self = OP_STATE(struct io, op);
     use_data(self, NULL);
     carry_end(&self->carry);
-    end_write(self->description, &self->write);
+    if (self->write.kind != DATA_CLEAN && !self->is_page) {
+        pages_end_write(self->description);
+    }
     free(self->bytes);
 }
 
@@ -329,8 +324,8 @@ static int write_bytes(fuse_req_t request, struct description *description, stru
         if (is_applied || !pages_would_show_padding(knode, data)) {
             knode->size = end > knode->size ? end : knode->size;
         }
-        if (write->kind == DATA_APPENDED) {
-            pages_note_append(knode, end);
+        if (!is_page) {
+            pages_note_write(description, end);
         }
         pages_note_change(data, knode, is_applied);
     }
@@ -507,13 +502,13 @@ void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t 
                     ? write_bytes(request, description, data, &write, file->writepage)
                     : EAGAIN;
     if (error != 0 && error != EAGAIN) {
-        end_write(description, &write);
+        pages_end_write(description);
         fuse_reply_err(request, error);
         return;
     }
     if (error == 0 && !must_store && !awaits_commit(description, &write) &&
         !awaits_pages(description, file->writepage)) {
-        end_write(description, &write);
+        pages_end_write(description);
         fuse_reply_write(request, size);
         return;
     }
