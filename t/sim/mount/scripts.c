@@ -557,9 +557,14 @@ static void read_whole(struct fiber *fiber)
     actor->process.open_delay_us = 0;
     fiber_sleep(fiber,
                 STEP_US); /* so that the READ asks the cluster, and the other open meets it */
+    unsigned repeated_reads = actor->process.repeated_reads;
     int size = vfs_splice(file, bytes, sizeof bytes, 0);
     if (size < 0 || memchr(bytes, 0, (size_t)size) != NULL) {
         run_fail(actor->run, "a reader got zeros after the end of %s", the_round.source);
+    }
+    if (actor->process.repeated_reads != repeated_reads) {
+        run_fail(actor->run, "a read was refused, to avoid zeros after the end of %s",
+                 the_round.source);
     }
     vfs_close(file);
 }

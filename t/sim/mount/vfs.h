@@ -68,6 +68,7 @@ struct vfs_process {
     unsigned descriptors[VFS_FILES_MAX];
     uint32_t write_delay_us; /* from the invalidation of a direct write to its request */
     uint32_t open_delay_us;  /* from the permission check of an open to its request */
+    unsigned repeated_reads; /* into the pages, after EINTR */
 
     /* The system call in progress. */
     const char *call; /* NULL: none */

@@ -230,6 +230,7 @@ static int read_cached(struct vfs_file *file, uint8_t *out, size_t size, off_t o
             error = read_pages(file, page);
             if (error == -EINTR && !process->is_signalled) {
                 /* Programs repeat the call. Meanwhile others can lock the pages. */
+                process->repeated_reads++;
                 fiber_sleep(&process->fiber, REPEAT_US);
                 error = 0;
             }
