@@ -8,7 +8,7 @@
  * P3  sendfile does not ask for the size. A size that is too small is raised, but only after the
  *     pages are dropped, because the rest of the last page would read as zeros. The kernel corrects
  *     a size that is too large at the next reply or short read, unless an invalidation overtakes
- *     that. The reader then gets zeros. So it causes only one invalidation, which opens await.
+ *     that. The read is then refused (P10). So it causes only one invalidation, which opens await.
  * P4  An invalidation makes the kernel ignore the replies that are on their way, and so end a read
  *     at the old size. A file that has only grown therefore gets none until a request needs the size.
  * P5  The pages of a read-only description never get an unstored append, because another host's

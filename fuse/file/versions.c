@@ -1,7 +1,8 @@
 /* Moves a working copy on to a newer version: one that another host has stored, or a draft.
  *
  * Readers come along if the new version begins with all that they can have seen, as tail -f expects.
- * Otherwise they stay behind with the old bytes (description.c, O4).
+ * They also follow a log that this host empties beside an appender. Otherwise they stay behind with
+ * the old bytes (description.c, O4).
  *
  * The lists of chunks show whether two versions of a large file differ before the last chunk. An
  * append can replace that chunk just as an edit does, so its bytes and the tail are compared. */
