@@ -50,7 +50,7 @@ sub write_file {
 # Returns those of a part's rows that the option --row selects.
 sub chosen {
     my ($run, @rows) = @_;
-    my $texts  = $run->{rows} // return @rows;
+    my $texts  = $run->{row_texts} // return @rows;
     my @chosen = grep { my $name = $_->{name}; grep { index($name, $_) >= 0 } @$texts } @rows;
     return @chosen if @chosen;
     die "--row matches none of these rows:\n", map {"  $_->{name}\n"} @rows;
