@@ -21,6 +21,9 @@ my @CASES = (
 );
 my ($WARM_SECONDS, $SECONDS) = (1, 1.5);
 
+# Turns that are closer look like one walk to the reader's mount (fuse/names/prefetch.c).
+my $GAP_SECONDS = 1.2;
+
 sub put { write_bytes(@_) eq '1' or die "cannot write $_[0]: $!\n"; return }
 
 # Returns a function that waits for the reader, and returns its mean seconds per call from $from on.
@@ -62,6 +65,7 @@ sub keep_replacing {
 
 sub take_turn {
     my ($case, $reader, $writer, $top) = @_;
+    sleep $GAP_SECONDS;
     for my $directory (map { $writer->path($top, $_) } qw(same other)) {
         make_path($directory);
         put("$directory/$_", 'old') for qw(still changing);
