@@ -12,6 +12,7 @@ use JSON::PP qw(decode_json);
 use List::Util qw(sum0);
 use Time::HiRes qw(sleep time);
 use Bench::Process qw(reap run_text spawn);
+use Cairn::Cluster qw(wait_until);
 use Cold::Cairn;
 use Cold::Etcd;
 use Figures::Common qw(median output_of progress write_file);
@@ -102,11 +103,19 @@ sub start_work {
     };
 }
 
+# After a start on the data of another release, the nodes read much of it in the background.
+sub start_quietly {
+    my ($system) = @_;
+    $system->start;
+    my $reads = sub { +{ $system->counts }->{reads} };
+    wait_until('the disk to be idle', sub { my $before = $reads->(); sleep 0.5; $reads->() == $before }, 120);
+}
+
 sub measure_row {
     my ($system, $row) = @_;
     my ($method, $limit) = ("work_$row->{kind}", $row->{reads} // $READS);
     my $is_probed = !$row->{is_whole} && !$system->{alone};
-    $system->start if !@{ $system->{pids} } && $row->{kind} !~ /scrub|repair/;
+    start_quietly($system) if !@{ $system->{pids} } && $row->{kind} !~ /scrub|repair/;
     my $work = $system->$method($row->{order});
     for my $group (@{ $system->{groups} }) {
         $group->limit_reads(0);
