@@ -103,7 +103,7 @@ sub start_work {
     };
 }
 
-# After a start on the data of another release, the nodes read much of it in the background.
+# On the data of another release, the nodes first rebuild their indexes in the background.
 sub start_quietly {
     my ($system) = @_;
     $system->start;

@@ -29,9 +29,8 @@ of each. [Benchmark programs](README.md#running-the-measurement) says how to mea
 - **The peers are the versions in Debian 12.** Its etcd 3.4 is not the latest release series, and
   newer ones may be faster.
 - **TLS and users are off** in all systems, except in "TLS and users" and "Several users".
-- **The mount's options depend on the [release that was measured](#runs-and-machines).** Runs of
-  0.6.0 and earlier had the default options, unless their section names others. Later runs have the
-  recommended ones, `hard,inplace,nowait,recover`.
+- **Mounts have the recommended options**, `hard,inplace,nowait,recover`, unless their section names
+  others.
 - **A virtual machine's speed varies.** The systems therefore take turns within each round, and a
   table that needs a baseline measures its own. Ratios within a table are more reliable than
   absolute values.
@@ -70,7 +69,7 @@ The large file is read through a new mount in every turn. `cairn get` includes t
 and its handshakes.
 
 The second table has the method of [the puts and gets above](#puts-and-gets). etcd requires a
-certificate from every client and peer.
+certificate from every client and peer. Its clients also have a user with grants on one prefix.
 
 == previous
 The releases alternate in turns of 0.6 seconds, and a ratio is the median of the pairs'
@@ -108,8 +107,7 @@ Both systems have three nodes, and reads are linearizable. `bench/calls.c` and t
 use the same shared library. etcd's client is connected to the leader. The three clients take turns
 of 0.1 seconds, and a figure is the median of the turns' mean times.
 
-The command also compares gets with those of the previous release and of Redis, from 0.6.0 on.
-For that table, each client is a process, and a round has one turn of each in alternating
+In the second table, each client is a process, and a round has one turn of each in alternating
 order. The previous release uses its own package and library with the same nodes. `redis.asyncio`
 has the hiredis parser and a connection for each task, and its gets are not linearizable. Both use
 asyncio's own event loop. CPU time is that of the client, and figures are medians of the rounds.
@@ -216,6 +214,11 @@ Each turn has new directories, and the reader starts a second before the writer.
 reader keeps one core busy. The row in which it reads another directory shows what that alone costs
 the writer.
 
+The turns are over a second apart. Otherwise the reader's mount takes them for a walk, and leases
+their parent. The writer's next `mkdir` there then
+[stops the kernel's caching](../docs/reference/mount.md#the-price-of-caching) of the directories'
+names for ten seconds, and `stat` takes about ten times as long.
+
 == rm
 With `-o defer_unlink`, the last `rmdir` waits for all deletes, so the time includes
 them.
@@ -306,7 +309,7 @@ the leader.
 
 Runs this short disagree. A median's ratio can differ by a factor of two, and a p99 by more than ten.
 Beside scans, either Cairn or etcd can have the lower ratio. Cold gets at the disk's limit fill both
-cores, and Cairn's ratio beside them ranges from 1.7 to 3.5.
+cores.
 
 == failover
 `t/lib/failover.c` kills a node of either release while it serves writes. It then writes
