@@ -107,7 +107,7 @@ def examples_lose_a_response() -> None:
     for program, file in (sys.executable, "http_example.py"), ("node", "fetch_example.js"):
         key = f"examples/{file}"
         LossyProxy.holders.clear()
-        subprocess.run([program, key, "lock", key, "report"], env=environment, check=True)
+        subprocess.run([program, key, "lock", key, f"{key}.report"], env=environment, check=True)
         check(f"{key} goes on with its own lock after a lost response, and releases it",
               (LossyProxy.holders, lines(key)), (LossyProxy.holders[:1] * 2, []))
 
