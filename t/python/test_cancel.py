@@ -9,7 +9,7 @@ from unittest import mock
 import cairn.aio
 from cairn import _native
 from .test_aio import LARGE, Case, hold, until
-from .test_volume import memory_and_descriptors
+from .test_volume import drop_cancelled_timers, memory_and_descriptors
 
 
 def after_steps(steps, function):
@@ -222,6 +222,7 @@ class Cancel(Case):
                 await everywhere(start, repeats=[2])
             await hold(db, "m/lock")
             await until(is_idle)
+            await drop_cancelled_timers()
             return memory_and_descriptors()
 
         async def is_idle():

@@ -1,5 +1,6 @@
 """Many calls, on a node that remembers few changes for watches."""
 
+import asyncio
 import ctypes
 import gc
 import os
@@ -8,6 +9,9 @@ import threading
 
 import cairn
 from .common import IS_AIO, Case, connect, increment, take_lock, wait_until
+
+if IS_AIO:
+    from .bridge import run
 
 
 class Mallinfo(ctypes.Structure):
@@ -24,7 +28,16 @@ def usage(db):
     for _ in range(3):  # an event loop frees what the collector has found
         gc.collect()
         db.get("absent")
+    if IS_AIO:
+        run(drop_cancelled_timers)
     return memory_and_descriptors()
+
+
+async def drop_cancelled_timers():
+    """An event loop keeps up to 100 cancelled timers. With more, its next turn frees them all."""
+    for _ in range(200):
+        asyncio.get_running_loop().call_later(3600, print).cancel()
+    await asyncio.sleep(0)
 
 
 def memory_and_descriptors():
