@@ -41,6 +41,7 @@ struct world_node {
     struct world_debt {
         uint64_t boot_id, epoch, since_tick;
     } debt;
+    uint64_t could_flush_us; /* when last no compaction held its flushes back */
     uint32_t starts;
     uint64_t reopened;      /* deleted replicas that its last start has opened again */
     uint32_t known_level; /* of its build; 0: the newest */
