@@ -316,5 +316,6 @@ int raft_change_members(struct raft *raft, const struct raft_members *next, uint
     raft_effect_append(raft, *index, 1, 0);
     raft_members_push(raft, *index, next);
     raft_leader_advance_commit(raft); /* the majority may be smaller now */
+    raft_read_count(raft);
     return 0;
 }

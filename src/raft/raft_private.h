@@ -197,6 +197,8 @@ void raft_leader_vouch(struct raft *raft);
 void raft_step_read_reply(struct raft *raft, const struct raft_message *m);
 /* The question that it was asked last is not to be answered any more. */
 void raft_read_unsend(struct raft *raft, struct raft_progress *peer);
+/* Confirms the read rounds that a majority of the present members has answered. */
+void raft_read_count(struct raft *raft);
 
 /* --- raft_damage.c: what a disk has lost */
 

@@ -33,11 +33,8 @@ void raft_leader_vouch(struct raft *raft)
     }
 }
 
-/* The replica still followed after read round `sequence` was asked. */
-static void take_confirmation(struct raft *raft, struct raft_progress *peer, uint64_t sequence)
+void raft_read_count(struct raft *raft)
 {
-    peer->heard_ms = raft->private->now_ms;
-    peer->read_acked = max_u64(peer->read_acked, sequence);
     uint64_t acked[LIMIT_REPLICAS];
     for (int i = 0; i < raft->config.replica_count; i++) {
         acked[i] = i == raft->private->self ? raft->read_sequence : raft->progress[i].read_acked;
@@ -47,6 +44,14 @@ static void take_confirmation(struct raft *raft, struct raft_progress *peer, uin
         raft->read_confirmed = confirmed;
         raft->out.reads_confirmed = true;
     }
+}
+
+/* The replica still followed after read round `sequence` was asked. */
+static void take_confirmation(struct raft *raft, struct raft_progress *peer, uint64_t sequence)
+{
+    peer->heard_ms = raft->private->now_ms;
+    peer->read_acked = max_u64(peer->read_acked, sequence);
+    raft_read_count(raft);
     if (raft->read_confirmed < raft->read_sequence && peer->read_sent < raft->read_sequence) {
         raft->out.read_round_wanted = true;
     }

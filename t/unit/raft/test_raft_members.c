@@ -92,6 +92,29 @@ static void members_that_are_replaced_count_no_more(void **state)
     world_free(w);
 }
 
+/* No further answer may come: all members that remain may have answered or need not be asked. */
+static void a_removal_confirms_reads_that_now_have_a_majority(void **state)
+{
+    struct world *w = three_of_five();
+    world_elect(w, 1);
+    world_settle(w);
+    raft_learn(world_raft(w, 1), everybody, 5);
+    assert_int_equal(change(w, 1, 4), 0);
+    world_settle(w);
+
+    struct raft *leader = world_raft(w, 1);
+    uint64_t sequence, index;
+    assert_int_equal(raft_read(leader, &sequence, &index), 0);
+    assert_true(raft_read_send(leader, 2));
+    world_turn(w, 1);
+    world_pass(w, 1, 2, RAFT_READ);
+    world_pass(w, 2, 1, RAFT_READ_REPLY);
+    assert_true(leader->read_confirmed < sequence); /* two of four */
+    assert_int_equal(change(w, 1, 3), 0);
+    assert_int_equal(leader->read_confirmed, sequence);
+    world_free(w);
+}
+
 static void a_restart_finds_them_in_the_log(void **state)
 {
     struct world *w = three_of_five();
@@ -212,6 +235,7 @@ int main(void)
         cmocka_unit_test(one_change_at_a_time),
         cmocka_unit_test(not_before_an_entry_of_the_own_term),
         cmocka_unit_test(members_that_are_replaced_count_no_more),
+        cmocka_unit_test(a_removal_confirms_reads_that_now_have_a_majority),
         cmocka_unit_test(a_restart_finds_them_in_the_log),
         cmocka_unit_test(an_image_may_name_members_of_later),
         cmocka_unit_test(a_later_image_does_not_bring_back_older_members),
