@@ -11,9 +11,10 @@
  * I3  What the last batch's new sectors hold by themselves must be right: a header or payload that
  *     lies in new sectors only and fails its checksum is damage, though other sectors are old.
  * I4  In a batch that is proven, or has no old sectors, checksums alone decide: a payload that
- * fails is a hole; a record header that fails is taken from the next batch's copy, or is lost. I5
- * A lost head is made up for when exactly one batch is missing before the next sound head (the
- *     sequence numbers tell) and that one repeats its headers.
+ *     fails is a hole; a record header that fails is taken from the next batch's copy, or is lost.
+ * I5  A lost head is made up for when exactly one batch is missing before the next sound head, and
+ *     that one repeats its headers. The sequence numbers tell how many are missing. The oldest batch
+ *     has no number before it, but the headers' checksums are seeded with the place of their batch.
  *
  * I6  A disk that loses power while it writes may leave a whole block that is neither old nor new. In
  *     the last batch that can't be told from rot: it is damage, unless the caller wants it taken for torn (torn_block).
@@ -842,8 +843,8 @@ static enum log_record_found scan_gap(struct log_record_scan *scan, const struct
 {
     struct buf copies = { 0 };
     bool has_copies = ahead_copies(scan, ahead, &copies);
-    bool is_one =
-        scan->sequence != 0 && ahead->sequence == scan->sequence + 2 && ahead->sector > scan->next;
+    bool is_one = (scan->sequence == 0 || ahead->sequence == scan->sequence + 2) &&
+                  ahead->sector > scan->next;
     bool is_whole = is_one && has_copies && take_copies(scan, buf_span(&copies), true);
     hurt(scan, scan->next, "a batch is damaged or missing, a later one begins at offset %llu",
          (unsigned long long)ahead->sector * LOG_RECORD_SECTOR);

@@ -41,6 +41,8 @@ static void add_batch(struct image *image, uint64_t segment, const uint32_t *siz
     for (uint32_t i = 0; i < count; i++) {
         head.payload_bytes += sizes[i];
     }
+    head.previous_records = head.copies;
+    head.previous_crc = hash_crc32c(0, image->copies.data, image->copies.size);
     head.sectors = log_record_sectors(count, head.copies, head.payload_bytes);
     assert_true(image->next + head.sectors <= SECTORS);
     log_record_pack_begin(&packer, &head, image->bytes + (size_t)image->next * LOG_RECORD_SECTOR);
@@ -203,6 +205,42 @@ static void test_torn_tail_and_missing_batch(void **state)
         image_free(image);
     }
     image_free(old);
+}
+
+/* Scans the first batch of a segment that no other precedes, with the first `heads` heads damaged. */
+static enum log_record_found scan_first_without_heads(int heads, uint32_t *records)
+{
+    struct image *image = image_new();
+    const uint32_t sizes[] = { 700, 20 };
+    struct log_record_scan scan;
+    image->sequence = 40; /* the earlier batches went with their segments */
+    for (int i = 0; i < 3; i++) {
+        size_t head = (size_t)image->next * LOG_RECORD_SECTOR;
+        add_batch(image, SEGMENT, sizes, 2);
+        image->bytes[head + 20] ^= i < heads;
+    }
+    log_record_scan_begin(&scan, image->bytes, SECTORS, SEGMENT);
+    enum log_record_found found = log_record_scan_next(&scan);
+    assert_true(scan.is_hurt);
+    assert_int_equal(scan.sequence, 40 + heads);
+    *records = 0;
+    for (uint32_t i = 0; i < scan.count; i++) {
+        *records += !scan.records[i].is_hole && scan.records[i].index == 100 + i;
+    }
+    assert_int_equal(log_record_scan_next(&scan), LOG_RECORD_BATCH);
+    assert_false(scan.is_hurt);
+    log_record_scan_end(&scan);
+    image_free(image);
+    return found;
+}
+
+static void test_oldest_batch_without_its_head(void **state)
+{
+    uint32_t records;
+    assert_int_equal(scan_first_without_heads(1, &records), LOG_RECORD_BATCH);
+    assert_int_equal(records, 2);
+    assert_int_equal(scan_first_without_heads(2, &records), LOG_RECORD_LOST);
+    assert_int_equal(records, 0);
 }
 
 /* A sector torn inside, old and new bytes in either order, is old; with a flipped bit beside it,
@@ -417,6 +455,7 @@ int main(void)
         cmocka_unit_test(test_round_trip),
         cmocka_unit_test(test_every_flipped_bit_is_damage),
         cmocka_unit_test(test_torn_tail_and_missing_batch),
+        cmocka_unit_test(test_oldest_batch_without_its_head),
         cmocka_unit_test(test_half_written_sector),
         cmocka_unit_test(test_damage_beside_a_tear),
         cmocka_unit_test(test_payload_that_looks_like_a_batch),
