@@ -363,6 +363,13 @@ static bool step_higher_term(struct raft *raft, const struct raft_message *m)
     return true;
 }
 
+void raft_hear_term(struct raft *raft, uint64_t term)
+{
+    if (term > raft->term && term <= UINT64_MAX / 2) { /* the limit of is_sound */
+        raft_become_follower(raft, term, 0);
+    }
+}
+
 /* The sender must learn that the world moved on: also a leader that can no longer lead us, because
  * our term is durable. */
 static void step_lower_term(struct raft *raft, const struct raft_message *m)

@@ -535,6 +535,8 @@ void raft_healed(struct raft *raft);
 int raft_transfer(struct raft *raft, uint64_t to);
 /* Steps down without campaigning for a while (shutdown, failed disk). */
 void raft_step_down(struct raft *raft);
+/* Enters `term` as a follower if it is later than the own. For messages that bypass raft_step. */
+void raft_hear_term(struct raft *raft, uint64_t term);
 
 /* Term at an index in [log_start - 1, last_index]; 0 outside. */
 uint64_t raft_term_at(const struct raft *raft, uint64_t index);

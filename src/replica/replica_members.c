@@ -517,6 +517,11 @@ void replica_hear_leave(struct replica *replica, uint64_t node_id,
                                   .sequence = message->sequence };
     if (may_leave(replica, message)) {
         replica->host->send(replica->host->ctx, node_id, &reply, NULL, NULL);
+    } else if (replica->raft.role == RAFT_LEADER && message->term > replica->raft.term) {
+        /* The sender may have campaigned in vain. Only a primary of a later term can let it end. */
+        replica_tell_time(replica);
+        raft_hear_term(&replica->raft, message->term);
+        replica_settle(replica);
     }
 }
 

@@ -24,6 +24,7 @@ struct mail {
 struct group {
     struct world world;
     bool is_slow[NODES + 1];
+    bool has_dismissed; /* it has allowed a former member to end */
     struct peer {
         uint64_t verified;    /* its log is the primary's to here */
         uint64_t durable_max; /* of that it has no more on its disk */
@@ -130,6 +131,9 @@ static void answer(struct group *group, struct peer *peer, const struct raft_mes
         break;
     case RAFT_VOTE_REPLY:
         peer->has_vote = message->granted;
+        break;
+    case RAFT_LEAVE_REPLY:
+        group->has_dismissed = message->granted;
         break;
     case RAFT_APPEND_REPLY: /* it leads */
         break;
@@ -708,6 +712,30 @@ static void an_exhausted_primary_prefers_a_fit_successor(void **state)
     group_fini(&group);
 }
 
+/* The former member campaigned in a term that nobody else remembers. */
+static void a_former_member_with_a_later_term_may_end_after_an_election(void **state)
+{
+    struct group group;
+    group_init(&group, NODE);
+    elect(&group);
+    const struct raft_message ask = { .type = RAFT_LEAVE,
+                                      .group = GROUP,
+                                      .from = replica_on(NODES + 1),
+                                      .to = REPLICA,
+                                      .term = core(&group)->term + 2 };
+    replica_message(group.world.replica, NODES, &ask, NULL, NULL);
+    pass(&group, (uint64_t)3 * ELECTION_MS * 1000);
+    assert_false(group.has_dismissed);
+    assert_int_equal(core(&group)->term, ask.term + 1);
+
+    replica_message(group.world.replica, NODES, &ask, NULL, NULL);
+    pass(&group, ANSWERS_US);
+    assert_true(group.has_dismissed);
+    assert_true(replica_is_primary(group.world.replica));
+    assert_int_equal(core(&group)->term, ask.term + 1);
+    group_fini(&group);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -733,6 +761,7 @@ int main(void)
         cmocka_unit_test(an_exhausted_primary_prefers_a_fit_successor),
         cmocka_unit_test(a_full_primary_refuses_and_stays_where_another_is_unfit_too),
         cmocka_unit_test(an_unfit_replica_delays_its_campaign_only_for_a_fit_one),
+        cmocka_unit_test(a_former_member_with_a_later_term_may_end_after_an_election),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
