@@ -429,11 +429,12 @@ static bool are_disks_well(struct world *world)
     return true;
 }
 
-/* A node still counts as full for some seconds after its disk has room again. */
-static bool have_all_room(struct world *world)
+/* A node still counts as full, or as an end of a cut link, for some seconds after the cause is gone. */
+static bool are_all_fit_again(struct world *world)
 {
     for (uint32_t i = 0; i < world->node_count; i++) {
-        if (server_node(world->nodes[i].server)->disks.room.is_full) {
+        const struct node *node = server_node(world->nodes[i].server);
+        if (node->disks.room.is_full || node->cut.verdict.is_on) {
             return false;
         }
     }
@@ -502,9 +503,9 @@ static bool can_all_lead(struct world *world)
         tell_clocks(world);
     }
     expect(world, are_right, "a clock that is right again is taken for wrong");
-    bool has_room = world_run_until(world, world->schedule.now_us + FIT_MAX_US, have_all_room);
+    bool are_fit = world_run_until(world, world->schedule.now_us + FIT_MAX_US, are_all_fit_again);
     /* With fewer than three replicas, the others are no majority. */
-    return world->report->violations == 0 && has_room && world_are_replicas_whole(world) &&
+    return world->report->violations == 0 && are_fit && world_are_replicas_whole(world) &&
            are_disks_well(world) &&
            server_node(world->nodes[0].server)->groups.topology->partitions[1].replica_count >= 3;
 }
