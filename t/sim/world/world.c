@@ -700,12 +700,23 @@ static uint64_t find_pause_end(const struct world *world)
     return end_us;
 }
 
-static bool is_writable_noting_waits(struct world *world)
+static void note_waits(struct world *world)
 {
     if (world_has_group_to_wait(world, false)) {
         world->waited_us = world->schedule.now_us;
     }
+}
+
+static bool is_writable_noting_waits(struct world *world)
+{
+    note_waits(world);
     return world_is_writable(world);
+}
+
+static bool are_addresses_known_noting_waits(struct world *world)
+{
+    note_waits(world);
+    return world_are_addresses_known(world);
 }
 
 static bool has_lasting_majorities(struct world *world)
@@ -713,19 +724,25 @@ static bool has_lasting_majorities(struct world *world)
     return !world_has_group_to_wait(world, true);
 }
 
-/* Every partition takes writes soon, or as soon as the flush is done that makes room in a full log, or the images are there that it must
- * wait for. */
-static bool becomes_writable(struct world *world, uint64_t up_us)
+/* For a goal that needs a write: it is reached by `first_us`, or soon after the images are there
+ * that a group must wait for. `is_reached` must call note_waits. */
+static bool run_until_written(struct world *world, uint64_t first_us,
+                              bool (*is_reached)(struct world *world))
 {
-    uint64_t first_us = up_us + WRITABLE_MAX_US + flush_us_max(world);
-    bool is_done = world_run_until(world, first_us, is_writable_noting_waits);
+    bool is_done = world_run_until(world, first_us, is_reached);
     uint64_t end_us = world->schedule.now_us + world_images_max_us(world);
     while (!is_done && world->report->violations == 0 && world->schedule.now_us < end_us &&
            world->schedule.now_us < world->waited_us + WRITABLE_MAX_US) {
-        is_done =
-            world_run_until(world, world->waited_us + WRITABLE_MAX_US, is_writable_noting_waits);
+        is_done = world_run_until(world, world->waited_us + WRITABLE_MAX_US, is_reached);
     }
     return is_done;
+}
+
+/* Every partition takes writes soon, or as soon as the flush is done that makes room in a full log. */
+static bool becomes_writable(struct world *world, uint64_t up_us)
+{
+    return run_until_written(world, up_us + WRITABLE_MAX_US + flush_us_max(world),
+                             is_writable_noting_waits);
 }
 
 /* The load goes on, so flushes don't meet: the replicas of every group are compared at a mark (store_replica_mark), which is proposed
@@ -771,7 +788,8 @@ static void recover(struct world *world)
     world->report->writable_us = schedule->now_us > up_us ? schedule->now_us - up_us : 0;
     world->report->recovery_us = schedule->now_us - healed_us;
     expect(world,
-           world_run_until(world, schedule->now_us + ADDRESSES_MAX_US, world_are_addresses_known),
+           run_until_written(world, schedule->now_us + ADDRESSES_MAX_US,
+                             are_addresses_known_noting_waits),
            "the address of a node that has moved is not known everywhere");
     if (!world->has_small_map) {
         /* Else images may be given up again and again while the load goes on. */
