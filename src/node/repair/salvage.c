@@ -41,7 +41,7 @@
  *    Nothing may read them before: requests for chunks wait until the versions are raised, and
  *    scrubs and replica snapshots until the drop is flushed.
  *    For the same reason, a damaged replica counts towards a majority only if an intact one can
- *    catch up from its log.
+ *    catch up from its log. That needs a surviving majority of the members that this log names.
  * V11 A log that ended before its store's applied index restarts there with an unknown term, so V1
  *    cannot rank it. That replica is chosen if the newest log may lack what it has applied. It then
  *    makes up the term, and all other replicas are replaced, because they may know the true one.

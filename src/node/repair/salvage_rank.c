@@ -44,12 +44,29 @@ static bool is_voter(const struct salvage_facts *replica, const struct raft_memb
     return !replica->is_suspect && raft_members_find(members, replica->id);
 }
 
-/* Whether `one` could serve, and get the vote of `other` without a replica snapshot from it. A
- * replica that does not know its members starts no election. */
-static bool can_lead(const struct salvage_facts *one, const struct salvage_facts *other)
+/* Whether the survivors could elect the replica, and one of them could take over from it. It counts
+ * votes by the members that it knows itself. If it knows none, it starts no election. */
+static bool is_electable(const struct salvage_facts *facts, int count,
+                         const struct salvage_facts *replica)
+{
+    int voters = 0;
+    bool has_successor = false;
+    for (int i = 0; i < count; i++) {
+        if (is_voter(&facts[i], &replica->members)) {
+            voters++;
+            has_successor |= facts[i].is_usable;
+        }
+    }
+    return has_successor && voters * 2 > replica->members.count;
+}
+
+/* Whether `one` could serve, and get the vote of `other` without a replica snapshot from it. To
+ * pass its log on, `other` must be elected first. */
+static bool can_lead(const struct salvage_facts *one, const struct salvage_facts *other,
+                     bool is_other_electable)
 {
     uint64_t shared = one->last.term == other->last.term ? one->intact.index : one->applied;
-    bool can_catch_up = other->members.count > 0 && shared + 1 >= other->readable_from;
+    bool can_catch_up = is_other_electable && shared + 1 >= other->readable_from;
     return one->is_usable && !one->has_damaged_chunks && one->members.count > 0 &&
            (!is_newer(other->last, one->intact) || can_catch_up);
 }
@@ -60,9 +77,10 @@ static bool has_majority(const struct salvage_facts *facts, int count,
 {
     int voters = 0;
     for (int i = 0; i < count; i++) {
-        bool has_leader = false;
+        bool has_leader = false, may_be_elected = is_electable(facts, count, &facts[i]);
         for (int j = 0; j < count; j++) {
-            has_leader |= is_voter(&facts[j], members) && can_lead(&facts[j], &facts[i]);
+            has_leader |=
+                is_voter(&facts[j], members) && can_lead(&facts[j], &facts[i], may_be_elected);
         }
         voters += is_voter(&facts[i], members) && (has_leader || members->count == 1);
     }

@@ -143,6 +143,18 @@ static void damaged_chunks_are_repaired_only_by_a_replica_that_can_catch_up(void
     EXPECT(with_members(a, 3), b, .best = A, .end = 9, .kept = A | B);
 }
 
+/* The damaged replica has to be elected, by the members that its own log names. */
+static void a_damaged_replica_passes_its_log_on_only_if_it_can_be_elected(void **state)
+{
+    struct salvage_facts a = with_members(replica(A, 9, 2), 3);
+    struct salvage_facts b = with_members(replica(B, 5, 2), 3);
+    a.is_usable = false;
+    EXPECT(a, b, .best = B, .end = 5, .kept = B, .has_majority = true);
+    EXPECT(with_members(a, 4), b, .best = B, .end = 5, .kept = B);
+    a.members.items[1].id = 4; /* B was replaced */
+    EXPECT(a, b, .best = B, .end = 5, .kept = B);
+}
+
 static void a_short_log_is_ranked_by_its_store(void **state)
 {
     EXPECT(short_log(A, 7, 3), replica(B, 6, 3), .best = A, .end = 7, .kept = A);
@@ -173,6 +185,7 @@ int main(void)
         cmocka_unit_test(a_majority_replaces_its_suspect_learner),
         cmocka_unit_test(every_log_that_loses_entries_is_named),
         cmocka_unit_test(damaged_chunks_are_repaired_only_by_a_replica_that_can_catch_up),
+        cmocka_unit_test(a_damaged_replica_passes_its_log_on_only_if_it_can_be_elected),
         cmocka_unit_test(a_short_log_is_ranked_by_its_store),
         cmocka_unit_test(an_only_member_is_chosen_or_refused),
     };
