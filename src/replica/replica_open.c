@@ -155,9 +155,11 @@ static int find_members(const struct replica *replica, const struct log_group_st
     bool trusts_store = start && start->raft.is_suspect && members->count > 0 &&
                         !store_replica_is_damaged(replica->store);
     uint64_t known = trusts_store ? store_replica_applied(replica->store) : 0;
-    if (start && raft_members_unpack(start->members, &logged) == 0 &&
-        (members->count == 0 || logged.index >= members->index)) {
-        *members = logged;
+    if (start && raft_members_unpack(start->members, &logged) == 0) {
+        members->epoch = logged.epoch; /* the store keeps none, and later members have no less */
+        if (members->count == 0 || logged.index >= members->index) {
+            *members = logged;
+        }
     }
     *count = 1;
     known = members->index > known ? members->index : known;
