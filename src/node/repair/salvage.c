@@ -47,6 +47,8 @@
  *    makes up the term, and all other replicas are replaced, because they may know the true one.
  *    If another replica becomes the only member, this one is replaced, as it would stay suspect.
  *    The time of its last applied entry shows whether another log has that entry.
+ *    A log that a crash left behind an installed replica snapshot can be ranked. But as an only
+ *    member it makes up the term too, so the others are replaced as well.
  * V12 An only member continues in a term far above those of the replaced replicas. Otherwise it
  *    could be a deposed leader, which must not allow them to leave.
  * V13 A recovery can be repeated at any point. It takes nodes of which only some have switched, and
@@ -154,11 +156,26 @@ static bool has_damaged_chunks(const struct copy *copy)
     return has_some;
 }
 
+/* Returns the replica's log as it was found on the disk. A replica that only this opening has
+ * created has none, and will not exist at the next start. */
+static const struct log_group_start *find_on_disk(const struct copy *copy)
+{
+    for (size_t i = 0; i < log_group_count(copy->node->log); i++) {
+        const struct log_group_start *start = log_group_at(copy->node->log, i);
+        if (start->group == replica_group(copy->replica) &&
+            start->replica == replica_raft(copy->replica)->config.self) {
+            return start;
+        }
+    }
+    return NULL;
+}
+
 static struct salvage_facts read_facts(const struct copy *copy)
 {
     const struct raft *raft = replica_raft(copy->replica);
     uint64_t applied = replica_applied(copy->replica), hole = find_hole(copy, applied + 1);
     uint64_t intact = hole != 0 ? hole - 1 : raft->last_index;
+    const struct log_group_start *found = find_on_disk(copy);
     /* The control group cannot restart under a new number, so even an empty learner continues. */
     bool is_blank = raft->last_index == 0 && raft_members_newest(raft)->count == 0 &&
                     replica_group(copy->replica) != 0;
@@ -173,21 +190,9 @@ static struct salvage_facts read_facts(const struct copy *copy)
         .has_holes = find_hole(copy, 0) != 0,
         .has_damaged_chunks = !replica_is_damaged(copy->replica) && has_damaged_chunks(copy),
         .is_suspect = raft->is_suspect,
+        .is_log_short = found && found->raft.last_index < applied,
         .is_usable = !replica_is_damaged(copy->replica) && !raft->needs_image && !is_blank,
     };
-}
-
-/* A replica that only this opening has created will not exist at the next start. */
-static bool is_on_disk(const struct copy *copy)
-{
-    for (size_t i = 0; i < log_group_count(copy->node->log); i++) {
-        const struct log_group_start *start = log_group_at(copy->node->log, i);
-        if (start->group == replica_group(copy->replica) &&
-            start->replica == replica_raft(copy->replica)->config.self) {
-            return true;
-        }
-    }
-    return false;
 }
 
 uint64_t salvage_read_time(const struct copy *copy, uint64_t index, uint64_t *date_us)
@@ -229,7 +234,7 @@ static void take_inventory(const struct salvage *salvage, uint32_t group, struct
     *out = (struct inventory){ .facts = mem_zalloc(salvage->count * sizeof *out->facts) };
     for (size_t i = 0; i < salvage->count; i++) {
         struct copy copy = { salvage->nodes[i], groups_find(&salvage->nodes[i]->groups, group) };
-        if (copy.replica && is_on_disk(&copy)) {
+        if (copy.replica && find_on_disk(&copy)) {
             out->facts[out->count] = read_facts(&copy);
             out->copies[out->count++] = copy;
         }

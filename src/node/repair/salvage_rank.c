@@ -154,7 +154,7 @@ static bool cannot_follow(const struct salvage_facts *replica, const struct salv
                           bool is_alone)
 {
     if (is_alone) {
-        return is_term_unknown(best) || is_term_unknown(replica); /* V11 */
+        return best->is_log_short || is_term_unknown(best) || is_term_unknown(replica); /* V11 */
     }
     /* A suspect waits for a lost member's report, and that member stays until the learner is ready. */
     return replica->is_suspect && !raft_members_find(&best->members, replica->id);

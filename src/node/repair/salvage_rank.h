@@ -27,6 +27,7 @@ struct salvage_facts {
     bool has_holes;                 /* some payload is damaged, possibly an applied one */
     bool has_damaged_chunks;        /* so it cannot send a replica snapshot (V10) */
     bool is_suspect;                /* its log may have lost whole entries */
+    bool is_log_short;              /* on the disk, its log ends before `applied` (V11) */
     bool is_usable;                 /* its store is intact, and it is more than an empty learner */
 };
 

@@ -163,6 +163,16 @@ static void a_short_log_is_ranked_by_its_store(void **state)
     EXPECT(short_log(A, 7, 3), short_log(B, 8, 3), .best = B, .end = 8, .kept = B);
 }
 
+static void a_log_behind_its_replica_snapshot_keeps_no_followers(void **state)
+{
+    struct salvage_facts a = replica(A, 7, 3), b = replica(B, 6, 3);
+    a.applied = 7;
+    EXPECT(a, b, .best = A, .end = 7, .kept = A | B);
+    a.is_log_short = true;
+    EXPECT(a, b, .best = A, .end = 7, .kept = A);
+    EXPECT(a, replica(B, 9, 3), .best = B, .end = 9, .kept = A | B);
+}
+
 static void an_only_member_is_chosen_or_refused(void **state)
 {
     struct salvage_facts only = with_members(replica(A, 9, 2), 1);
@@ -187,6 +197,7 @@ int main(void)
         cmocka_unit_test(damaged_chunks_are_repaired_only_by_a_replica_that_can_catch_up),
         cmocka_unit_test(a_damaged_replica_passes_its_log_on_only_if_it_can_be_elected),
         cmocka_unit_test(a_short_log_is_ranked_by_its_store),
+        cmocka_unit_test(a_log_behind_its_replica_snapshot_keeps_no_followers),
         cmocka_unit_test(an_only_member_is_chosen_or_refused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
