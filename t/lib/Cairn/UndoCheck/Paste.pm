@@ -68,6 +68,14 @@ sub check_soundness {
     die "$program: $name\n$complaint";
 }
 
+# Whether a file of the service's database has appeared, disappeared or got other contents. Another
+# owner or mode cannot damage it.
+sub has_changed_database {
+    my ($before, $after) = @{ $_[0] }{qw(before after)};
+    return scalar grep { !$before->{$_} || !$after->{$_} || $before->{$_}{bytes} ne $after->{$_}{bytes} }
+        grep {m{^db/w\.db}} keys %$before, keys %$after;
+}
+
 # Runs an undo, judges it, and returns its step.
 sub paste {
     my ($site, $name, $command, $promise) = @_;
@@ -79,7 +87,7 @@ sub paste {
         $site->count("$name: refused");
         return $undo;
     }
-    die "sqlite: $name\nit has changed an open database\n" if $site->has_open_database && $changes =~ m{ db/w\.db};
+    die "sqlite: $name\nit has changed an open database\n" if $site->has_open_database && has_changed_database($undo);
     check_soundness($site, $name);
     my ($rule, $differences) = find_breach($promise, $site->steps);
     die "$rule: $name\n$differences\n" if $rule;
