@@ -333,6 +333,7 @@ static int link_file(const char *key, const char *name)
 static void check_hard_links(void)
 {
     must(put("one", HIGH_ID));
+    is(link_file("one", "one"), CAIRN_EXISTS, "a file cannot be linked to its own key");
     must(link_file("one", "two"));
     must(link_file("two", "three"));
     is(id_of("one") == HIGH_ID && id_of("three") == HIGH_ID, true, "hard links keep the file's id");

@@ -821,6 +821,8 @@ static void on_found(void *arg, struct cairn_result *result)
         link_finish(linking, ERR_UNSUPPORTED);
     } else if (is_directory || ends) {
         link_finish(linking, is_directory ? ERR_USAGE : ERR_LINKED);
+    } else if (span_equal(linking->key, linking->name)) {
+        link_finish(linking, ERR_EXISTS);
     } else {
         link_file(linking, result);
     }
