@@ -259,6 +259,10 @@ int recovery_find_tail(struct recovery *recovery)
             if (scan.has_head) {
                 recovery->last = scan.head;
                 batches++;
+            } else if (batches > 0) {
+                /* The head behind this batch proves it, even if that head's own batch is torn. */
+                recovery->last.sector = scan.next;
+                recovery->last.sequence = scan.sequence + 1;
             }
         }
         rc = rc == 0 && state == LOG_RECORD_NEWER ? recovery_refuse(recovery, found, &scan) : rc;
@@ -270,7 +274,8 @@ int recovery_find_tail(struct recovery *recovery)
                      ? 0
                      : check_tail(recovery, found, &newer, state, scan.next);
             recovery->tail = i;
-        } else if (state == LOG_RECORD_DAMAGED) {
+        } else if (state == LOG_RECORD_DAMAGED || scan.next > 1) {
+            /* Only its first batch can be torn without a loss. */
             rc = recovery_lose_late(recovery, found, scan.bad_sector, scan.reason);
         } else if (state == LOG_RECORD_TORN && was_begun_behind_all(recovery, found)) {
             newer.is_begun = true;

@@ -25,7 +25,7 @@ struct recovery {
     size_t *chain;
     size_t chain_count;
     uint64_t sequence;            /* of the last batch replayed */
-    struct log_record_head last;  /* the tail's last batch */
+    struct log_record_head last;  /* the tail's last batch: all before it is proven */
     struct log_pendings unproven; /* its entries */
     struct log_vote *votes;
     size_t vote_count, vote_capacity;

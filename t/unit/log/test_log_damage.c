@@ -92,6 +92,64 @@ static void test_lost_batch_in_the_middle(void **state)
     }
 }
 
+/* Returns the number of batches in the newest segment, and their first sectors. */
+static size_t find_batches(struct world *world, uint8_t *heads[], size_t most)
+{
+    char name[64];
+    struct env_file *file = newest_segment(world, name);
+    uint64_t number = strtoull(name + strlen("data/log/"), NULL, 16);
+    struct log_record_head head;
+    size_t count = 0;
+    for (uint32_t at = 1; count < most; at += head.sectors) {
+        heads[count] = file->cached + (size_t)at * 512;
+        if (log_record_unpack_head(heads[count], number, at, &head) < 0) {
+            break;
+        }
+        count++;
+    }
+    return count;
+}
+
+/* A torn batch proves those before it durable, even if their heads are lost. The segment is one that
+ * a restart has begun, and has the repeated batch, two more, and the torn one. The torn one's copies
+ * make up for one lost head. */
+static void test_lost_heads_before_a_torn_batch(void **state)
+{
+    for (size_t first_lost = 0; first_lost < 3; first_lost++) {
+        struct world *world = world_new(15);
+        world_start(world);
+        add_groups(world);
+        append(world, 1, 1, 10, 1);
+        fake_run(world->fake);
+        reopen(world);
+        for (uint64_t i = 11; i < 40; i += 10) {
+            append(world, 1, i, 10, 1);
+            fake_run(world->fake);
+        }
+        kill_process(world);
+        uint8_t *heads[8];
+        assert_int_equal(find_batches(world, heads, 8), 4);
+        for (size_t i = first_lost; i < 3; i++) {
+            heads[i][40] ^= 1;
+        }
+        memset(heads[3] + 3 * 512, 0, 512);
+        bool is_whole = first_lost == 2;
+        if (!is_whole) {
+            world->is_alone = true;
+            assert_int_equal(world_open(world, NULL), ERR_CORRUPT);
+            world->is_alone = false;
+        }
+        for (int start = 0; start < 3; start++) {
+            world_start(world);
+            const struct raft_start *raft = &find_start(world, 1)->raft;
+            assert_int_equal(raft->is_suspect, !is_whole);
+            assert_true(!is_whole || raft->last_index == 30);
+            kill_process(world);
+        }
+        world_free(world);
+    }
+}
+
 static void test_missing_segment(void **state)
 {
     struct world *world = world_new(12);
@@ -225,6 +283,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_flipped_bits_are_reported),
         cmocka_unit_test(test_lost_batch_in_the_middle),
+        cmocka_unit_test(test_lost_heads_before_a_torn_batch),
         cmocka_unit_test(test_missing_segment),
         cmocka_unit_test(test_other_owner),
         cmocka_unit_test(test_votes_survive_in_either_place),
