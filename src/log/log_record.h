@@ -30,7 +30,7 @@
  *       20    4 sectors
  *       24    8 sequence: 1, 2, 3 … over all segments
  *       32    4 record headers
- *       36    4 copied headers of the previous batch: all or none (none at a recovery and above
+ *       36    4 copied headers of the previous batch: all or none (none above
  *               LOG_RECORD_COPIES_MAX)
  *       40    4 CRC32C of both tables, seeded alike
  *       44    4 payload bytes, those included that fill the block

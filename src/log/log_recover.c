@@ -17,10 +17,10 @@
  *    at but for its copy of the record headers before.
  *
  * 4  In the tail every batch but the last is proven by the one behind it. The last may stand in the
- *    page cache only: its entries go to a fresh RECOVERY segment whose first batch names the
- *    position before it. That is synced, and so are the votes. When it is the only one in its
- *    segment, that segment holds nothing proven and leaves the chain: the fresh one follows the
- *    segment before.
+ *    page cache only: its entries and its copy of the record headers before go to a fresh RECOVERY
+ *    segment whose first batch names the position before it. That is synced, and so are the votes.
+ *    When it is the only one in its segment, that segment holds nothing proven and leaves the chain:
+ *    the fresh one follows the segment before.
  *
  * 5  Only then unneeded files are removed or left to be recycled. So are the chunk files that no
  *    entry names. An entry whose chunk file is missing or damaged is a hole.

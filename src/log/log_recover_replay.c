@@ -245,13 +245,18 @@ static const char *apply(struct recovery *recovery, const struct log_record *rec
 
 /* --- Batches and segments */
 
-/* Keeps the entries of the tail's last batch, and notes what else it said that no checkpoint says:
- * they will be written again (4). */
+/* Keeps the entries and the copied headers of the tail's last batch, and notes what else it said that
+ * no checkpoint says: they will be written again (4). */
 static void keep_last(struct recovery *recovery, const struct log_record_scan *scan)
 {
+    struct log *log = recovery->log;
+    if (log_record_copies(scan->image, &scan->head, &log->batch.copies)) {
+        log->previous_records = scan->head.previous_records;
+        log->previous_crc = scan->head.previous_crc;
+    }
     for (uint32_t i = 0; i < scan->count; i++) {
         const struct log_record *record = &scan->records[i];
-        struct log_group *group = log_group_find(recovery->log, record->group);
+        struct log_group *group = log_group_find(log, record->group);
         group = group && group->replica == record->replica ? group : NULL;
         recovery->is_ended |= record->kind == LOG_RECORD_ENDED;
         if (group && record->kind == LOG_RECORD_HEALED) {

@@ -120,8 +120,8 @@ int recovery_rewrite_last(struct recovery *recovery)
     if (is_empty && log->pending.count == 0) {
         return 0;
     }
-    if (log_record_sectors((uint32_t)log->pending.count + log_checkpoint_records(log), 0,
-                           log->pending.bytes + log_checkpoint_bytes(log)) +
+    if (log_record_sectors((uint32_t)log->pending.count + log_checkpoint_records(log),
+                           log->previous_records, log->pending.bytes + log_checkpoint_bytes(log)) +
             log->block_sectors >=
         log->segment_sectors) {
         return err_set(

@@ -150,6 +150,31 @@ static void test_lost_heads_before_a_torn_batch(void **state)
     }
 }
 
+/* A restart replaces a segment that has only one batch. That batch had the only intact copy of the
+ * headers of the batch before it, so the new segment must have one. */
+static void test_copied_headers_outlast_restarts(void **state)
+{
+    struct world *world = world_new(16);
+    world_start(world);
+    add_groups(world);
+    uint8_t *heads[256], *before = NULL;
+    for (size_t count = 0; count != 1 || !before;) {
+        before = count > 1 ? heads[count - 1] : NULL;
+        append(world, 1, world->groups[1].last + 1, 2, 1);
+        fake_run(world->fake);
+        count = find_batches(world, heads, 256);
+    }
+    kill_process(world);
+    before[8 + LOG_RECORD_HEAD + 20] ^= 1; /* in its first record header */
+    for (int start = 0; start < 3; start++) {
+        world_start(world);
+        assert_false(find_start(world, 1)->raft.is_suspect);
+        assert_int_equal(find_start(world, 1)->raft.last_index, world->groups[1].last);
+        kill_process(world);
+    }
+    world_free(world);
+}
+
 static void test_missing_segment(void **state)
 {
     struct world *world = world_new(12);
@@ -284,6 +309,7 @@ int main(void)
         cmocka_unit_test(test_flipped_bits_are_reported),
         cmocka_unit_test(test_lost_batch_in_the_middle),
         cmocka_unit_test(test_lost_heads_before_a_torn_batch),
+        cmocka_unit_test(test_copied_headers_outlast_restarts),
         cmocka_unit_test(test_missing_segment),
         cmocka_unit_test(test_other_owner),
         cmocka_unit_test(test_votes_survive_in_either_place),
