@@ -23,6 +23,12 @@ sub text { return ($_[0]{ $_[1] } // { text => '' })->{text} }
 sub is_in_database { return $_[0] =~ m{^db/.} }
 sub has_changed { return text($_[0]{before}, $_[1]) ne text($_[0]{after}, $_[1]) }
 
+# SQLite writes a database through its log, which shows in no state if SQLite removes it afterwards.
+sub has_used_log {
+    my ($step, $path) = @_;
+    return $step->{command} =~ /\bsqlite3 / && $path =~ /^(.*)-(wal|shm|journal)$/ && has_changed($step, "$1");
+}
+
 sub covers {
     my ($promise, $step) = @_;
     return $step->{index} == $promise->{from} if $promise->{only};
@@ -63,6 +69,7 @@ sub find_wanted {
     return (spared => $undo->{before}) if index($path, $promise->{scope} // '') != 0;
     my @changes = grep { has_changed($_, $path) } @steps;
     my $first   = first { covers($promise, $_) } @changes;
+    $first &&= first { $_ == $first || covers($promise, $_) && has_used_log($_, $path) } @steps;
     my $is_lost = any { !covers($promise, $_) && !$_->{is_undo} && (!$first || $_->{index} > $first->{index}) } @changes;
     my $is_listed = $promise->{overwritten} && $promise->{overwritten}{$path};
     my $is_midway = $promise->{is_midway} && !($promise->{databases} && is_in_database($path));
