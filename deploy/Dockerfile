@@ -1,7 +1,7 @@
 # An image with the node (cairnd), the command line (cairn) and the mount (cairn-fuse). Build it in
 # the checkout's root:
 #
-#   docker build -t cairn:0.7.0 -f deploy/Dockerfile .
+#   docker build -t cairn:0.8.0 -f deploy/Dockerfile .
 #
 # t/lib/Cairn/Dockerfile.pm reads this file too, and refuses instructions that it does not know.
 

@@ -28,7 +28,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: backup
-          image: cairn:0.7.0
+          image: cairn:0.8.0
           command: [cairn, backup, /var/lib/cairn/backup, --follow]
           env:
             - name: NAMESPACE

@@ -79,7 +79,7 @@ spec:
             matchLabels: { app.kubernetes.io/name: cairn }
       containers:
         - name: cairn
-          image: cairn:0.7.0
+          image: cairn:0.8.0
           env:
             - name: CAIRN_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }

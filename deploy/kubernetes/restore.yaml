@@ -19,7 +19,7 @@ spec:
     seccompProfile: { type: RuntimeDefault }
   containers:
     - name: restore
-      image: cairn:0.7.0
+      image: cairn:0.8.0
       command: [sleep, infinity]
       env:
         - name: NAMESPACE

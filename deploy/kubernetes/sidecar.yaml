@@ -15,7 +15,7 @@ spec:
   automountServiceAccountToken: false
   initContainers:
     - name: mount
-      image: cairn:0.7.0
+      image: cairn:0.8.0
       # This makes it a sidecar, which starts before the application and stops after it.
       restartPolicy: Always
       command: [cairn-sidecar]

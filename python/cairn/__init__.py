@@ -23,7 +23,7 @@ from ._transaction import Transaction
 from ._values import Entry
 from ._watch import Change, Watch
 
-__version__ = "0.7.0"
+__version__ = "0.8.0"
 
 __all__ = [
     "connect", "Change", "Client", "Entry", "Lock", "Locker", "Queue", "Snapshot", "Transaction",

@@ -46,13 +46,14 @@ enum {
     LEVEL_0_5 = 16, /* release 0.5.0: owned SQL tables (format 2 of a definition) */
     LEVEL_0_6 = 17, /* release 0.6.0: VERB_CHUNK_HOLD, gathered primaries, reports of mounts */
     LEVEL_0_7 = 18, /* release 0.7.0: sums of grains (FORMAT_IDENTITY_SUMS) */
-    LEVEL_KNOWN = LEVEL_0_7 + FORMAT_STEP,
+    LEVEL_0_8 = 19, /* release 0.8.0 */
+    LEVEL_KNOWN = LEVEL_0_8 + FORMAT_STEP,
 };
 
 /* Add each new format to the table of t/lib/Cairn/GoingBack.pm. */
 
 /* Returns the format number (base/format.h) to write at `level`: `first` at level 1, and `format`
- * from LEVEL_STATE on. A format of LEVEL_0_7 needs a further step here, because the lower levels
+ * from LEVEL_STATE on. A format of LEVEL_0_8 needs a further step here, because the lower levels
  * must keep their numbers. */
 static inline uint32_t level_format(uint32_t level, uint32_t first, uint32_t format)
 {

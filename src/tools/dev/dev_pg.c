@@ -258,6 +258,7 @@ static int install_extension(const struct dev_pg *pg, const char *root, struct e
         { "cairn_fdw--1.5--1.6.sql", PG_SHARE "/extension" },
         { "cairn_fdw--1.6--1.7.sql", PG_SHARE "/extension" },
         { "cairn_fdw--1.7--1.8.sql", PG_SHARE "/extension" },
+        { "cairn_fdw--1.8--1.9.sql", PG_SHARE "/extension" },
     };
     int status = 0;
 

@@ -13,7 +13,7 @@
 static void released_levels_keep_their_formats(void **state)
 {
     (void)state;
-    for (uint32_t level = LEVEL_FIRST; level <= LEVEL_0_6; level++) {
+    for (uint32_t level = LEVEL_FIRST; level <= LEVEL_0_7; level++) {
         assert_int_equal(level_format(level, FORMAT_LOG, FORMAT_LOG), 1);
         assert_int_equal(level_format(level, FORMAT_STORE_FIRST, FORMAT_STORE), level == 1 ? 2 : 3);
         assert_int_equal(level_format(level, FORMAT_IMAGE_FIRST, FORMAT_IMAGE), level == 1 ? 1 : 2);

@@ -1,0 +1,4 @@
+\echo Use "ALTER EXTENSION cairn_fdw UPDATE" to load this file. \quit
+
+-- Version 1.9 belongs to Cairn 0.8.0. The scripts of earlier versions are released and never
+-- change, so every new or changed SQL object goes into this file.
