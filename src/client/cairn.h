@@ -1419,12 +1419,15 @@ struct cairn_watch_options {
     uint32_t timeout_ms;     /* how long starting may take; 0: the handle's timeout */
 };
 
+enum { CAIRN_CHANGE_VALUE_BYTES_MAX = 8 << 20 };
+
 struct cairn_change {
     enum cairn_change_kind kind;
     const void *key;
     size_t key_size;
-    /* NULL for a delete and with meta_only. Also NULL for a value that has been replaced, and
-     * that the node no longer has; that later change follows. */
+    /* NULL for a delete and with meta_only. Also NULL for a value that has more than
+     * CAIRN_CHANGE_VALUE_BYTES_MAX, or that could not be read, usually because it has been
+     * replaced. meta.size is then above 0; see cairn_watch_reference. */
     const void *value;
     size_t value_size;
     struct cairn_meta meta;  /* version and time are those of the change, even for a delete */
@@ -1447,6 +1450,12 @@ int cairn_watch_try(struct cairn_watch *watch, struct cairn_change *change);
 /* After CAIRN_BUSY: calls `done` once, when cairn_watch_try should be called again. Only one fetch
  * may be pending, and cairn_watch_next must not be called meanwhile. */
 int cairn_watch_fetch(struct cairn_watch *watch, void (*done)(void *arg, int status), void *arg);
+
+/* If the value of the last change is a large value, returns its reference and sets *size. Otherwise
+ * returns NULL. The reference is borrowed like the change. To read the value, pass
+ * cairn_content_open a result with the reference as its value, and the change's meta. Those reads
+ * fail with CAIRN_SNAPSHOT_LOST if the value has been replaced and its space freed. */
+const void *cairn_watch_reference(const struct cairn_watch *watch, size_t *size);
 
 /* Returns the position after the last change that was returned, for `since` of a later watch. It
  * also advances when only other keys change. It is borrowed until the next call on the watch. While

@@ -1,7 +1,8 @@
 /* The watch functions of cairn.h: a cursor (client_cursor.h) over watcher.c.
  *
- * A watch outlives outages, so it repeats a failed read of a linked inode or a large value. If the
- * chunks of a large value are already gone, the change is returned without its value. */
+ * No value can end a watch. A change is returned without its value if that is above the watch's
+ * limit, its chunks are gone or damaged, or there is no memory for it. A watch also outlives
+ * outages, so it repeats a failed read of a linked inode or of chunks. */
 #include "client/watch/client_watch.h"
 
 #include "base/name.h"
@@ -15,6 +16,9 @@ struct cairn_watch {
     bool is_pending;            /* `change` was taken from the core but not returned yet */
     int status;                 /* the error that kept `change` from being returned */
     bool meta_only;
+    size_t value_bytes_max;
+    enum cairn_verb inode_verb; /* of the last read of a linked inode */
+    struct span reference; /* of the last change's value, if that is stored in chunks */
 };
 
 static int watch_open(struct client_cursor *base, const void *options, uint64_t now_us)
@@ -23,6 +27,7 @@ static int watch_open(struct client_cursor *base, const void *options, uint64_t 
     int status = core_watch_open(base->cairn->core, options, now_us, &watch->watch);
     base->inner = status == 0 ? core_watch_cursor(watch->watch) : NULL;
     watch->meta_only = ((const struct cairn_watch_options *)options)->meta_only;
+    watch->value_bytes_max = CAIRN_CHANGE_VALUE_BYTES_MAX;
     return status;
 }
 
@@ -31,11 +36,14 @@ static void watch_close(struct client_cursor *base)
     core_watch_close(container_of(base, struct cairn_watch, base)->watch);
 }
 
-static int ask_for_change(struct cairn_watch *watch)
+static int ask_for_inode(struct cairn_watch *watch, enum cairn_verb verb)
 {
-    struct cairn_request get = { .verb = watch->meta_only ? CAIRN_GET_META : CAIRN_GET,
+    struct cairn_request get = { .verb = verb,
                                  .key = watch->change.key,
-                                 .key_size = watch->change.key_size };
+                                 .key_size = watch->change.key_size,
+                                 .attributes.form = verb == CAIRN_GET ? CAIRN_LARGE : 0 };
+    client_cursor_end_inode(&watch->base);
+    watch->inode_verb = verb;
     return client_cursor_begin_inode(&watch->base, &get);
 }
 
@@ -55,15 +63,17 @@ static int next_change(struct cairn_watch *watch, struct cairn_change *change)
         }
         watch->change = *change;
         watch->is_pending = true;
-        return ask_for_change(watch);
-    }
-    if (cairn_error(inode->result.status)->is_retryable) { /* a watch outlives outages */
-        client_cursor_end_inode(&watch->base);
-        return ask_for_change(watch);
+        /* A get returns a reference instead of a large value, but any other value whole. */
+        bool takes_any = !watch->meta_only && watch->value_bytes_max >= LIMIT_VALUE_BYTES;
+        return ask_for_inode(watch, takes_any ? CAIRN_GET : CAIRN_GET_META);
     }
     const struct cairn_result *result = &inode->result;
-    if (result->status == ERR_VALUE_TOO_LARGE) {
-        return result->status;
+    if (cairn_error(result->status)->is_retryable) { /* a watch outlives outages */
+        return ask_for_inode(watch, watch->inode_verb);
+    }
+    if (result->status == 0 && watch->inode_verb == CAIRN_GET_META && !watch->meta_only &&
+        result->meta.size <= watch->value_bytes_max) {
+        return ask_for_inode(watch, CAIRN_GET);
     }
     inode->state = INODE_RETURNED;
     *change = watch->change;
@@ -83,13 +93,12 @@ static int next_change(struct cairn_watch *watch, struct cairn_change *change)
 
 static int begin_value(struct cairn_watch *watch)
 {
-    const struct cairn_change *change = &watch->change;
-    struct span reference = span_of(change->value, change->value_size);
-    return client_cursor_begin_value(&watch->base, span_of(change->key, change->key_size),
-                                     reference, reference_size(reference));
+    return client_cursor_begin_value(&watch->base,
+                                     span_of(watch->change.key, watch->change.key_size),
+                                     watch->reference, reference_size(watch->reference));
 }
 
-/* Returns the next change with its whole value. */
+/* Returns the next change, with its whole value or without any. */
 static int next_with_value(struct cairn_watch *watch, struct cairn_change *change)
 {
     struct value_read *large = &watch->base.large;
@@ -103,21 +112,23 @@ static int next_with_value(struct cairn_watch *watch, struct cairn_change *chang
         }
     } else {
         client_cursor_end_value(&watch->base);
+        watch->reference = span_of(NULL, 0);
         status = next_change(watch, change);
-        if (status != 1 || !change->value || change->meta.attributes.form != CAIRN_LARGE ||
-            watch->base.inode.state == INODE_RETURNED) {
+        if (status != 1 || !change->value || change->meta.attributes.form != CAIRN_LARGE) {
             return status;
         }
+        watch->reference = span_of(change->value, change->value_size);
         watch->change = *change;
         watch->is_pending = true;
-        status = begin_value(watch);
+        status = change->meta.size <= watch->value_bytes_max ? begin_value(watch) : ERR_LIMIT;
     }
-    /* The value was replaced so long ago that its chunks are gone. That change follows. */
-    bool is_gone = status == ERR_SNAPSHOT_LOST;
+    if (status == ERR_BUSY) {
+        return status;
+    }
     *change = watch->change;
-    change->value = is_gone ? NULL : large->value;
-    change->value_size = is_gone ? 0 : large->size;
-    return is_gone ? 1 : status;
+    change->value = status == 1 ? large->value : NULL;
+    change->value_size = status == 1 ? large->size : 0;
+    return 1;
 }
 
 static int watch_try(struct client_cursor *base, void *change)
@@ -172,6 +183,17 @@ int cairn_watch_next(struct cairn_watch *watch, struct cairn_change *change, int
 void cairn_watch_close(struct cairn_watch *watch)
 {
     client_cursor_close(&watch->base);
+}
+
+const void *cairn_watch_reference(const struct cairn_watch *watch, size_t *size)
+{
+    *size = watch->reference.size;
+    return watch->reference.data;
+}
+
+void client_watch_limit_values(struct cairn_watch *watch, size_t bytes_max)
+{
+    watch->value_bytes_max = bytes_max;
 }
 
 bool client_watch_is_at_link(const struct cairn_watch *watch)
