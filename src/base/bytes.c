@@ -52,6 +52,17 @@ size_t span_utf8_size(struct span text)
     return is_one ? size : 0;
 }
 
+bool span_is_utf8(struct span text)
+{
+    for (size_t at = 0, size; at < text.size; at += size) {
+        size = span_utf8_size(span_of(text.data + at, text.size - at));
+        if (size == 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
 void buf_fini(struct buf *buf)
 {
     mem_free(buf->data);

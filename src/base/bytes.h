@@ -31,6 +31,7 @@ bool span_equal(struct span a, struct span b);
 bool span_has_prefix(struct span whole, struct span prefix);
 /* Bytes of the UTF-8 character that the text begins with, 1 to 4; 0: it begins with none (RFC 3629: neither overlong forms nor surrogates). */
 size_t span_utf8_size(struct span text);
+bool span_is_utf8(struct span text);
 
 /* A growing buffer that owns its bytes. A zeroed struct is an empty buffer. */
 struct buf {

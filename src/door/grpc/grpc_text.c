@@ -11,19 +11,6 @@
 #include "proto/api.pb-c.h"
 #include "proto/grpc.pb-c.h"
 
-/* Returns true for valid UTF-8. Clients reject a whole response if a string field is not UTF-8. */
-static bool is_text(struct span bytes)
-{
-    while (bytes.size) {
-        size_t size = span_utf8_size(bytes);
-        if (!size) {
-            return false;
-        }
-        bytes = span_of(bytes.data + size, bytes.size - size);
-    }
-    return true;
-}
-
 static void get_done(void *arg, struct cairn_result *result)
 {
     struct grpc_call *call = arg;
@@ -36,7 +23,8 @@ static void get_done(void *arg, struct cairn_result *result)
                                 : exchange_check_room(call->exchange, result->value_size, &detail);
     if (status) {
         grpc_fail(call, status, detail);
-    } else if (!is_text(span_of(result->value, result->value_size))) {
+    } else if (!span_is_utf8(span_of(result->value, result->value_size))) {
+        /* Clients reject a whole response if a string field is not UTF-8. */
         grpc_end(call, GRPC_FAILED_PRECONDITION,
                  "the value is not valid UTF-8; read it with "
                  "cairn.v1.KV/Get");

@@ -1,41 +1,24 @@
 /* See json_line.h. */
 #include "tools/cli/json_line.h"
 
-#include <stdint.h>
 #include <string.h>
 
-enum { BLOCK_BYTES = 4096, ESCAPE_BYTES_MAX = 6 };
+#include "base/json_text.h"
 
-/* The letter that follows the backslash, for the bytes that have a short escape. */
-static const char letters[256] = {
-    ['"'] = '"', ['\\'] = '\\', ['\b'] = 'b', ['\f'] = 'f', ['\n'] = 'n', ['\r'] = 'r', ['\t'] = 't'
-};
+enum { BLOCK_BYTES = 64 << 10 };
 
 static void dump_string(const char *text, size_t size, json_dump_callback_t write, void *arg)
 {
-    char block[BLOCK_BYTES + ESCAPE_BYTES_MAX];
-    size_t filled = 0;
-    block[filled++] = '"';
-    for (size_t i = 0; i < size; i++) {
-        uint8_t byte = (uint8_t)text[i];
-        if (letters[byte]) {
-            block[filled++] = '\\';
-            block[filled++] = letters[byte];
-        } else if (byte < 0x20) {
-            memcpy(block + filled, "\\u00", 4); /* NOLINT(bugprone-not-null-terminated-result) */
-            block[filled + 4] = (char)('0' + (byte >> 4));
-            block[filled + 5] = "0123456789ABCDEF"[byte & 15];
-            filled += ESCAPE_BYTES_MAX;
-        } else {
-            block[filled++] = (char)byte;
-        }
-        if (filled >= BLOCK_BYTES) {
-            write(block, filled, arg);
-            filled = 0;
-        }
+    struct buf block = { 0 };
+    write("\"", 1, arg);
+    for (size_t at = 0; at < size; at += BLOCK_BYTES) {
+        buf_clear(&block);
+        json_text_escape(span_of(text + at, size - at < BLOCK_BYTES ? size - at : BLOCK_BYTES),
+                         &block);
+        write((const char *)block.data, block.size, arg);
     }
-    block[filled++] = '"';
-    write(block, filled, arg);
+    write("\"", 1, arg);
+    buf_fini(&block);
 }
 
 static void dump_member(json_t *value, json_dump_callback_t write, void *arg)

@@ -1,7 +1,5 @@
-/* Writes a JSON value as one line, in the same bytes as jansson with JSON_COMPACT.
- *
- * jansson calls snprintf and the output function once for each control character, which is slow for
- * a value that is full of zero bytes. So the strings of objects are escaped here. */
+/* Writes a JSON value as one line, in the same bytes as jansson with JSON_COMPACT. The strings
+ * of an object are escaped by base/json_text.h, which is faster. */
 #ifndef TOOLS_JSON_LINE_H
 #define TOOLS_JSON_LINE_H
 
