@@ -41,7 +41,6 @@
  * Waiting watches do not count toward the 4,096 requests at which a connection is paused. */
 #include "base/check.h"
 #include "base/hash.h"
-#include "base/reference.h"
 #include "request/request_private.h"
 #include "request/watch_index.h"
 #include "store/changes.h"
@@ -94,7 +93,7 @@ struct watching {
     size_t slot_count;
     uint64_t at;     /* ring offset before which all changes have been examined */
     uint64_t begun;  /* see changes_begun */
-    uint64_t rights; /* see WatchResponse */
+    uint64_t rights, watched_rights; /* see WatchResponse */
     bool has_news;   /* answer even if no change matches */
 };
 
@@ -214,6 +213,7 @@ static void answer(struct watching *watching, struct buf *page)
     move_places(watching);
     /* The answer reuses the request's list of places. */
     response.rights = watching->rights;
+    response.watched_rights = watching->watched_rights;
     response.node_id = asked->node_id;
     response.n_places = asked->n_places;
     response.places = asked->places;
@@ -275,7 +275,7 @@ static struct change_page_entry make_entry(const struct watching *watching,
                    .key = change->key,
                    .version = watching->watched[slot].base + change->index,
                    .time = change->time,
-                   .size = change->value_size },
+                   .size = change->size },
     };
     if (change->attributes.mask != 0) {
         made.entry.flags |= SCAN_PAGE_ATTRIBUTES;
@@ -288,10 +288,11 @@ static struct change_page_entry make_entry(const struct watching *watching,
     if (wants_value) {
         changes_note_wanted(watching->changes, change);
     }
-    if (is_there && (wants_value || is_reference) &&
+    size_t bytes_max = watching->asked->value_bytes_max;
+    if (is_there && wants_value && (bytes_max == 0 || change->value_size <= bytes_max) &&
         find_value(watching, change, slot, &made.entry.value)) {
-        made.entry.flags |= wants_value ? SCAN_PAGE_VALUE : 0;
-        made.entry.size = wants_value ? made.entry.size : reference_size(made.entry.value);
+        made.entry.flags |= SCAN_PAGE_VALUE;
+        made.entry.size = change->value_size;
     }
     if (!request_knows_large(watching->request)) {
         made.entry.attributes.form = FORM_INLINE;
@@ -365,16 +366,44 @@ static int fill_page(struct watching *watching, struct buf *page, bool *has_more
     return 0;
 }
 
+/* Returns a hash of the ranges of watched keys that the user may list. It is never 0. */
+static uint64_t mark_watched(const struct rights_user *user, const Cairn__V1__WatchRequest *asked)
+{
+    if (asked->key.len > 0) {
+        return rights_list(user, span_of(asked->key.data, asked->key.len)) ? 1 : 2;
+    }
+    struct span prefix = span_of(asked->prefix.data, asked->prefix.len), next = prefix;
+    uint64_t mark = 0;
+    do {
+        struct span from = next, to = { 0 };
+        if (!rights_narrow(user, false, &from, &to, &next) || !span_has_prefix(from, prefix)) {
+            break;
+        }
+        mark = hash_u64(mark + hash_bytes(from.data, from.size));
+        if (to.size > 0 && span_has_prefix(to, prefix)) {
+            mark = hash_u64(mark + hash_bytes(to.data, to.size));
+        }
+    } while (next.size > 0);
+    return mark | 1;
+}
+
+/* A mark that has changed during the request stays different from both of its values. */
+static void note_mark(struct watching *watching, uint64_t *mark, uint64_t now)
+{
+    bool has_changed = *mark != 0 && now != *mark;
+    *mark = has_changed ? hash_u64(*mark + now) | 1 : now;
+    watching->has_news = watching->has_news || has_changed;
+}
+
 /* Reports a change of the user's grants. Without that, the watcher would never learn of keys that
  * changed before it was allowed to read them. */
 static void note_rights(struct watching *watching)
 {
     const struct request *request = watching->request;
-    uint64_t now =
-        request_is_judged(request) ? rights_mark(request->origin->principal->user, RIGHTS_READ) : 0;
-    bool has_changed = watching->rights != 0 && now != watching->rights;
-    watching->rights = has_changed ? hash_u64(watching->rights + now) | 1 : now;
-    watching->has_news = watching->has_news || has_changed;
+    const struct rights_user *user =
+        request_is_judged(request) ? request->origin->principal->user : NULL;
+    note_mark(watching, &watching->rights, user ? rights_mark(user, RIGHTS_READ) : 0);
+    note_mark(watching, &watching->watched_rights, user ? mark_watched(user, watching->asked) : 0);
 }
 
 static bool is_relay_backlogged(const struct request *request)
@@ -543,6 +572,7 @@ static void relay_answered(struct forward *forward, const struct frame *frame)
     } else {
         note_rights(watching);
         response->rights = watching->rights;
+        response->watched_rights = watching->watched_rights;
         response->node_id = watching->asked->node_id;
         struct conn_piece piece = { buf_span(&page), NULL };
         request_answer(request, 0, 0, &response->base, &piece, page.size > 0);

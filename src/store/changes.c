@@ -14,6 +14,7 @@
 #include "base/check.h"
 #include "base/limits.h"
 #include "base/mem.h"
+#include "base/reference.h"
 #include "store/overlay.h"
 
 enum {
@@ -36,9 +37,10 @@ struct slot {
     uint16_t key_size;
     uint8_t kind;
     bool has_attributes;
-    uint64_t time, value_size;
+    uint64_t time, shown_size;
     uint64_t value_at; /* PLACE_RING: offset in `values`; PLACE_BLOB: sequence number of the blob */
     const uint8_t *value; /* PLACE_BLOB: the bytes, valid while the blob is referenced */
+    uint32_t value_size;
     uint8_t place;
     uint8_t rest[]; /* attributes, key */
 };
@@ -247,7 +249,9 @@ void changes_note(struct changes *changes, uint32_t number, enum change_kind kin
     slot->kind = (uint8_t)kind;
     slot->has_attributes = attributes != NULL;
     slot->time = entry->time;
-    slot->value_size = entry->value.size;
+    slot->value_size = (uint32_t)entry->value.size;
+    slot->shown_size = attributes && attributes->form != FORM_INLINE ? reference_size(entry->value)
+                                                                     : entry->value.size;
     if (entry->value.size > OVERLAY_VALUE_MAX) {
         share_value(changes, entry, slot);
     } else {
@@ -377,7 +381,8 @@ static void read_slot(const struct changes *changes, const struct slot *slot, st
                             .time = slot->time,
                             .key = span_of(slot->rest + attributes_size, slot->key_size),
                             .value = value_of(changes, slot),
-                            .value_size = slot->value_size };
+                            .value_size = slot->value_size,
+                            .size = slot->shown_size };
     memcpy(&out->attributes, slot->rest, attributes_size);
 }
 

@@ -48,6 +48,7 @@ struct change {
     /* `value` is empty if it has been dropped; value_size is its true size */
     struct span key, value;
     uint64_t value_size;
+    uint64_t size; /* as clients see it: if `value` is a reference, that of the large value */
 };
 
 /* Returns an empty ring of about `bytes` bytes. That memory is allocated at the first change. */

@@ -3,6 +3,7 @@
 
 #include "base/check.h"
 #include "base/limits.h"
+#include "base/reference.h"
 
 enum {
     HEAD_BYTES = 4,
@@ -22,6 +23,19 @@ static size_t head_size(uint8_t flags)
 static bool flags_are_sound(uint8_t flags)
 {
     return (flags & ~FLAGS_ALL) == 0 && (flags == 0 || flags & SCAN_PAGE_META);
+}
+
+void scan_page_limit_value(struct scan_page_entry *entry, size_t value_bytes_max)
+{
+    if (value_bytes_max == 0 || !(entry->flags & SCAN_PAGE_VALUE) ||
+        entry->value.size <= value_bytes_max) {
+        return;
+    }
+    if (entry->flags & SCAN_PAGE_ATTRIBUTES && entry->attributes.form != FORM_INLINE) {
+        entry->size = reference_size(entry->value);
+    }
+    entry->flags &= (uint8_t)~SCAN_PAGE_VALUE;
+    entry->value = span_of(NULL, 0);
 }
 
 size_t scan_page_entry_size(const struct scan_page_entry *entry)

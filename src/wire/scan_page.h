@@ -37,6 +37,17 @@ struct scan_page_entry {
     struct span value;             /* empty without VALUE */
 };
 
+/* Removes the entry's value if it takes more than value_bytes_max, unless that is 0. */
+void scan_page_limit_value(struct scan_page_entry *entry, size_t value_bytes_max);
+/* Whether the entry has exactly the parts that were asked for. With a value_bytes_max above 0, it
+ * may lack its value. */
+static inline bool scan_page_has_wanted(const struct scan_page_entry *entry, uint8_t wanted,
+                                        size_t value_bytes_max)
+{
+    unsigned has = entry->flags & ~SCAN_PAGE_OPTIONAL;
+    return has == wanted || (value_bytes_max > 0 && (has | SCAN_PAGE_VALUE) == wanted);
+}
+
 /* Bytes that the entry takes in a page. */
 size_t scan_page_entry_size(const struct scan_page_entry *entry);
 /* Appends it. With VALUE, size must be the value's (CHECK). */

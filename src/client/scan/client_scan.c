@@ -12,6 +12,7 @@
 #include "client/large/whole_values.h"
 #include "client/scan/client_query.h"
 #include "client/scan/scan_members.h"
+#include "client/scan/scan_memory.h"
 #include "client/scan/scan_numbers.h"
 #include "client/scan/scan_query.h"
 #include "client/scan/stream.h"
@@ -514,4 +515,9 @@ uint64_t cairn_scan_counted(const struct cairn_scan *scan)
 uint64_t cairn_scan_counted_bytes(const struct cairn_scan *scan)
 {
     return scan->counted_bytes + core_scan_counted_bytes(scan->scan);
+}
+
+size_t scan_memory_bytes(const struct cairn_scan *scan)
+{
+    return core_scan_held_bytes(scan->scan);
 }

@@ -65,6 +65,7 @@ struct page {
     uint8_t *memory;             /* holds the entries */
     struct span rest;            /* behind the head */
     struct scan_page_entry head; /* the next entry, unless it is used up */
+    size_t bytes;                /* of all entries */
     size_t at, count;            /* number of the next entry, of all */
 };
 
@@ -110,6 +111,7 @@ struct core_scan {
     uint64_t counted_bytes; /* CAIRN_SIZE_UNKNOWN: a node didn't say */
     uint64_t timeout_us;
     uint32_t page_entries;
+    uint32_t page_bytes_max; /* see core_scan_limit_pages; 0: none */
     uint64_t signature; /* of the partitions that the sources were built for */
     uint32_t sample;    /* partitions wanted, 0: all */
     bool (*wants)(void *arg, size_t partition); /* NULL: all */
@@ -649,7 +651,10 @@ static void source_send(struct core *core, struct question *question, uint64_t r
     request.to = (ProtobufCBinaryData){ source->to.size, source->to.data };
     request.reverse = scan->is_reverse;
     request.limit = source_page_entries(source);
-    request.page_bytes = (uint32_t)page_bytes;
+    request.page_bytes = scan->page_bytes_max ? scan->page_bytes_max : (uint32_t)page_bytes;
+    if (core->topology->feature_level >= LEVEL_0_8) { /* older nodes would not merge such pages */
+        request.value_bytes_max = scan->page_bytes_max;
+    }
     request.keys_only = scan->keys_only;
     request.meta_only = scan->meta_only;
     request.wants_ids = !scan->keys_only;
@@ -703,7 +708,7 @@ static int page_check(const struct source *source, struct span page, bool is_ord
     *count = 0;
     for (; scan_page_next(&page, &entry); ++*count) {
         int order = *count ? span_compare(*last, entry.key) : 0;
-        if ((entry.flags & ~SCAN_PAGE_OPTIONAL) != wanted ||
+        if (!scan_page_has_wanted(&entry, wanted, scan->page_bytes_max) ||
             (is_ordered && *count && (scan->is_reverse ? order <= 0 : order >= 0))) {
             return ERR_PROTOCOL;
         }
@@ -741,6 +746,7 @@ static struct page *page_new(struct core *core, struct span bytes, size_t count)
         return NULL;
     }
     page->memory = memory;
+    page->bytes = bytes.size;
     page->count = count;
     bool has_entry = scan_page_next(&page->rest, &page->head);
     CHECK(has_entry);
@@ -1289,6 +1295,26 @@ void core_scan_fold(struct core_scan *scan, size_t prefix_size)
     CHECK(!scan->is_built && !scan->query && !scan->shape && (scan->keys_only || scan->meta_only));
     scan->is_folded = true;
     scan->fold_from = prefix_size;
+}
+
+void core_scan_limit_pages(struct core_scan *scan, uint32_t bytes)
+{
+    CHECK(!scan->is_built && !scan->query);
+    scan->page_bytes_max = bytes;
+}
+
+size_t core_scan_held_bytes(const struct core_scan *scan)
+{
+    size_t bytes = 0;
+    LIST_FOR(at, &scan->sources)
+    {
+        const struct source *source = container_of(at, struct source, node);
+        size_t page_bytes = source->current ? source->current->bytes : 0;
+        bytes += page_bytes + (source->next      ? source->next->bytes
+                               : source->is_done ? 0
+                                                 : page_bytes);
+    }
+    return bytes;
 }
 
 struct scan_query *core_scan_query(const struct core_scan *scan)

@@ -196,6 +196,21 @@ void client_watch_limit_values(struct cairn_watch *watch, size_t bytes_max)
     watch->value_bytes_max = bytes_max;
 }
 
+void client_watch_limit_pages(struct cairn_watch *watch, size_t bytes)
+{
+    core_watch_limit_pages(watch->watch, bytes);
+}
+
+void client_watch_begin_at(struct cairn_watch *watch, uint64_t version)
+{
+    core_watch_begin_at(watch->watch, version);
+}
+
+const char *client_watch_last_token(const struct cairn_watch *watch)
+{
+    return core_watch_last_token(watch->watch);
+}
+
 bool client_watch_is_at_link(const struct cairn_watch *watch)
 {
     return watch->base.inode.state == INODE_RETURNED;

@@ -11,5 +11,14 @@ bool client_watch_is_at_link(const struct cairn_watch *watch);
 /* Lowers CAIRN_CHANGE_VALUE_BYTES_MAX for the values that the watch would have to fetch: those that
  * are stored in chunks, and those of hard links. */
 void client_watch_limit_values(struct cairn_watch *watch, size_t bytes_max);
+/* Bounds the changes that the watch buffers to about this size, from its next requests on. Each node
+ * gets an equal part, and omits the values that are larger than that. */
+void client_watch_limit_pages(struct cairn_watch *watch, size_t bytes);
+
+/* Makes a watch of one key, which was just opened without `since` and `initial`, begin with the
+ * change that has this version. It then fetches one change at a time. */
+void client_watch_begin_at(struct cairn_watch *watch, uint64_t version);
+/* Returns the previous result of cairn_watch_token, although changes may have been returned since. */
+const char *client_watch_last_token(const struct cairn_watch *watch);
 
 #endif

@@ -22,8 +22,9 @@
  * client_watch.c and lock.c call core_watch_open, then core_watch_try for each change, and
  * cursor_fetch to wait after ERR_BUSY. core_step sends the requests (watch_drive). A watch that
  * has started survives outages. It ends with ERR_TOO_OLD if no replica has the history that it
- * needs, or if the partitions or the user's grants change. core_watch_try then keeps returning that
- * error. The caller must free every watch with core_watch_close before it closes the core.
+ * needs, or if the partitions or the user's grants of the watched keys change. core_watch_try then
+ * keeps returning that error. The caller must free every watch with core_watch_close before it
+ * closes the core.
  *
  * Invariants
  * W1  A partition is requested from one node at a time, and only when none of its changes are
@@ -35,7 +36,8 @@
  * A request waits at its node for up to a second. A handle with more than 1,000 watches lets each
  * request wait for a millisecond per watch, up to 4 seconds. While no replica of a partition is
  * current, cairn_watch_silence_ms grows. When one replica answers "too old", the client asks the
- * others, and waits up to its timeout for those that are down.
+ * others, and waits up to its timeout for those that are down. Whichever timeout then ends the
+ * watch, the error is ERR_TOO_OLD, because the caller would retry any other in vain.
  *
  * No timeout runs while the program is away (core_set_now), so it may poll a watch as rarely as it
  * likes. An answer that it reads after such an absence counts as being as old as its request.
@@ -68,6 +70,7 @@ enum {
     WAIT_MAX_US = 4 * WAIT_US,
     SLACK_US = 300 * 1000, /* extra time, after which other nodes are asked */
     RETRY_MAX_US = 500 * 1000,
+    PAGE_BYTES_MIN = 2 << 10,
     NO_NODE = -1,
 };
 
@@ -107,7 +110,9 @@ struct core_watch {
     bool is_dirty;  /* it has changed since it was last driven */
     struct buf filter;
     bool is_key, is_initial, meta_only;
-    uint64_t rights;         /* hash of the user's grants, from WatchResponse */
+    uint64_t rights, watched_rights; /* hashes of the user's grants, from WatchResponse */
+    uint64_t first_version;          /* see core_watch_begin_at; 0: none */
+    size_t pages_bytes_max;          /* see core_watch_limit_pages; 0: none */
     bool is_built, is_ready; /* is_ready: CAIRN_CHANGE_READY was returned */
     int trouble;             /* the last error before it was ready */
     uint64_t timeout_us, opened_us;
@@ -313,6 +318,7 @@ static int make_parts(struct core_watch *watch)
     for (size_t i = 0; i < watch->part_count; i++) {
         struct part *part = &watch->parts[i];
         part->place.group = topology->partitions[first + i].group;
+        part->place.from = watch->first_version;
         if (watch->since.places && !find_since(watch, part->place.group, &part->place)) {
             return watch->since.place_count == 1 ? ERR_USAGE : ERR_TOO_OLD;
         }
@@ -440,6 +446,11 @@ static int32_t choose_node(struct core *core, const struct part *part, bool *rem
     return best != NO_NODE ? best : other;
 }
 
+static void fail_too_old(struct core_watch *watch)
+{
+    watch_fail(watch, ERR_TOO_OLD, "start a new watch without the token");
+}
+
 static void assign_part(struct core_watch *watch, uint32_t number)
 {
     struct core *core = watch->cursor.core;
@@ -460,7 +471,7 @@ static void assign_part(struct core_watch *watch, uint32_t number)
      * of an outage: only a partition with a majority gives that answer. */
     bool is_over = part->too_old != 0 && core->now_us - part->too_old_us > watch->timeout_us;
     if (!remember || is_over) {
-        watch_fail(watch, ERR_TOO_OLD, "start a new watch without the token");
+        fail_too_old(watch);
         return;
     }
     part->tried = 0;
@@ -532,6 +543,15 @@ static void source_ask(struct core *core, struct source *source)
     question_ask(core, &source->question, link);
 }
 
+/* Returns the limit for one node's page, and for a value in it, or 0 if there is none. */
+static uint32_t page_bytes_max(const struct core_watch *watch)
+{
+    size_t nodes =
+        watch->source_count < watch->part_count ? watch->source_count : watch->part_count;
+    size_t bytes = watch->pages_bytes_max / (nodes ? nodes : 1);
+    return watch->pages_bytes_max == 0 ? 0 : bytes < PAGE_BYTES_MIN ? PAGE_BYTES_MIN : bytes;
+}
+
 static void source_send(struct core *core, struct question *question, uint64_t request_id)
 {
     struct source *source = container_of(question, struct source, question);
@@ -562,7 +582,10 @@ static void source_send(struct core *core, struct question *question, uint64_t r
         (ProtobufCBinaryData){ watch->filter.size, watch->filter.data };
     request.meta_only = watch->meta_only;
     request.node_id = source->relayed_to;
-    request.page_bytes = core->watch_bytes;
+    request.value_bytes_max = page_bytes_max(watch);
+    request.page_bytes = watch->first_version      ? 1
+                         : request.value_bytes_max ? request.value_bytes_max
+                                                   : core->watch_bytes;
     struct frame frame = { .type = FRAME_REQUEST,
                            .verb = VERB_WATCH,
                            .request_id = request_id,
@@ -652,6 +675,17 @@ static void take_verdicts(struct source *source, const Cairn__V1__WatchResponse 
     }
 }
 
+/* Whether the user may now read other keys of the watch than before. Nodes before 0.8.0 tell only
+ * whether any grant has changed. */
+static bool have_grants_changed(const struct core_watch *watch,
+                                const Cairn__V1__WatchResponse *response)
+{
+    if (watch->watched_rights != 0 && response->watched_rights != 0) {
+        return response->watched_rights != watch->watched_rights;
+    }
+    return watch->rights != 0 && response->rights != watch->rights;
+}
+
 static int source_take(struct core *core, struct source *source, const struct frame *frame)
 {
     Cairn__V1__WatchResponse *response =
@@ -667,11 +701,14 @@ static int source_take(struct core *core, struct source *source, const struct fr
     int status = check_places(source, response);
     status = status == 0 ? check_page(source->watch, source, frame->payload) : status;
     struct core_watch *watch = source->watch;
-    if (status == 0 && watch->rights != 0 && response->rights != watch->rights) {
-        watch_fail(watch, ERR_TOO_OLD, "the user's grants have changed; start a new watch");
+    if (status == 0 && have_grants_changed(watch, response)) {
+        watch_fail(watch, ERR_TOO_OLD,
+                   "the user's grants of the watched keys have changed; start a new watch");
         return 0;
     }
     watch->rights = response->rights;
+    watch->watched_rights =
+        response->watched_rights ? response->watched_rights : watch->watched_rights;
     if (status == 0 && frame->payload.size > 0) {
         source->memory = core_take_payload(core, frame->payload, &source->rest);
         status = source->memory ? 0 : ERR_NO_MEMORY;
@@ -730,6 +767,21 @@ static bool is_late(const struct core_watch *watch)
            watch->cursor.core->now_us >= watch->start_us + watch->timeout_us;
 }
 
+static void fail_late(struct core_watch *watch)
+{
+    for (size_t i = 0; i < watch->part_count; i++) {
+        if (watch->parts[i].too_old_us != 0) {
+            fail_too_old(watch);
+            return;
+        }
+    }
+    watch_fail(watch,
+               watch->trouble                    ? watch->trouble
+               : watch->cursor.core->was_reached ? ERR_UNAVAILABLE
+                                                 : ERR_CONNECT,
+               NULL);
+}
+
 static void watch_timer_fired(struct core *core, struct timer *timer)
 {
     mark(container_of(timer, struct core_watch, timer));
@@ -778,11 +830,7 @@ static void drive(struct core_watch *watch)
         return;
     }
     if (is_late(watch)) {
-        watch_fail(watch,
-                   watch->trouble      ? watch->trouble
-                   : core->was_reached ? ERR_UNAVAILABLE
-                                       : ERR_CONNECT,
-                   NULL);
+        fail_late(watch);
         return;
     }
     if (!core->topology) {
@@ -961,6 +1009,17 @@ int core_watch_open(struct core *core, const struct cairn_watch_options *options
     return 0;
 }
 
+void core_watch_begin_at(struct core_watch *watch, uint64_t version)
+{
+    CHECK(watch->is_key && !watch->is_built && !watch->is_initial && !watch->since.places);
+    watch->first_version = version;
+}
+
+void core_watch_limit_pages(struct core_watch *watch, size_t bytes)
+{
+    watch->pages_bytes_max = bytes;
+}
+
 /* Tokens contain these hashes, so the function must not change. */
 static uint64_t hash_of(struct span key)
 {
@@ -1016,7 +1075,12 @@ static int open_scan(struct core_watch *watch)
         options.prefix = filter.data;
         options.prefix_size = filter.size;
     }
-    return core_scan_open(watch->cursor.core, &options, watch->cursor.core->now_us, &watch->scan);
+    struct core *core = watch->cursor.core;
+    int status = core_scan_open(core, &options, core->now_us, &watch->scan);
+    if (status == 0) {
+        core_scan_limit_pages(watch->scan, page_bytes_max(watch));
+    }
+    return status;
 }
 
 /* Like core_watch_try, for the initial scan. Returns 0 when the scan has ended. */

@@ -394,6 +394,7 @@ struct filling {
     size_t begin, bytes_max; /* bytes before the first entry; where the page should end */
     size_t count, limit;     /* entries: now, at most */
     uint8_t wanted;
+    size_t value_bytes_max;        /* 0: any */
     bool knows_large, knows_names; /* the client supports large values, hard links */
     bool wants_ids;
     bool folds;
@@ -412,6 +413,7 @@ static void filling_init(struct filling *filling, struct request *request, struc
         .limit = scan_entries_max(request->scan, LIMIT_SCAN_PAGE_ENTRIES),
         .bytes_max = page->size + scan_bytes_max(request->scan),
         .wanted = wanted_flags(asked),
+        .value_bytes_max = asked->value_bytes_max,
         .knows_large = request_knows_large(request),
         .knows_names = request_knows_names(request),
         .wants_ids = asked->wants_ids,
@@ -476,6 +478,7 @@ static int filling_add(struct filling *filling, const struct scan_source *source
         if (subdirectory_size > 0 && subdirectory_size < source->key.size) {
             entry.flags &= (uint8_t)~SCAN_PAGE_OPTIONAL;
         }
+        scan_page_limit_value(&entry, filling->value_bytes_max);
     }
     size_t size = is_bare ? scan_page_key_size(source->key) : scan_page_entry_size(&entry);
     if (filling->count == filling->limit ||

@@ -387,7 +387,7 @@ static bool take_page(struct request *request, struct scan_source *source,
     uint8_t wanted =
         wanted_flags(request->scan->asked) | (is_of_past(request->scan) ? SCAN_PAGE_META : 0);
     while (scan_page_next(&rest, &entry)) {
-        if ((entry.flags & ~SCAN_PAGE_OPTIONAL) != wanted) {
+        if (!scan_page_has_wanted(&entry, wanted, request->scan->asked->value_bytes_max)) {
             return false;
         }
         source->response->examined += !source->response->is_queried;

@@ -151,12 +151,49 @@ static void it_works_for_a_program_that_comes_once_an_hour(void **state)
     fake_free(fake);
 }
 
+/* Every place is too old. */
+static void forgetful_cluster(struct fake *fake, uint64_t link, int node, const struct frame *frame)
+{
+    Cairn__V1__WatchRequest *asked =
+        cairn__v1__watch_request__unpack(NULL, frame->message.size, frame->message.data);
+    Cairn__V1__WatchResponse response = CAIRN__V1__WATCH_RESPONSE__INIT;
+    for (size_t i = 0; i < asked->n_places; i++) {
+        asked->places[i]->verdict = CAIRN__V1__WATCH_PLACE__VERDICT__TOO_OLD;
+    }
+    response.places = asked->places;
+    response.n_places = asked->n_places;
+    fake_answer(fake, link, frame, 0, 0, &response.base, span_of(NULL, 0));
+    cairn__v1__watch_request__free_unpacked(asked, NULL);
+}
+
+static void an_old_token_is_too_old_although_a_node_is_down(void **state)
+{
+    struct fake *fake = fake_new();
+    struct cairn_watch_options options = { 0 };
+    struct cairn_change change;
+    struct core_watch *watch;
+    fake->on_watch = busy_cluster;
+    assert_int_equal(core_watch_open(fake->core, &options, fake->now_us, &watch), 0);
+    assert_int_equal(next(fake, watch, &change), 1);
+    char *token = mem_strdup(core_watch_token(watch));
+    core_watch_close(watch);
+    fake->on_watch = forgetful_cluster;
+    fake_kill(fake, 2);
+    options.since = token;
+    assert_int_equal(core_watch_open(fake->core, &options, fake->now_us, &watch), 0);
+    assert_int_equal(next(fake, watch, &change), ERR_TOO_OLD);
+    core_watch_close(watch);
+    mem_free(token);
+    fake_free(fake);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(it_begins_though_changes_come_before_all_partitions_are_heard_of),
         cmocka_unit_test(it_has_reached_a_token_when_all_before_it_was_told),
         cmocka_unit_test(it_works_for_a_program_that_comes_once_an_hour),
+        cmocka_unit_test(an_old_token_is_too_old_although_a_node_is_down),
     };
     return cmocka_run_group_tests_name("watcher", tests, NULL, NULL);
 }
