@@ -812,7 +812,8 @@ struct core {
     } holds;
     struct slice_pool slices; /* of a mount's contents (large/content_cache.c) */
     struct {
-        uint64_t bytes, bytes_max; /* see large/whole_values.h; a limit of 0 is none */
+        uint64_t bytes;                 /* see large/whole_values.h */
+        struct whole_values_pool *pool; /* NULL: none */
         uint64_t value_bytes_max;  /* of one value, from the latest greeting */
     } held;
     size_t frame_bytes, piece_bytes; /* of these: larger ones do; and what a piece holds, about */

@@ -22,6 +22,7 @@ struct door_thread {
     struct tls_env *tls; /* wraps env; NULL for plain HTTP */
     struct logger logger;
     struct door *door;
+    struct whole_values_pool whole_values;
     struct node_report *report;
     pthread_t thread;
     enum logger_level new_level; /* set before take_level is posted */
@@ -39,12 +40,12 @@ static void *thread_main(void *arg)
     return NULL;
 }
 
-/* gRPC, watches and /v0 hold a large value whole before the gateway's buffer counts it. */
+/* gRPC and /v0 hold a large value whole before the gateway's buffer counts it. */
 static void limit_handle(void *ctx, struct cairn *cairn)
 {
-    const struct door_thread *thread = ctx;
+    struct door_thread *thread = ctx;
 
-    whole_values_limit(cairn, memory_fit(thread->env, LIMIT_HTTP_HELD_BYTES) / 2);
+    whole_values_limit(cairn, &thread->whole_values);
 }
 
 static void door_stopped(void *ctx)
@@ -57,6 +58,7 @@ static void door_stopped(void *ctx)
 static int open_door(struct door_thread *thread, const struct config *config, struct err *err)
 {
     thread->env->memory_bytes = config->memory_bytes;
+    thread->whole_values.bytes_max = memory_fit(thread->env, LIMIT_HTTP_HELD_BYTES);
     char *endpoint = config_own_endpoint(config);
     struct cairn_tls tls = { config->tls_ca, config->tls_cert, config->tls_key };
     struct tls_paths files = { config->tls_ca, config->tls_cert, config->tls_key,

@@ -11,9 +11,15 @@
 
 struct core;
 
-/* A call whose value would exceed `bytes` then fails with ERR_NO_MEMORY, unless the handle holds no
- * other. A new handle has no limit. */
-void whole_values_limit(struct cairn *cairn, uint64_t bytes);
+/* The memory that several handles of one thread share. */
+struct whole_values_pool {
+    uint64_t bytes, bytes_max;
+};
+
+/* Makes the handle use the pool, which must outlive it. A value that is larger than the pool is then
+ * refused. A call fails with ERR_NO_MEMORY if the pool is full, or if the handle holds other values
+ * and would exceed half of the pool. A new handle has no limit. */
+void whole_values_limit(struct cairn *cairn, struct whole_values_pool *pool);
 
 /* Whether a value of this size may be read whole. */
 bool whole_values_allow(const struct core *core, uint64_t size);

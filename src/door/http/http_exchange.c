@@ -448,8 +448,8 @@ const char *exchange_default_detail(int code)
     switch (code) {
     case ERR_VALUE_TOO_LARGE:
         return "this request can store a value of at most 8388608 bytes; PUT /v1/kv/KEY takes "
-               "values up to --value-bytes. By default, it can read at most 1 GiB; GET /v1/kv/KEY "
-               "streams any value";
+               "values up to --value-bytes. It can read at most 512 MiB, or less on a node with "
+               "little memory; GET /v1/kv/KEY streams any value";
     case ERR_STORE_FULL:
         return "a node's store has reached the size set by its --map-bytes; `cairn health` says "
                "whether keys, replaced values or fragmentation fill it";
