@@ -105,8 +105,9 @@ def watch(prefix: str) -> None:
         try:
             for message in stream(request.SerializeToString(), metadata=METADATA):
                 change = pb.Change.FromString(message)
-                kind = pb.Change.Kind.Name(change.kind).lower()
-                print(kind, change.key.decode(errors="replace"), flush=True)
+                if change.kind != pb.Change.NONE:  # a heartbeat has only a fresh token
+                    kind = pb.Change.Kind.Name(change.kind).lower()
+                    print(kind, change.key.decode(errors="replace"), flush=True)
                 request.since = change.since or request.since
         except grpc.RpcError as error:
             recover(error)

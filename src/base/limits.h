@@ -137,6 +137,8 @@ enum {
     LIMIT_HTTP_STREAMS = 256,
     /* Bodies and answers that the door holds, over all connections. More: 503 for requests with a body and for gets. */
     LIMIT_HTTP_HELD_BYTES = 512 << 20,
+    /* The changes that all watches buffer, and again the larger values that they share. */
+    LIMIT_HTTP_EVENT_BYTES = 256 << 20,
 };
 
 /* Returns what one partition may have of a `limit` per partition, in a cluster of so many

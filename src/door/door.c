@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/limits.h"
 #include "base/value_limits.h"
+#include "door/api/event_values.h"
 #include "door/door_private.h"
 #include "door/grpc/grpc.h"
 #include "door/http/http_text.h"
@@ -64,6 +65,7 @@ static void tick(struct env_timer *timer)
         door_conn_tick(container_of(link, struct door_conn, link));
     }
     grpc_node_tick(door);
+    event_values_tick(door->event_values);
     principals_tick(door);
     env_timer_start(door->env, timer, TICK_US);
     door_consider_end(door);
@@ -127,6 +129,7 @@ int door_open(struct env *env, struct logger *logger, const struct door_config *
         return status;
     }
     env_uv_listener_allow_stall(door->listener, DOOR_READER_MS);
+    door->event_values = event_values_new(door);
     door->now_us = env_now_us(env);
     env_timer_start(env, &door->tick, TICK_US);
     LOG_INFO(logger, "http listen=%s", env_uv_listener_address(door->listener));
@@ -193,6 +196,7 @@ void door_close(struct door *door)
     {
         door_conn_end(container_of(link, struct door_conn, link));
     }
+    event_values_free(door->event_values);
     env_uv_unwatch(door->config.loop);
     principals_close(door); /* completes pending requests; their responses are discarded */
 }

@@ -84,6 +84,8 @@ struct door {
     struct list conns;
     struct list watchers; /* open calls of grpc.health.v1.Health/Watch */
     struct callers *callers;
+    struct event_values *event_values; /* see api/event_values.h */
+    size_t watch_count;                /* of watches of keys */
     struct grpc_reflection *reflection; /* NULL until first used */
     size_t conn_count;
     size_t in_flight;  /* exchanges with a running handler */

@@ -63,6 +63,7 @@ extern const struct api_operation api_list_snapshots, api_create_snapshot, api_r
 struct api_front {
     void (*answer)(struct api_call *call, const ProtobufCMessage *response);
     void (*fail)(struct api_call *call, int code, const char *detail);
+    bool needs_all_values; /* its clients would take a missing value for an empty one */
 };
 
 struct api_call {
@@ -187,12 +188,23 @@ static inline int api_point_error(int code)
 
 /* --- Watches (api_watch.c) */
 
-/* How a front end encodes a watch. Only add_change is required. None of these ends the call. */
+struct api_event {
+    struct cairn_change change; /* its `value` does not count */
+    struct span value;          /* `data` is NULL if the event has none */
+    bool is_text;               /* the value is UTF-8 */
+    bool is_value_omitted;      /* the key has a value, and the client has asked for values */
+    const char *token;          /* for resuming after this event, or "" */
+};
+
+/* How a front end encodes a watch, by appending to exchange->built. None of these ends the call. */
 struct api_watch_format {
-    void (*add_change)(struct api_call *call, const struct cairn_change *change);
-    void (*flush)(struct api_call *call);     /* no more changes follow for now */
-    void (*on_tick)(struct api_call *call);   /* runs once a second */
-    void (*on_outage)(struct api_call *call); /* the node is cut off; the call is about to fail */
+    size_t value_bytes_max; /* larger values are omitted */
+    /* Adds what comes before the event's value, and puts what follows it into `tail`. */
+    void (*begin_event)(struct api_call *call, const struct api_event *event, struct buf *tail);
+    /* Adds the next part of the value. All but the last have a multiple of 3 bytes. */
+    void (*add_value)(struct api_call *call, const struct api_event *event, struct span part);
+    void (*add_heartbeat)(struct api_call *call, const char *token);
+    void (*send)(struct api_call *call); /* begins or continues the response */
 };
 
 /* Streams changes from call->cursor.watch until the call fails, which may be before this returns.

@@ -2,6 +2,7 @@
 #include "door/api/api_cursor.h"
 
 #include "base/check.h"
+#include "client/scan/scan_memory.h"
 #include "door/api/api.h"
 #include "door/door_private.h"
 
@@ -48,6 +49,22 @@ static bool must_wait(const struct api_call *call)
            (piece_bytes > 0 && call->exchange->built.size >= piece_bytes);
 }
 
+/* Counts the pages of a streamed scan against the gateway's buffer, at the greatest size that they
+ * have had. Returns false if they and another piece of output do not fit. */
+static bool reserve_scan(struct api_call *call)
+{
+    struct api_cursor *cursor = &call->cursor;
+    size_t bytes = scan_memory_bytes(cursor->scan);
+
+    if (bytes > cursor->reserved_bytes) {
+        if (!exchange_reserve(call->exchange, bytes - cursor->reserved_bytes)) {
+            return false;
+        }
+        cursor->reserved_bytes = bytes;
+    }
+    return exchange_has_room(call->exchange, cursor->reader->piece_bytes);
+}
+
 static void pump(struct api_call *call)
 {
     struct api_cursor *cursor = &call->cursor;
@@ -55,12 +72,18 @@ static void pump(struct api_call *call)
     union api_item item;
 
     CHECK(reader && !cursor->is_fetching);
-    if (reader->needs_room && !exchange_has_room(call->exchange, reader->piece_bytes)) {
+    if (reader->needs_room && !reserve_scan(call)) {
         api_refuse(call, ERR_BUSY, "%s", exchange_no_room_text);
         return;
     }
     door_wake(call->exchange->door); /* the library may get requests to send */
     while (!must_wait(call)) {
+        if (cursor->is_in_item) {
+            if (!reader->continue_item(call)) {
+                break;
+            }
+            continue;
+        }
         int status = try_next(cursor, &item);
         if (status == CAIRN_BUSY) {
             status = fetch(call);
@@ -102,6 +125,11 @@ void api_cursor_start(struct api_call *call, const struct api_reader *reader, in
 void api_cursor_drained(struct api_call *call)
 {
     call->cursor.is_paused = false;
+    api_cursor_resume(call);
+}
+
+void api_cursor_resume(struct api_call *call)
+{
     if (!call->cursor.is_fetching) {
         pump(call);
     }

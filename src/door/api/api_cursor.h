@@ -32,8 +32,10 @@ struct api_reader {
 
     /* The rest is for streams. */
     size_t piece_bytes; /* the loop pauses while this much output is unsent */
-    bool needs_room;    /* the call fails when the gateway cannot buffer another piece */
+    bool needs_room;    /* a scan fails when the gateway cannot buffer its pages and a piece */
     void (*flush)(struct api_call *call); /* runs before each wait; may be NULL */
+    /* Runs instead of `take` while cursor.is_in_item. Returns false to wait for api_cursor_resume. */
+    bool (*continue_item)(struct api_call *call);
 };
 
 struct api_cursor {
@@ -44,8 +46,10 @@ struct api_cursor {
         struct cairn_log *journal;
         struct cairn_diff *diff;
     };
+    size_t reserved_bytes; /* with needs_room */
     bool is_fetching; /* it waits for the cluster */
     bool is_paused;   /* a stream sets this to get no item before api_cursor_drained */
+    bool is_in_item;  /* a stream sets this while it still borrows the last item */
 };
 
 /* Starts the loop. `status` is the result of opening the library's cursor into call->cursor. The
@@ -53,6 +57,8 @@ struct api_cursor {
 void api_cursor_start(struct api_call *call, const struct api_reader *reader, int status);
 /* Reports that all output of a stream has been sent. The call may have ended when this returns. */
 void api_cursor_drained(struct api_call *call);
+/* Runs the loop, unless it still has to wait. The call may have ended when this returns. */
+void api_cursor_resume(struct api_call *call);
 /* Closes the cursor if it is open. The call may then start another. */
 void api_cursor_close(struct api_call *call);
 

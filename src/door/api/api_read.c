@@ -8,9 +8,12 @@
  * The metadata comes first because it gives the sizes. A value can have a GiB, so the gateway must
  * know what fits in a response before it fetches anything. A snapshot that a call takes for itself
  * is released when the call ends. */
+#include <stdio.h>
+
 #include "base/check.h"
 #include "door/api/api.h"
 #include "door/door_private.h"
+#include "door/http/http_text.h"
 
 enum { PAGE_VALUE_BYTES = 1 << 20 }; /* gRPC clients accept 4 MiB by default */
 
@@ -158,6 +161,17 @@ static char *past_text(const struct reading *reading)
     return api_commit_text(reading->call, (struct cairn_commit){ .time = reading->past_time });
 }
 
+/* Counts values against the gateway's buffer before they are fetched, or any number of calls would
+ * fetch theirs at once. Returns false after ending the call. */
+static bool reserve_values(struct api_call *call, uint64_t bytes)
+{
+    if (!exchange_reserve(call->exchange, bytes)) {
+        api_refuse(call, ERR_BUSY, "%s", exchange_no_room_text);
+        return false;
+    }
+    return true;
+}
+
 static void submit_gets(struct reading *reading, enum cairn_verb verb, size_t count,
                         cairn_done_many done)
 {
@@ -184,7 +198,13 @@ static void read_done(void *arg, struct cairn_result *results, size_t count)
         return;
     }
     if (!request->meta_only && reading->gets[0].verb == CAIRN_GET_META) {
-        submit_gets(reading, CAIRN_GET, count, read_done);
+        uint64_t bytes = 0;
+        for (size_t i = 0; i < count; i++) {
+            bytes += results[i].status == 0 ? results[i].meta.size : 0;
+        }
+        if (reserve_values(call, bytes)) {
+            submit_gets(reading, CAIRN_GET, count, read_done);
+        }
         return;
     }
     if (reading->past_time) {
@@ -252,24 +272,44 @@ static void list_values_done(void *arg, struct cairn_result *results, size_t cou
     api_answer(call, &reading->page.base);
 }
 
+static void refuse_large(struct api_call *call, const Cairn__V1__Record *record)
+{
+    struct buf key = { 0 };
+    char shown[160];
+
+    http_text_encode(api_span(record->key), &key);
+    snprintf(shown, sizeof shown, "%.*s", (int)key.size, (const char *)key.data);
+    buf_fini(&key);
+    api_refuse(call, ERR_LIMIT,
+               "the value of %s has %llu bytes; the limit is %d bytes for one request. List with "
+               "meta_only; GET /v1/kv/KEY reads a value of any size",
+               shown, (unsigned long long)record->size, API_VALUE_BYTES_MAX);
+}
+
 static void list_values(struct reading *reading)
 {
     struct api_call *call = reading->call;
     const Cairn__V1__ListRequest *request = call->request;
     ProtobufCBinaryData *keys = api_alloc(call, reading->page.n_records, sizeof *keys);
     size_t count = 0;
+    uint64_t bytes = 0;
 
     for (size_t i = 0; i < reading->page.n_records && !request->meta_only; i++) {
-        if (has_room_for_value(reading->page.records[i])) {
-            keys[count++] = reading->page.records[i]->key;
+        const Cairn__V1__Record *record = reading->page.records[i];
+        if (has_room_for_value(record)) {
+            keys[count++] = record->key;
+            bytes += record->size;
+        } else if (call->front->needs_all_values) {
+            refuse_large(call, record);
+            return;
         }
     }
     if (count == 0) {
         api_answer(call, &reading->page.base);
-        return;
+    } else if (reserve_values(call, bytes)) {
+        reading->gets = api_reads_of(call, keys, count);
+        submit_gets(reading, CAIRN_GET, count, list_values_done);
     }
-    reading->gets = api_reads_of(call, keys, count);
-    submit_gets(reading, CAIRN_GET, count, list_values_done);
 }
 
 /* Adds the entry to the page. Returns false if it belongs to the next page. */

@@ -1,4 +1,4 @@
-/* A watch over HTTP or gRPC. rest_watch.c and grpc_watch.c encode its changes. See api.h.
+/* A watch over HTTP or gRPC. rest_watch.c and grpc_watch.c encode its events. See api.h.
  *
  * A watch ends only with an error: the library's watch has failed, the client has disconnected, the
  * node is stopping, or the node is cut off.
@@ -6,14 +6,30 @@
  * The client library waits out any outage, because it can try every node. An HTTP or gRPC client
  * talks to only one node. It needs an error, so that it can resume at another one. It gets
  * ERR_UNAVAILABLE after more than 5 seconds without news of the watched keys, plus three ticks.
- * Neither an election nor a slow reader may end a watch. */
+ * Neither an election nor a slow reader may end a watch.
+ *
+ * A quiet watch sends heartbeats. They keep proxies from closing it, and their tokens stay young
+ * enough to resume from, however many other keys change.
+ *
+ * The memory of a watch does not depend on the size of the values. All watches divide one budget for
+ * the changes that the library buffers. The nodes omit a value that exceeds a watch's part, which
+ * then comes from event_values.h. An event's value is encoded in pieces, as the client reads them.
+ * Nothing else can be sent in the middle of a value: no heartbeat, and no error. */
+#include "base/check.h"
 #include "base/watch_filter.h"
+#include "client/watch/client_watch.h"
 #include "door/api/api.h"
+#include "door/api/event_values.h"
 #include "door/door_private.h"
+#include "env/memory_fit.h"
 
 enum {
-    PIECE_BYTES = 64 << 10,
+    PIECE_BYTES_MAX = 64 << 10,
+    PAGES_BYTES_MIN = 8 << 10, /* a watch's part of the budget */
+    PAGES_BYTES_MAX = 1 << 20,
+    STEP_BYTES = 3 << 10, /* of a value, encoded at once; base64 needs a multiple of 3 */
     TICK_US = 1000 * 1000,
+    HEARTBEAT_TICKS = 15,
     SILENCE_MS = 5000, /* longer than an election, so a failover ends no watch */
     /* A slow reader also causes silence, because the library polls a node again only after that
      * node's last changes were consumed. Once the reader has caught up, every node replies within
@@ -28,87 +44,213 @@ static const char outage_text[] =
 struct watching {
     struct api_call *call;
     const struct api_watch_format *format;
+    struct api_reader reader;
     struct env_timer timer;
     bool is_ready; /* set at CAIRN_CHANGE_READY; until then, the library's timeout applies */
-    bool shows_internal;
-    unsigned silent_ticks;
+    bool shows_internal, meta_only;
+    unsigned silent_ticks, quiet_ticks;
+    /* The event in progress. Its change stays valid, because no other is taken meanwhile. */
+    struct api_event event;
+    struct event_hold hold;
+    bool is_in_value; /* its head has been written */
+    struct span rest; /* of its value */
+    struct buf tail;
 };
+
+/* Gives the watch its present part of the budget. */
+static void fit_memory(struct watching *watching)
+{
+    const struct door *door = watching->call->exchange->door;
+    size_t bytes = memory_fit(door->env, LIMIT_HTTP_EVENT_BYTES) / door->watch_count;
+
+    bytes = bytes < PAGES_BYTES_MIN   ? PAGES_BYTES_MIN
+            : bytes > PAGES_BYTES_MAX ? PAGES_BYTES_MAX
+                                      : bytes;
+    watching->reader.piece_bytes = bytes / 2 < PIECE_BYTES_MAX ? bytes / 2 : PIECE_BYTES_MAX;
+    client_watch_limit_pages(watching->call->cursor.watch, bytes);
+    client_watch_limit_values(watching->call->cursor.watch, bytes);
+}
+
+/* --- Events */
+
+static void begin_event(struct watching *watching)
+{
+    struct api_call *call = watching->call;
+    struct api_event *event = &watching->event;
+
+    event->token = cairn_watch_token(call->cursor.watch);
+    buf_clear(&watching->tail);
+    watching->format->begin_event(call, event, &watching->tail);
+    watching->rest = event->value;
+    watching->is_in_value = true;
+}
 
 static bool watching_take(struct api_call *call, const union api_item *item)
 {
     struct watching *watching = call->state;
+    const struct cairn_change *change = &item->change;
+    struct api_event *event = &watching->event;
+    bool has_value = change->kind != CAIRN_CHANGE_DELETE && change->kind != CAIRN_CHANGE_READY &&
+                     !watching->meta_only;
 
-    if (watching->shows_internal ||
-        !watch_hides_key(span_of(item->change.key, item->change.key_size))) {
-        watching->format->add_change(call, &item->change);
+    watching->is_ready |= change->kind == CAIRN_CHANGE_READY;
+    if (!watching->shows_internal && watch_hides_key(span_of(change->key, change->key_size))) {
+        return true;
     }
-    watching->is_ready |= item->change.kind == CAIRN_CHANGE_READY;
+    *event = (struct api_event){ .change = *change };
+    call->cursor.is_in_item = true;
+    if (has_value && change->meta.size > watching->format->value_bytes_max) {
+        event->is_value_omitted = true;
+    } else if (has_value && (change->value || change->meta.size == 0)) {
+        event->value = span_of(change->value ? change->value : "", change->value_size);
+        event->is_text = span_is_utf8(event->value);
+    } else if (has_value) {
+        event_hold_take(&watching->hold, call->exchange->door->event_values, call->cairn, change,
+                        change->kind == CAIRN_CHANGE_PRESENT ||
+                            client_watch_is_at_link(call->cursor.watch));
+        return true;
+    }
+    begin_event(watching);
     return true;
 }
 
+static bool watching_continue(struct api_call *call)
+{
+    struct watching *watching = call->state;
+    struct api_event *event = &watching->event;
+    struct span *rest = &watching->rest;
+
+    if (event_hold_is_waiting(&watching->hold)) {
+        return false;
+    }
+    if (!watching->is_in_value) {
+        event->value = event_hold_peek(&watching->hold, &event->is_text);
+        event->is_value_omitted = !event->value.data;
+        begin_event(watching);
+    }
+    if (rest->size > 0) {
+        size_t size = rest->size < STEP_BYTES ? rest->size : STEP_BYTES;
+        watching->format->add_value(call, event, span_of(rest->data, size));
+        *rest = span_of(rest->data + size, rest->size - size);
+    }
+    if (rest->size == 0) {
+        buf_append_span(&call->exchange->built, buf_span(&watching->tail));
+        event_hold_release(&watching->hold);
+        watching->is_in_value = call->cursor.is_in_item = false;
+    }
+    return true;
+}
+
+static void value_settled(struct env_task *task)
+{
+    api_cursor_resume(container_of(task, struct watching, hold.settled)->call);
+}
+
+/* Sends what was added, unless the client has yet to read the previous piece. */
 static void watching_flush(struct api_call *call)
 {
-    const struct watching *watching = call->state;
+    struct watching *watching = call->state;
 
-    if (watching->format->flush) {
-        watching->format->flush(call);
+    if (!call->cursor.is_paused && call->exchange->built.size > 0) {
+        call->cursor.is_paused = true;
+        watching->quiet_ticks = 0;
+        watching->format->send(call);
+    }
+}
+
+static void watching_end(struct api_call *call, int status)
+{
+    if (status == ERR_TOO_OLD) {
+        api_refuse(call, status,
+                   "the nodes no longer have the changes after the token, or the user's grants of "
+                   "the watched keys have changed; start again with initial and without a token");
+    } else {
+        api_fail(call, status);
+    }
+}
+
+/* --- Time */
+
+static void add_heartbeat(struct watching *watching)
+{
+    struct api_call *call = watching->call;
+
+    CHECK(!watching->is_in_value);
+    if (call->exchange->is_answered) {
+        /* While an event waits for its value, the library's position is already past it. */
+        watching->format->add_heartbeat(call, call->cursor.is_in_item
+                                                  ? client_watch_last_token(call->cursor.watch)
+                                                  : cairn_watch_token(call->cursor.watch));
     }
 }
 
 static void watching_tick(struct env_timer *timer)
 {
     struct watching *watching = container_of(timer, struct watching, timer);
-    const struct api_watch_format *format = watching->format;
     struct api_call *call = watching->call;
     struct door *door = call->exchange->door;
 
+    env_timer_start(door->env, timer, TICK_US);
+    fit_memory(watching);
     if (!watching->is_ready || cairn_watch_silence_ms(call->cursor.watch) <= SILENCE_MS) {
         watching->silent_ticks = 0;
     } else if (call->cursor.is_fetching) {
         watching->silent_ticks++;
     }
+    if (watching->is_in_value) {
+        return;
+    }
     if (door->is_stopping) {
+        add_heartbeat(watching);
         api_fail(call, ERR_SHUTDOWN);
     } else if (watching->silent_ticks >= SILENT_TICKS) {
-        if (format->on_outage) {
-            format->on_outage(call);
-        }
+        add_heartbeat(watching);
         api_refuse(call, ERR_UNAVAILABLE, "%s", outage_text);
-    } else {
-        env_timer_start(door->env, timer, TICK_US);
-        if (format->on_tick) {
-            format->on_tick(call);
-        }
+    } else if (!call->cursor.is_paused && ++watching->quiet_ticks >= HEARTBEAT_TICKS) {
+        add_heartbeat(watching);
+        watching_flush(call);
     }
 }
+
+/* --- Starting and ending */
 
 static void watching_fini(struct api_call *call)
 {
     struct watching *watching = call->state;
 
     env_timer_stop(call->exchange->door->env, &watching->timer);
+    event_hold_release(&watching->hold);
+    call->exchange->door->watch_count--;
+    buf_fini(&watching->tail);
     mem_free(watching);
 }
 
 void api_watch(struct api_call *call, const struct cairn_watch_options *options,
                const struct api_watch_format *format)
 {
-    static const struct api_reader reader = {
-        .kind = API_WATCH,
-        .take = watching_take,
-        .end = api_fail,
-        .piece_bytes = PIECE_BYTES,
-        .flush = watching_flush,
-    };
     struct watching *watching = MEM_NEW(struct watching); /* the arena would take 4 KiB */
 
-    *watching = (struct watching){ .call = call, .format = format, .timer.fire = watching_tick };
+    *watching = (struct watching){ .call = call,
+                                   .format = format,
+                                   .reader = { .kind = API_WATCH,
+                                               .take = watching_take,
+                                               .continue_item = watching_continue,
+                                               .end = watching_end,
+                                               .flush = watching_flush },
+                                   .timer.fire = watching_tick,
+                                   .meta_only = options->meta_only,
+                                   .hold.settled.run = value_settled };
     watching->shows_internal =
         watch_shows_internal(span_of(options->prefix, options->prefix_size)) ||
         watch_shows_internal(span_of(options->key, options->key_size));
     callers_note_watch(call->exchange);
+    call->exchange->door->watch_count++;
     call->state = watching;
     call->on_end = watching_fini;
     env_timer_start(call->exchange->door->env, &watching->timer, TICK_US);
-    api_cursor_start(call, &reader, cairn_watch_open(call->cairn, options, &call->cursor.watch));
+    int status = cairn_watch_open(call->cairn, options, &call->cursor.watch);
+    if (status == 0) {
+        fit_memory(watching);
+    }
+    api_cursor_start(call, &watching->reader, status);
 }

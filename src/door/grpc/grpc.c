@@ -58,21 +58,32 @@ static void add_headers(struct exchange *exchange)
     exchange_head(exchange, "grpc-accept-encoding", "identity");
 }
 
-void grpc_send(struct grpc_call *call, const ProtobufCMessage *message)
+void grpc_add(struct grpc_call *call, const ProtobufCMessage *message, size_t more_bytes)
 {
-    struct exchange *exchange = call->exchange;
     size_t size = protobuf_c_message_get_packed_size(message);
-    uint8_t *to = buf_extend(&exchange->built, PREFIX_BYTES + size);
+    uint8_t *to = buf_extend(&call->exchange->built, PREFIX_BYTES + size);
 
     to[0] = 0;
-    put_u32(to + 1, htonl((uint32_t)size));
+    put_u32(to + 1, htonl((uint32_t)(size + more_bytes)));
     protobuf_c_message_pack(message, to + PREFIX_BYTES);
+}
+
+void grpc_flush(struct grpc_call *call)
+{
+    struct exchange *exchange = call->exchange;
+
     if (!exchange->is_answered) {
         add_headers(exchange);
         exchange_begin(exchange, 200);
     } else {
         exchange_send(exchange);
     }
+}
+
+void grpc_send(struct grpc_call *call, const ProtobufCMessage *message)
+{
+    grpc_add(call, message, 0);
+    grpc_flush(call);
 }
 
 /* Appends the grpc-message trailer. Bytes other than printable ASCII are percent-encoded. */

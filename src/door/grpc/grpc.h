@@ -76,6 +76,10 @@ const struct exchange_handler *grpc_handler_of(const struct exchange *exchange);
 
 /* Appends a message to the response. It is written at the end of this loop iteration. */
 void grpc_send(struct grpc_call *call, const ProtobufCMessage *message);
+/* The two halves of grpc_send. The caller of grpc_add appends `more_bytes` of encoded fields to the
+ * message. */
+void grpc_add(struct grpc_call *call, const ProtobufCMessage *message, size_t more_bytes);
+void grpc_flush(struct grpc_call *call);
 /* Ends the call and frees it. `text` is a human-readable message, or NULL. */
 void grpc_end(struct grpc_call *call, enum grpc_status status, const char *text);
 /* Sends one message and ends the call with GRPC_OK. */

@@ -12,7 +12,9 @@ static void front_fail(struct api_call *call, int code, const char *detail)
     grpc_fail(call->exchange->state, code, detail);
 }
 
-static const struct api_front front = { front_answer, front_fail };
+static const struct api_front front = { .answer = front_answer,
+                                        .fail = front_fail,
+                                        .needs_all_values = true };
 
 struct api_call *grpc_api_call_new(struct grpc_call *grpc)
 {

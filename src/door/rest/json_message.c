@@ -297,65 +297,78 @@ ProtobufCMessage *json_message_from_query(const ProtobufCMessageDescriptor *desc
 
 /* --- Formatting */
 
-static json_t *format_array(const ProtobufCFieldDescriptor *field, const uint8_t *message)
+static void write_array(const ProtobufCFieldDescriptor *field, const uint8_t *message,
+                        struct buf *out)
 {
     size_t count = *(const size_t *)(message + field->quantifier_offset);
     ProtobufCMessage *const *items = *(ProtobufCMessage *const *const *)(message + field->offset);
-    json_t *array = json_array();
 
     CHECK(field->type == PROTOBUF_C_TYPE_MESSAGE);
+    buf_printf(out, "\"%s\":[", field->name);
     for (size_t i = 0; i < count; i++) {
-        json_array_append_new(array, json_message_format(items[i]));
+        buf_append(out, ",", i > 0);
+        json_message_write(items[i], out);
     }
-    return array;
+    buf_append(out, "]", 1);
 }
 
-/* Returns NULL for an unset message. */
-static json_t *format_item(const ProtobufCFieldDescriptor *field, const void *item)
+static void write_item(const ProtobufCFieldDescriptor *field, const void *item, struct buf *out)
 {
-    char digits[24];
+    const char *name = field->name;
+    const ProtobufCBinaryData *bytes = item;
 
     switch (field->type) {
     case PROTOBUF_C_TYPE_UINT64:
-        snprintf(digits, sizeof digits, "%llu", (unsigned long long)*(const uint64_t *)item);
-        return json_string(digits);
+        buf_printf(out, "\"%s\":\"%llu\"", name, (unsigned long long)*(const uint64_t *)item);
+        break;
     case PROTOBUF_C_TYPE_UINT32:
-        return json_integer(*(const uint32_t *)item);
+        buf_printf(out, "\"%s\":%u", name, *(const uint32_t *)item);
+        break;
     case PROTOBUF_C_TYPE_BOOL:
-        return json_boolean(*(const protobuf_c_boolean *)item);
+        buf_printf(out, "\"%s\":%s", name, *(const protobuf_c_boolean *)item ? "true" : "false");
+        break;
     case PROTOBUF_C_TYPE_STRING:
-        return json_string(*(char *const *)item);
+        rest_json_write_bytes(out, name, span_of_string(*(char *const *)item));
+        break;
+    case PROTOBUF_C_TYPE_BYTES:
+        rest_json_write_bytes(out, name, span_of(bytes->data, bytes->len));
+        break;
     default:
         CHECK(field->type == PROTOBUF_C_TYPE_MESSAGE);
-        const ProtobufCMessage *message = *(ProtobufCMessage *const *)item;
-        return message ? json_message_format(message) : NULL;
+        buf_printf(out, "\"%s\":", name);
+        json_message_write(*(ProtobufCMessage *const *)item, out);
     }
 }
 
-json_t *json_message_format(const ProtobufCMessage *message)
+static bool is_set(const ProtobufCFieldDescriptor *field, const uint8_t *message)
+{
+    if (field->flags & PROTOBUF_C_FIELD_FLAG_ONEOF &&
+        *(const uint32_t *)(message + field->quantifier_offset) != field->id) {
+        return false;
+    }
+    bool is_pointer =
+        field->type == PROTOBUF_C_TYPE_MESSAGE || field->type == PROTOBUF_C_TYPE_STRING;
+    return field->label == PROTOBUF_C_LABEL_REPEATED || !is_pointer ||
+           *(void *const *)(message + field->offset);
+}
+
+void json_message_write(const ProtobufCMessage *message, struct buf *out)
 {
     const uint8_t *base = (const uint8_t *)message;
-    json_t *object = json_object();
+    size_t written = 0;
 
+    buf_append(out, "{", 1);
     for (size_t i = 0; i < message->descriptor->n_fields; i++) {
         const ProtobufCFieldDescriptor *field = &message->descriptor->fields[i];
-        const void *item = base + field->offset;
-        json_t *value = NULL;
-        if (field->flags & PROTOBUF_C_FIELD_FLAG_ONEOF &&
-            *(const uint32_t *)(base + field->quantifier_offset) != field->id) {
+        if (!is_set(field, base)) {
             continue;
         }
+        buf_append(out, ",", written++ > 0);
         if (field->label == PROTOBUF_C_LABEL_REPEATED) {
-            value = format_array(field, base);
-        } else if (field->type == PROTOBUF_C_TYPE_BYTES) {
-            const ProtobufCBinaryData *bytes = item;
-            rest_json_bytes(object, field->name, span_of(bytes->data, bytes->len));
+            write_array(field, base, out);
         } else {
-            value = format_item(field, item);
-        }
-        if (value) {
-            json_object_set_new(object, field->name, value);
+            write_item(field, base + field->offset, out);
         }
     }
-    return object;
+    buf_append(out, "}", 1);
 }

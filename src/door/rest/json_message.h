@@ -28,7 +28,7 @@ ProtobufCMessage *json_message_parse(const ProtobufCMessageDescriptor *descripto
  * The message may have only bytes, strings and uint32 fields. */
 ProtobufCMessage *json_message_from_query(const ProtobufCMessageDescriptor *descriptor,
                                           struct span query, struct arena *arena, struct err *err);
-/* Returns the message as a new JSON object. */
-json_t *json_message_format(const ProtobufCMessage *message);
+/* Appends the message as a JSON object. */
+void json_message_write(const ProtobufCMessage *message, struct buf *out);
 
 #endif

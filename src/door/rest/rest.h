@@ -82,6 +82,16 @@ json_t *rest_json_parse(struct span text, struct err *err);
 /* Sets the member NAME to the bytes or, if they are not UTF-8, NAME_b64 to their base64. */
 void rest_json_bytes(json_t *object, const char *name, struct span bytes);
 void rest_json_meta(json_t *object, const struct cairn_meta *meta);
+/* Appends the object's text, and releases the object. `flags` are jansson's. */
+void rest_json_write(struct buf *out, json_t *object, size_t flags);
+/* Appends the text of the member that rest_json_bytes would set. A value can have many MiB, of which
+ * jansson would make several copies. */
+void rest_json_write_bytes(struct buf *out, const char *name, struct span bytes);
+/* The same in pieces, without the closing quote. All parts but the last have a multiple of 3 bytes. */
+void rest_json_begin_bytes(struct buf *out, const char *name, bool is_text);
+void rest_json_add_bytes(struct buf *out, struct span part, bool is_text);
+/* Sends the JSON text in exchange->built as the response. */
+void rest_answer_built_json(struct exchange *exchange, int status);
 /* Sends the object as the response and releases it. */
 void rest_answer_json(struct exchange *exchange, int status, json_t *object);
 

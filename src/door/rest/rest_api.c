@@ -21,7 +21,8 @@ const struct exchange_handler rest_openapi = { .run = openapi_run };
 
 static void front_answer(struct api_call *call, const ProtobufCMessage *response)
 {
-    rest_answer_json(call->exchange, 200, json_message_format(response));
+    json_message_write(response, &call->exchange->built);
+    rest_answer_built_json(call->exchange, 200);
 }
 
 static void front_fail(struct api_call *call, int code, const char *detail)
@@ -29,7 +30,7 @@ static void front_fail(struct api_call *call, int code, const char *detail)
     exchange_fail(call->exchange, code, detail);
 }
 
-static const struct api_front front = { front_answer, front_fail };
+static const struct api_front front = { .answer = front_answer, .fail = front_fail };
 
 struct api_call *rest_api_call_new(struct exchange *exchange)
 {

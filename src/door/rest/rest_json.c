@@ -5,11 +5,11 @@
  * bytes are written in base64, under a name that ends in _b64. The caller owns the object until it
  * passes the object to rest_answer_json. */
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
 #include "base/base64.h"
+#include "base/json_text.h"
 #include "door/http/http_text.h"
 #include "door/rest/rest.h"
 
@@ -88,13 +88,46 @@ void rest_json_meta(json_t *object, const struct cairn_meta *meta)
     }
 }
 
+static int append_text(const char *text, size_t size, void *out)
+{
+    buf_append(out, text, size);
+    return 0;
+}
+
+void rest_json_write(struct buf *out, json_t *object, size_t flags)
+{
+    json_dump_callback(object, append_text, out, JSON_COMPACT | flags);
+    json_decref(object);
+}
+
+void rest_json_begin_bytes(struct buf *out, const char *name, bool is_text)
+{
+    buf_printf(out, "\"%s%s\":\"", name, is_text ? "" : "_b64");
+}
+
+void rest_json_add_bytes(struct buf *out, struct span part, bool is_text)
+{
+    (is_text ? json_text_escape : base64_encode)(part, out);
+}
+
+void rest_json_write_bytes(struct buf *out, const char *name, struct span bytes)
+{
+    bool is_text = span_is_utf8(bytes);
+
+    rest_json_begin_bytes(out, name, is_text);
+    rest_json_add_bytes(out, bytes, is_text);
+    buf_append(out, "\"", 1);
+}
+
+void rest_answer_built_json(struct exchange *exchange, int status)
+{
+    exchange_head(exchange, "content-type", "application/json");
+    buf_append(&exchange->built, "\n", 1);
+    exchange_answer(exchange, status);
+}
+
 void rest_answer_json(struct exchange *exchange, int status, json_t *object)
 {
-    char *text = json_dumps(object, JSON_COMPACT);
-
-    json_decref(object);
-    exchange_head(exchange, "content-type", "application/json");
-    buf_printf(&exchange->built, "%s\n", text ? text : "null");
-    free(text);
-    exchange_answer(exchange, status);
+    rest_json_write(&exchange->built, object, 0);
+    rest_answer_built_json(exchange, status);
 }

@@ -8,24 +8,11 @@
  *
  * serve.c routes to rest_watch. After the header, an error is sent as an `error` event and ends the
  * response. api_watch.c runs the watch. */
-#include <stdlib.h>
-
-#include "base/mem.h"
 #include "door/api/api.h"
 #include "door/http/http_text.h"
 #include "door/rest/rest.h"
 
-enum {
-    RETRY_MS = 1000, /* delay before a browser reconnects after an error */
-    /* Proxies and clients drop silent connections. A keepalive also sends the current token. */
-    KEEPALIVE_TICKS = 15,
-};
-
-/* The exchange's state. front_fail frees it. */
-struct stream {
-    struct api_call *call;
-    uint32_t quiet_ticks;
-};
+enum { RETRY_MS = 1000 }; /* delay before a browser reconnects after an error */
 
 static void add_headers(struct exchange *exchange)
 {
@@ -62,7 +49,6 @@ static void front_fail(struct api_call *call, int code, const char *detail)
 {
     struct exchange *exchange = call->exchange;
 
-    mem_free(exchange->state);
     if (exchange->is_answered) {
         struct exchange_refusal refusal = { err_info(code)->http_status, code, detail };
         add_error(exchange, &refusal);
@@ -80,52 +66,59 @@ static void front_fail(struct api_call *call, int code, const char *detail)
 
 static const struct api_front front = { .fail = front_fail };
 
-static void add_id(struct api_call *call)
+static void add_id(struct api_call *call, const char *token)
 {
-    const char *token = cairn_watch_token(call->cursor.watch);
-
     if (token[0]) {
         buf_printf(&call->exchange->built, "id: %s\n", token);
     }
 }
 
-static void add_change(struct api_call *call, const struct cairn_change *change)
+static void begin_event(struct api_call *call, const struct api_event *event, struct buf *tail)
 {
     static const char *const kinds[] = {
         [CAIRN_CHANGE_PUT] = "put",         [CAIRN_CHANGE_DELETE] = "delete",
         [CAIRN_CHANGE_ATTRIBUTES] = "meta", [CAIRN_CHANGE_PRESENT] = "present",
         [CAIRN_CHANGE_READY] = "ready",
     };
-    json_t *object = json_pack("{s:s}", "kind", kinds[change->kind]);
+    const struct cairn_change *change = &event->change;
+    struct buf *head = &call->exchange->built;
 
+    add_id(call, event->token);
+    buf_printf(head, "data: {\"kind\":\"%s\"", kinds[change->kind]);
     if (change->key_size > 0) {
-        rest_json_bytes(object, "key", span_of(change->key, change->key_size));
-        if (change->value) {
-            rest_json_bytes(object, "value", span_of(change->value, change->value_size));
+        json_t *meta = json_object();
+        buf_append(head, ",", 1);
+        rest_json_write_bytes(head, "key", span_of(change->key, change->key_size));
+        if (event->value.data) {
+            buf_append(head, ",", 1);
+            rest_json_begin_bytes(head, "value", event->is_text);
+            buf_append(tail, "\"", 1);
         }
-        rest_json_meta(object, &change->meta);
+        rest_json_meta(meta, &change->meta);
         if (change->has_expired) {
-            json_object_set_new(object, "expired", json_true());
+            json_object_set_new(meta, "expired", json_true());
         }
+        buf_append(tail, ",", 1);
+        rest_json_write(tail, meta, JSON_EMBED);
     }
-    char *text = json_dumps(object, JSON_COMPACT);
-    json_decref(object);
-    add_id(call);
-    buf_printf(&call->exchange->built, "data: %s\n\n", text ? text : "{}");
-    free(text);
+    buf_append(tail, "}\n\n", 3);
 }
 
-/* Sends the events that were added, unless the client has yet to read the previous ones. */
+static void add_value(struct api_call *call, const struct api_event *event, struct span part)
+{
+    rest_json_add_bytes(&call->exchange->built, part, event->is_text);
+}
+
+static void add_heartbeat(struct api_call *call, const char *token)
+{
+    add_id(call, token);
+    buf_printf(&call->exchange->built, ":\n\n");
+}
+
 static void send_piece(struct api_call *call)
 {
     struct exchange *exchange = call->exchange;
-    struct stream *stream = exchange->state;
 
-    if (call->cursor.is_paused || exchange->built.size == 0) {
-        return;
-    }
-    call->cursor.is_paused = true;
-    stream->quiet_ticks = 0;
     if (exchange->is_answered) {
         exchange_send(exchange);
     } else {
@@ -134,38 +127,22 @@ static void send_piece(struct api_call *call)
     }
 }
 
-static void keep_alive(struct api_call *call)
-{
-    struct exchange *exchange = call->exchange;
-    struct stream *stream = exchange->state;
-
-    if (exchange->is_answered && !call->cursor.is_paused &&
-        ++stream->quiet_ticks == KEEPALIVE_TICKS) {
-        add_id(call);
-        buf_printf(&exchange->built, ":\n\n");
-        send_piece(call);
-    }
-}
-
 static const struct api_watch_format format = {
-    .add_change = add_change,
-    .flush = send_piece,
-    .on_tick = keep_alive,
-    .on_outage = add_id,
+    .value_bytes_max = CAIRN_CHANGE_VALUE_BYTES_MAX,
+    .begin_event = begin_event,
+    .add_value = add_value,
+    .add_heartbeat = add_heartbeat,
+    .send = send_piece,
 };
 
 static void watch_drained(struct exchange *exchange)
 {
-    const struct stream *stream = exchange->state;
-
-    api_cursor_drained(stream->call);
+    api_cursor_drained(exchange->state);
 }
 
 static void watch_gone(struct exchange *exchange)
 {
-    const struct stream *stream = exchange->state;
-
-    api_notify_gone(stream->call);
+    api_notify_gone(exchange->state);
 }
 
 /* Reads the resume token from Last-Event-ID, which a reconnecting browser sends, or else from the
@@ -187,7 +164,7 @@ static void watch_run(struct exchange *exchange)
 {
     struct buf prefix = { 0 }, key = { 0 }, since = { 0 };
 
-    exchange->ends_at_eof = true; /* or only a failed keepalive would reveal a closed connection */
+    exchange->ends_at_eof = true; /* or only a failed heartbeat would reveal a closed connection */
     if (rest_parameter(exchange, "prefix", &prefix) && rest_parameter(exchange, "key", &key) &&
         take_since(exchange, &since)) {
         bool has_since = since.size > 1;
@@ -200,10 +177,8 @@ static void watch_run(struct exchange *exchange)
             /* A reconnecting browser repeats the original URL, so ignore `initial` then. */
             .initial = !has_since && http_text_flag(exchange->query, "initial"),
         };
-        struct stream *stream = MEM_NEW(struct stream);
-        stream->call = api_call_new(exchange, &front, 0);
-        exchange->state = stream;
-        api_watch(stream->call, &options, &format);
+        exchange->state = api_call_new(exchange, &front, 0);
+        api_watch(exchange->state, &options, &format);
     }
     buf_fini(&prefix);
     buf_fini(&key);
