@@ -11,6 +11,7 @@ The package binds libcairn, which finds the nodes and retries without applying a
 cairn.aio has the same client for asyncio.
 """
 
+from ._change import Change
 from ._client import Client, connect
 from ._errors import (
     AccessError, ConditionError, ConflictError, Error, FencedError, LimitError, LockHeldError,
@@ -21,7 +22,7 @@ from ._queue import Queue
 from ._reads import Snapshot
 from ._transaction import Transaction
 from ._values import Entry
-from ._watch import Change, Watch
+from ._watch import Watch
 
 __version__ = "0.8.0"
 

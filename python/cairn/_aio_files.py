@@ -3,6 +3,7 @@
 import asyncio
 import io
 from collections.abc import Coroutine
+from contextlib import closing
 from ctypes import create_string_buffer
 from functools import partial
 from typing import Any
@@ -10,6 +11,7 @@ from typing import Any
 from . import _native as c
 from ._aio_driver import Drivers, copier
 from ._aio_resource import Opened, Resource
+from ._change import UnreadChange
 from ._errors import UsageError
 from ._files import require_whole, sought
 from ._values import Key, encode, version_of
@@ -76,6 +78,13 @@ class Reader(_File, Opened):
             status = await resource.driver.call("get", self._key, self._request, open_content)
             if not resource.is_closed:
                 resource.check(status)
+
+
+async def read_value(drivers: Drivers, change: UnreadChange) -> bytes:
+    reader = Reader(drivers, "watch", change.key, None)
+    with closing(reader._resource) as resource:
+        change.open_content(resource)
+        return await reader.read()
 
 
 class Writer(_File):

@@ -1,27 +1,30 @@
 """The watches and mirrors of the asyncio client.
 
-Nothing awaits between taking a change and returning or applying it, so a cancelled wait consumes
+Nothing awaits between taking a change and returning or noting it, so a cancelled wait consumes
 none. They are no generators, which a cancellation would end.
 """
 
 import asyncio
 import math
 from collections.abc import AsyncIterator
+from contextlib import suppress
 
 from . import _native as c
 from ._aio_driver import Drivers
+from ._aio_files import read_value
 from ._aio_resource import Opened, Resource
+from ._change import Change, UnreadChange
 from ._clock import now
 from ._errors import TooOldError, UsageError
 from ._values import Duration, decode, seconds
-from ._watch import GATHER_S, QUIET_S, READY, Change, Feed, apply, token_of
+from ._watch import GATHER_S, QUIET_S, READY, Feed, apply, token_of
 
 
 class Watch(AsyncIterator[Change], Opened):
     """An iterator of changes; see Client.watch. It ends when it or its client is closed."""
 
     def __init__(self, drivers: Drivers, feed: Feed) -> None:
-        self._feed, self._record = feed, c.Change()
+        self._feed, self._record, self._cluster = feed, c.Change(), drivers.cluster
         self._is_ready = False
         self._resource = Resource(drivers, feed.close, "watch", decode(feed.prefix))
         self._resource.open(c.watch_open, feed.options)
@@ -70,7 +73,8 @@ class Watch(AsyncIterator[Change], Opened):
                     break
                 await resource.fetch(c.watch_fetch, resource.driver.told, deadline)
                 is_late = now() >= deadline
-            elif resource.check(status) and (change := self._feed.change_of(self._record)):
+            elif resource.check(status) \
+                    and (change := self._feed.change_of(self._record, pointer, self._cluster)):
                 if change is not READY:
                     return change
                 self._is_ready = True
@@ -107,16 +111,28 @@ class Mirror(AsyncIterator[dict[str, bytes]]):
                     return self._state.copy()
 
     def _restart(self) -> None:
-        feed = Feed(self._prefix, initial=True, may_skip=True, directories=self._directories)
+        feed = Feed(self._prefix, initial=True, directories=self._directories)
         self._watch = Watch(self._drivers, feed)
         self._state: dict[str, bytes] = {}
         self._due = 0
+        self._unread: Change | None = None  # taken, but not applied yet
 
     async def _gather(self) -> None:
+        if self._unread:
+            await self._apply(self._unread)
         while change := await self._watch._next(until_ready=True):
-            apply(self._state, change)
+            await self._apply(change)
         if self._due is None and (change := await self._watch.poll()):
-            apply(self._state, change)
             self._due = now() + GATHER_S
+            await self._apply(change)
         while now() < (self._due or 0) and (change := await self._watch.poll(QUIET_S)):
+            await self._apply(change)
+
+    async def _apply(self, change: Change) -> None:
+        self._unread = change
+        if isinstance(change, UnreadChange):
+            with suppress(TooOldError):  # the change that has replaced the value follows
+                self._state[change.key] = await read_value(self._drivers, change)
+        else:
             apply(self._state, change)
+        self._unread = None

@@ -42,7 +42,6 @@ def count_deleted(results: Any) -> int:
 
 
 def doomed_prefix(prefix: Key, everything: bool) -> bytes:
-    c.require_current()
     if not encode(prefix) and not everything:
         raise UsageError("an empty prefix deletes every key in the cluster; pass everything=True "
                          "to confirm")

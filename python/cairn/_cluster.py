@@ -65,7 +65,7 @@ class Stall:
 
     def __init__(self, cluster: Cluster, handle: c_void_p) -> None:
         self._cluster, self._handle = cluster, handle
-        self._since = self.due = -math.inf if c.is_current else math.inf
+        self._since = self.due = -math.inf
 
     def sample(self, lag_ms: int = 0, has_requests: bool = True) -> None:
         """`lag_ms` is the greatest lag of the watches that are being waited for."""

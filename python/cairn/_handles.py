@@ -99,7 +99,7 @@ class Handle:
         self.close = finalizer(self, c.close, self.pointer)
         self.fd: int = c.fd(self.pointer)
         self._poller.register(self.fd, select.POLLIN)
-        if c.is_current and type(self._poller).__module__ == "select":  # gevent needs every wait
+        if type(self._poller).__module__ == "select":  # gevent needs every wait
             c.delay_hook(self.pointer, _HOOK_DELAY_MS)
 
     def raise_interrupt(self) -> None:

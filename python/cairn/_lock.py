@@ -79,7 +79,7 @@ class Terms:
     def check(self, handle: Handle) -> None:
         """Raise if an attempt must end. libcairn would wait for its request, and then retry."""
         cause, subject = c_char_p(), subject_of("lock", self.key)
-        is_silent = c.is_current and c.silence_ms(handle.pointer, cause) > _SILENCE_MS
+        is_silent = c.silence_ms(handle.pointer, cause) > _SILENCE_MS
         if is_silent and _lacks_descriptors(cause.value or b""):
             error = Error(f"{subject}: cannot connect: too many open files (raise `ulimit -n`)")
             error.name = "ERR_IO"  # as for a handle that cannot be opened

@@ -110,20 +110,12 @@ def _load() -> CDLL:
 
 
 _library = _load()
-# With an older library, everything works that has always worked with it.
-is_current = hasattr(_library, "cairn_silence_ms")
-
-
-def require_current(*_: object) -> None:
-    if not is_current:
-        raise ImportError("cairn.aio and delete_prefix need libcairn 0.6.0 or later, and "
-                          f"{_library._name} is older")
+if not hasattr(_library, "cairn_watch_reference"):
+    raise ImportError(f"cairn needs libcairn 0.8.0 or later, and {_library._name} is older")
 
 
 def _function(name: str, result: Any, *arguments: Any) -> Any:
     """Declare a function. An argument that is a struct stands for a pointer to it."""
-    if not is_current and not hasattr(_library, f"cairn_{name}"):
-        return require_current
     function = _library[f"cairn_{name}"]
     function.restype = result
     function.argtypes = [POINTER(a) if issubclass(a, Structure) else a for a in arguments]
@@ -161,6 +153,7 @@ scan_close = _function("scan_close", None, c_void_p)
 watch_open = _function("watch_open", c_int, c_void_p, WatchOptions, _Out)
 watch_next = _function("watch_next", c_int, c_void_p, Change, c_int)
 watch_token = _function("watch_token", c_char_p, c_void_p)
+watch_reference = _function("watch_reference", c_void_p, c_void_p, POINTER(c_size_t))
 watch_silence_ms = _function("watch_silence_ms", c_uint64, c_void_p)
 watch_close = _function("watch_close", None, c_void_p)
 lock = _function("lock", c_int, c_void_p, LockOptions, _Out)

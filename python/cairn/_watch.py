@@ -3,12 +3,13 @@
 import math
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, suppress
-from ctypes import c_void_p
-from dataclasses import dataclass
+from ctypes import c_size_t, c_void_p, string_at
 from typing import Any
 
 from . import _native as c
+from ._change import Change, UnreadChange
 from ._clock import now
+from ._cluster import Cluster
 from ._errors import TooOldError, UsageError
 from ._pool import Pool
 from ._resource import Resource
@@ -16,16 +17,6 @@ from ._values import Duration, decode, encode, is_hidden, key_of, seconds, value
 
 # A mirror gathers changes until they pause for the first time, but no longer than the second.
 QUIET_S, GATHER_S = 0.002, 0.1
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Change:
-    """A key's new state. `value` is None if the key was deleted, or if it has `expired`."""
-    key: str
-    value: bytes | None
-    version: int
-    expired: bool
-
 
 READY = Change(key="", value=None, version=0, expired=False)
 
@@ -35,7 +26,7 @@ class Feed:
 
     def __init__(self, prefix: bytes, exact: bool = False, initial: bool = False,
                  since: str | bytes | None = None, meta_only: bool = False,
-                 may_skip: bool = False, directories: bool = True) -> None:
+                 directories: bool = True) -> None:
         since = None if since is None else encode(since)
         if since == b"" or (since and initial) or (exact and not prefix):
             raise UsageError("`since` needs a token and excludes `initial`; `exact` needs a key")
@@ -44,11 +35,11 @@ class Feed:
             options.key, options.key_size = prefix, len(prefix)
         else:
             options.prefix, options.prefix_size = prefix, len(prefix)
-        self.prefix, self._may_skip, self._directories = prefix, may_skip, directories
+        self.prefix, self._directories = prefix, directories
         self.starts_now = not initial and not since
         self.last_token: str | None = None
 
-    def change_of(self, record: Any) -> Change | None:
+    def change_of(self, record: Any, watch: c_void_p, cluster: Cluster) -> Change | None:
         """Return READY, a change, or None for a record to skip."""
         if record.kind == c.CHANGE_READY:
             return READY
@@ -58,12 +49,9 @@ class Feed:
         if is_delete or record.value or record.meta.size == 0 or self.options.meta_only:
             return Change(key=key, value=None if is_delete else value_of(record),
                           version=version_of(record), expired=record.has_expired)
-        if self._may_skip:
-            return None  # the change that has replaced the value follows
-        error = TooOldError(f"{key}: the watch has missed a value that was replaced since; "
-                            "use `mirror` if you need only the latest values")
-        error.name = "ERR_TOO_OLD"
-        raise error
+        size = c_size_t()
+        reference = c.watch_reference(watch, size)
+        return UnreadChange(cluster, record, string_at(reference, size.value) if reference else b"")
 
     def close(self, watch: c_void_p) -> None:
         self.last_token = token_of(watch)
@@ -75,17 +63,18 @@ def token_of(watch: c_void_p) -> str | None:
 
 
 def apply(state: dict[str, bytes], change: Change) -> None:
-    if change.value is None:
-        state.pop(change.key, None)
-    else:
-        state[change.key] = change.value
+    with suppress(TooOldError):  # the change that has replaced the value follows
+        if change.value is None:
+            state.pop(change.key, None)
+        else:
+            state[change.key] = change.value
 
 
 class Watch(Iterator[Change], AbstractContextManager["Watch"]):
     """An iterator of changes; see Client.watch. It ends when it or its client is closed."""
 
     def __init__(self, pool: Pool, feed: Feed) -> None:
-        self._feed = feed
+        self._feed, self._cluster = feed, pool.cluster
         self._resource = Resource(pool, feed.close, "watch", decode(feed.prefix))
         self._resource.open(c.watch_open, feed.options)
         if feed.starts_now:
@@ -144,7 +133,7 @@ class Watch(Iterator[Change], AbstractContextManager["Watch"]):
     def _take(self, watch: c_void_p) -> Change | None:
         record = c.Change()
         while self._resource.check(c.watch_next(watch, record, 0)):
-            if change := self._feed.change_of(record):
+            if change := self._feed.change_of(record, watch, self._cluster):
                 return change
         if now() >= (stall := self._resource.handle.stall).due:
             stall.sample(c.watch_silence_ms(watch), has_requests=False)
@@ -153,7 +142,7 @@ class Watch(Iterator[Change], AbstractContextManager["Watch"]):
 
 def mirror(pool: Pool, prefix: bytes, directories: bool) -> Iterator[dict[str, bytes]]:
     while True:
-        feed = Feed(prefix, initial=True, may_skip=True, directories=directories)
+        feed = Feed(prefix, initial=True, directories=directories)
         with suppress(TooOldError), Watch(pool, feed) as watch:
             try:
                 yield from _states(watch)

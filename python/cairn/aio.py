@@ -37,8 +37,6 @@ __all__ = [
 
 T = TypeVar("T")
 
-c.require_current()
-
 
 def connect(endpoints: str | Sequence[str] | None = None, *, timeout: Duration | None = 30,
             tls_ca: Path | None = None, tls_cert: Path | None = None, tls_key: Path | None = None,
