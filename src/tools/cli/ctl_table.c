@@ -507,11 +507,14 @@ const struct ctl_command ctl_commands[] = {
         },
         .details =
             "Prints a line KIND<TAB>KEY<TAB>VALUE for each change. KIND is put, delete, meta "
-            "(mode, owner or times changed) or, with --initial, present. The changes to each key "
+            "(mode, owner or times changed) or, with --initial, present. If the value has over "
+            "8 MiB, or has been replaced and is gone, KIND is \"omitted\", and its size and version "
+            "take its place. The changes to each key "
             "arrive in order and exactly once, even if nodes fail. An empty PREFIX watches all "
             "keys.\n\n"
             "With -o jsonl, each line also has the metadata and a resume token (\"since\"). A "
-            "line of kind \"ready\" marks the point from which no change is missed.\n\n"
+            "line of kind \"ready\" marks the point from which no change is missed. A line of "
+            "kind \"mark\" has a fresh token after 10 quiet seconds.\n\n"
             "Exits with 7 if the cluster no longer has all changes since the token. Start again "
             "with --initial in that case. With --limit, exits with 1 if the command has failed "
             "for a change.",

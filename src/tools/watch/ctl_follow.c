@@ -9,6 +9,7 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/wait.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "base/check.h"
@@ -35,6 +36,13 @@ void follow_until_signal(void)
 bool follow_is_over(void)
 {
     return is_over;
+}
+
+uint64_t follow_now_ms(void)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
 }
 
 void follow_sleep(unsigned ms)
@@ -67,9 +75,6 @@ static int make_input(const void *input, size_t size)
             return -1;
         }
         done += written > 0 ? (size_t)written : 0;
-    }
-    if (fd >= 0) {
-        lseek(fd, 0, SEEK_SET);
     }
     return fd;
 }
@@ -109,6 +114,14 @@ int follow_run(const char *command, const struct follow_variable *variables, con
         fprintf(stderr, "cairn: cannot create the command's standard input: %s\n", strerror(errno));
         return 127;
     }
+    int status = follow_run_on_file(command, variables, fd);
+    close(fd);
+    return status;
+}
+
+int follow_run_on_file(const char *command, const struct follow_variable *variables, int fd)
+{
+    lseek(fd, 0, SEEK_SET);
     fflush(stdout);
     pid_t pid = fork();
     if (pid == 0) {
@@ -120,7 +133,6 @@ int follow_run(const char *command, const struct follow_variable *variables, con
     if (pid == 0) {
         _exit(127);
     }
-    close(fd);
     int status = 0;
     while (pid > 0 && waitpid(pid, &status, 0) < 0) {
         if (errno != EINTR) {

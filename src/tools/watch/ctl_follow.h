@@ -10,10 +10,13 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
 /* Installs handlers for SIGINT and SIGTERM. follow_is_over returns true once either has arrived. */
 void follow_until_signal(void);
 bool follow_is_over(void);
+/* A monotonic clock. */
+uint64_t follow_now_ms(void);
 /* Sleeps, but returns soon after such a signal. */
 void follow_sleep(unsigned ms);
 
@@ -30,6 +33,8 @@ struct follow_variable {
  * error and returns 127. */
 int follow_run(const char *command, const struct follow_variable *variables, const void *input,
                size_t input_size);
+/* The same with a file as stdin, which is read from its beginning. */
+int follow_run_on_file(const char *command, const struct follow_variable *variables, int fd);
 /* Reports that the command has failed and will be repeated. Returns the pause before that, which
  * doubles from a second to a minute. `last_ms` is the previous pause, or 0. */
 unsigned follow_announce_retry(int status, unsigned last_ms);

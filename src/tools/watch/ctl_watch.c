@@ -31,7 +31,7 @@ struct watching {
     const char *command; /* --exec, or NULL to print the changes */
     uint64_t reported, limit;
     uint64_t failed;   /* changes for which the command has failed */
-    int quiet_ms;      /* time since the last token was printed */
+    uint64_t token_ms; /* when the last token was printed */
     bool is_silent;    /* the warning about silence has been printed */
     bool is_cut_short; /* a signal has ended the command too, so the token would skip its change */
     bool shows_internal;
@@ -66,7 +66,12 @@ static void print_json(struct watching *watching, const char *kind,
         json_object_set_new(object, "since", json_string(token));
     }
     ctl_print_json(object, false);
-    watching->quiet_ms = 0;
+    watching->token_ms = follow_now_ms();
+}
+
+static bool lacks_value(const struct cairn_change *change)
+{
+    return change->kind != CAIRN_CHANGE_DELETE && !change->value && change->meta.size > 0;
 }
 
 /* Prints a change, escaped as by scan so that its bytes cannot control a terminal. */
@@ -77,9 +82,13 @@ static void print_text(const struct watching *watching, const struct cairn_chang
     bool is_shown = watching->ctl->output == CTL_DEFAULT && isatty(STDOUT_FILENO);
     size_t size = change->value_size;
     bool is_cut = is_shown && size > SHOWN_BYTES_MAX;
-    printf("%s\t", kinds[change->kind]);
+    /* A script would take a put without a third column for an empty value. */
+    printf("%s\t", lacks_value(change) ? "omitted" : kinds[change->kind]);
     write(change->key, change->key_size);
-    if (change->value) {
+    if (lacks_value(change)) {
+        printf("\tsize=%llu version=%llu", (unsigned long long)change->meta.size,
+               (unsigned long long)change->meta.version);
+    } else if (change->value) {
         putchar('\t');
         write(change->value, is_cut ? SHOWN_BYTES_MAX : size);
     }
@@ -196,11 +205,11 @@ static int watch_loop(struct watching *watching)
                 warn_of_link(watching, &change);
                 report_change(watching, &change);
             }
-            continue;
+        } else {
+            report_silence(watching);
         }
-        report_silence(watching);
-        watching->quiet_ms += POLL_MS;
-        if (watching->ctl->output == CTL_JSONL && watching->quiet_ms >= MARK_MS) {
+        if (watching->ctl->output == CTL_JSONL && watching->exit_code == 0 &&
+            !watching->is_cut_short && follow_now_ms() - watching->token_ms >= MARK_MS) {
             print_json(watching, "mark", NULL);
             fflush(stdout);
         }
@@ -216,7 +225,9 @@ static int watch_loop(struct watching *watching)
 int ctl_watch(struct ctl *ctl)
 {
     const char *key = ctl_option(ctl, "key"), *limit = ctl_option(ctl, "limit");
-    struct watching watching = { .ctl = ctl, .command = ctl_option(ctl, "exec") };
+    struct watching watching = { .ctl = ctl,
+                                 .command = ctl_option(ctl, "exec"),
+                                 .token_ms = follow_now_ms() };
     struct cairn_watch_options options = { .since = ctl_option(ctl, "since"),
                                            .initial = ctl_flag(ctl, "initial") };
     if ((key != NULL) == (ctl->argc == 1)) {
