@@ -15,6 +15,6 @@ lint-examples: ## lint: run flake8, mypy and eslint on examples/ and the tests' 
 	@/usr/bin/python3 -m mypy --strict --no-error-summary --cache-dir=$(BUILD)/mypy $(PYTHON_BACKUP_CHECK)
 	@NODE_PATH=/usr/share/nodejs eslint --format unix examples/*.js
 	@/usr/bin/python3 -m flake8 --select=F,E9 t/lib/*.py
-	@/usr/bin/python3 -m flake8 --max-line-length=100 t/soak/programs
+	@/usr/bin/python3 -m flake8 --max-line-length=100 t/soak/programs t/lib/watch
 
 tidy: lint-examples

@@ -14,7 +14,7 @@ use Cairn::Short qw(cairn sql transcript try_cairn);
 
 my $LARGEST   = 256 << 30;
 my $REFUSAL   = qr/has 256 GiB, but at most 1 GiB can be read whole; use a mount/;
-my $BY_GATEWAY = qr/can read at most 1 GiB/;
+my $BY_GATEWAY = qr/can read at most 512 MiB/;
 my ($port)    = free_ports(1);
 my $directory = tempdir(CLEANUP => 1);
 my $cluster   = Cairn::Cluster->new(standalone => 1, timeout => '60s',
@@ -61,7 +61,8 @@ refuses(qw(scan json/ --where a=1));
 for my $prefix (qw(d/ linked/)) {
     refuses('scan',   $prefix);
     refuses('export', '-', $prefix);
-    refuses('watch',  $prefix, qw(--initial -o json));
+    like(cairn('watch', $prefix, qw(--initial --limit 2)), qr/^omitted\t$prefix\w+\tsize=$LARGEST version=\d+$/m,
+        "a watch of $prefix omits it");
     refuses('sync',   $prefix, "$directory/$prefix", '--once');
 }
 like(sql("SELECT length(value) FROM kv WHERE key $_"), qr{d/image $REFUSAL}, "SQL: key $_")

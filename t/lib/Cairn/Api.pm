@@ -5,7 +5,8 @@ package Cairn::Api;
 #   my $api = Cairn::Api->new;    # skips the test if a Python package is missing
 #   $api->converse(['t/lib/client.py', $api->addresses], stop => sub { $api->cluster->stop(1) });
 #
-# `new` generates the Python messages of proto/ and puts them on PYTHONPATH.
+# `new` generates the Python messages of proto/ and puts them on PYTHONPATH. Its options are
+# `args` for the nodes, and a `launcher` that runs each node.
 use strict;
 use warnings;
 use File::Temp qw(tempdir);
@@ -16,17 +17,19 @@ use Cairn::Cluster qw(run_command wait_until free_ports);
 our $PYTHON = '/usr/bin/python3';
 
 sub new {
-    my ($class) = @_;
+    my ($class, %options) = @_;
     my $probe = 'import sys, importlib.util as u; sys.exit(not all(map(u.find_spec, sys.argv[1:])))';
     plan skip_all => 'python3-grpcio or python3-jsonschema is not installed (make deps)'
         if (run_command([ $PYTHON, '-c', $probe, qw(grpc google.protobuf jsonschema) ]))[0] ne '0';
     delete @ENV{ grep { /^CAIRN_(TOKEN|USER)|_proxy$/i } keys %ENV };
     $ENV{PYTHONDONTWRITEBYTECODE} = 1;
-    $ENV{PYTHONPATH} = tempdir(CLEANUP => 1);
-    my ($exit, undef, $err) = run_command([ 'protoc', '--proto_path=proto', "--python_out=$ENV{PYTHONPATH}", qw(client.proto service.proto api.proto health.proto) ]);
+    my $generated = tempdir(CLEANUP => 1);
+    $ENV{PYTHONPATH} = join ':', $generated, $ENV{PYTHONPATH} // ();
+    my ($exit, undef, $err) = run_command([ 'protoc', '--proto_path=proto', "--python_out=$generated", qw(client.proto service.proto api.proto health.proto) ]);
     die "protoc: $err" if $exit ne '0';
 
-    my $cluster = Cairn::Cluster->new(start => 0);
+    my $cluster = Cairn::Cluster->new(start => 0, args => $options{args} // []);
+    $cluster->launcher($_, @{ $options{launcher} // [] }) for $cluster->nodes;
     my $self = bless { cluster => $cluster, addresses => [ map {"127.0.0.1:$_"} free_ports(3) ] }, $class;
     $self->start($_) for $cluster->nodes;
     $cluster->wait_ready;
