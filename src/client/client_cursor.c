@@ -189,7 +189,8 @@ int client_cursor_begin_value(struct client_cursor *cursor, struct span key, str
     }
     CHECK(size <= core_content_size(large->content));
     large->size = (size_t)size;
-    large->value = whole_values_alloc(core, NULL, large->size);
+    large->value = cursor->kind->bounds_values ? mem_try_alloc(NULL, large->size + 1)
+                                               : whole_values_alloc(core, NULL, large->size);
     if (!large->value) {
         client_cursor_end_value(cursor);
         return ERR_NO_MEMORY;
@@ -218,7 +219,9 @@ void client_cursor_end_value(struct client_cursor *cursor)
     struct value_read *large = &cursor->large;
     if (large->content || large->value) {
         core_content_close(large->content);
-        whole_values_release(cursor->cairn->core, large->value ? large->size : 0);
+        if (large->value && !cursor->kind->bounds_values) {
+            whole_values_release(cursor->cairn->core, large->size);
+        }
         mem_free(large->value);
         *large = (struct value_read){ 0 };
     }

@@ -25,6 +25,7 @@ struct client_cursor_kind {
     /* Returns whether try_next continues after this error of `inner`. If NULL, it never does. */
     bool (*tolerates)(const struct client_cursor *cursor, int status);
     bool survives_interrupt; /* an error of the wait hook does not end the cursor */
+    bool bounds_values;      /* it reads only small values, which whole_values.h need not count */
 };
 
 /* The read of a hard link's inode. */

@@ -1,5 +1,5 @@
-/* Bounds the large values that a handle holds whole: while a get collects one, and while a scan or a
- * watch collects or shows one. A program that serves others needs that, because they choose how many
+/* Bounds the large values that a handle holds whole: while a get collects one, and while a scan
+ * collects or shows one. A program that serves others needs that, because they choose how many
  * such calls run at once. The nodes also announce a limit on one such value (base/value_limits.h).
  * Not part of the public interface. */
 #ifndef CLIENT_WHOLE_VALUES_H

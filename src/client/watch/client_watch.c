@@ -152,6 +152,7 @@ static const struct client_cursor_kind watch_kind = {
     .try_next = watch_try,
     .close = watch_close,
     .survives_interrupt = true,
+    .bounds_values = true,
 };
 
 int cairn_watch_open(struct cairn *cairn, const struct cairn_watch_options *options,
