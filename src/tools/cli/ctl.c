@@ -13,6 +13,7 @@
 #include "tools/history/ctl_path.h"
 #include "tools/cli/ctl_complete.h"
 #include "tools/cli/ctl_warnings.h"
+#include "tools/cli/printed_command.h"
 
 #include <fcntl.h>
 #include <limits.h>
@@ -251,7 +252,14 @@ int ctl_open_handle(const struct ctl *ctl, const struct cairn_options *options, 
         return CAIRN_USAGE;
     }
     struct cairn_cluster cluster = { options->endpoints, ctl->tls, ctl->identity };
-    return cairn_open_cluster(&cluster, options, out, error_text);
+    struct err err;
+    int status = cairn_open_cluster(&cluster, options, out, error_text);
+    if (status == 0 && (status = printed_command_check(ctl, *out, &err)) != 0) {
+        snprintf(error_text, sizeof err.text, "%s", err.text);
+        cairn_close(*out);
+        *out = NULL;
+    }
+    return status;
 }
 
 /* Makes history record the login name with this command's writes. */
@@ -508,6 +516,20 @@ static int apply_ack(struct ctl *ctl, const char *text)
     return 0;
 }
 
+static int apply_cluster(struct ctl *ctl, const char *id)
+{
+    if (id && !printed_command_is_id(id)) {
+        return ctl_usage("--cluster: \"%s\" is not the first 8 or more digits of a cluster's id; "
+                         "`cairn status` shows the id",
+                         id);
+    }
+    if (id && ctl->command && ctl->command->is_raw) { /* it opens no handle that could be checked */
+        return ctl_usage("--cluster does not apply to `cairn %s`", ctl->command->name);
+    }
+    ctl->cluster_id = id;
+    return 0;
+}
+
 static int apply_globals(struct ctl *ctl, const struct parse *parse)
 {
     const char *timeout = global(parse, "timeout");
@@ -522,6 +544,7 @@ static int apply_globals(struct ctl *ctl, const struct parse *parse)
     int exit_code =
         apply_consistency(ctl, global(parse, "consistency"), global(parse, "max-staleness"));
     exit_code = exit_code ? exit_code : apply_ack(ctl, global(parse, "ack"));
+    exit_code = exit_code ? exit_code : apply_cluster(ctl, global(parse, "cluster"));
     if (exit_code) {
         return exit_code;
     }
@@ -587,14 +610,10 @@ int ctl_version(struct ctl *ctl)
 
 static void find_cluster(struct ctl *ctl, const struct parse *parse)
 {
-    const char *const options[SETTING_COUNT] = {
-        [SETTING_ENDPOINTS] = global(parse, "endpoints"),
-        [SETTING_TLS_CA] = global(parse, "tls-ca"),
-        [SETTING_TLS_CERT] = global(parse, "tls-cert"),
-        [SETTING_TLS_KEY] = global(parse, "tls-key"),
-        [SETTING_TOKEN_FILE] = global(parse, "token-file"),
-        [SETTING_USER] = global(parse, "user"),
-    };
+    const char *options[SETTING_COUNT];
+    for (size_t i = 0; i < SETTING_COUNT; i++) {
+        options[i] = ctl_setting_options[i] ? global(parse, ctl_setting_options[i]) : NULL;
+    }
     if (!options[SETTING_ENDPOINTS] && !getenv("CAIRN_ENDPOINTS")) {
         ctl_warn_of_variables();
     }

@@ -60,6 +60,9 @@ struct ctl {
     const char *path;
     char *path_key;
 
+    const char *cluster_id; /* the value of --cluster, or NULL */
+    /* The settings that options or a path's mount have given; borrowed. Printed commands repeat them. */
+    const char *settings[SETTING_COUNT];
     bool has_endpoints;    /* they are configured, and not the default */
     const char *endpoints; /* as resolved; owned */
     struct cairn_tls tls;  /* the same; ca NULL: plain text */
@@ -124,7 +127,7 @@ void ctl_apply_consistency(const struct ctl *ctl, struct cairn_request *request)
 int ctl_open_snapshot(struct ctl *ctl);
 void ctl_apply_scan_consistency(const struct ctl *ctl, struct cairn_scan_options *options);
 
-/* The handle. Exits with 2 when the endpoints are malformed. */
+/* The handle. Exits with 2 when the endpoints are malformed, and with 1 if --cluster names another cluster. */
 struct cairn *ctl_open(struct ctl *ctl);
 /* cairn_open, with TLS where the cluster speaks it, and as who asks. */
 int ctl_open_handle(const struct ctl *ctl, const struct cairn_options *options, struct cairn **out, char *error_text);
@@ -163,6 +166,9 @@ void ctl_warn_of_variables(void);
 int ctl_describe_json(const char *name);
 
 /* --- The cluster: ctl_env.c */
+
+/* The name of each setting's global option; NULL if it has none. */
+extern const char *const ctl_setting_options[SETTING_COUNT];
 
 /* Continues an error's line on standard error with the remedy, if credentials are missing. */
 void ctl_advise_credentials(int code, const char *message);

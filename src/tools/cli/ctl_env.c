@@ -6,6 +6,12 @@
 #include "client/transport/client_file.h"
 #include "tools/cli/ctl.h"
 
+const char *const ctl_setting_options[SETTING_COUNT] = {
+    [SETTING_ENDPOINTS] = "endpoints",   [SETTING_TLS_CA] = "tls-ca",
+    [SETTING_TLS_CERT] = "tls-cert",     [SETTING_TLS_KEY] = "tls-key",
+    [SETTING_TOKEN_FILE] = "token-file", [SETTING_USER] = "user",
+};
+
 /* Why the client file gave the command no credentials; NULL if it did, or if there is none. */
 static char *why_ignored;
 
@@ -14,6 +20,7 @@ void ctl_find_cluster(struct ctl *ctl, const char *const options[SETTING_COUNT])
     struct discovery found;
     struct err err;
     ctl->client_file_error = discovery_run(options, &found, &err) ? strdup(err.text) : NULL;
+    memcpy((void *)ctl->settings, (const void *)options, sizeof ctl->settings);
     free(why_ignored);
     why_ignored = found.why_ignored;
     ctl->client_file = found.client_file;

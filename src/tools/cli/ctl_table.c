@@ -36,6 +36,9 @@ const struct ctl_option ctl_globals[] = {
       "nodes to contact first (default: $CAIRN_ENDPOINTS, then the file .cairn/env in this or a "
       "parent directory, then the client file that `cairn init` or `cairn join` wrote, then "
       "127.0.0.1:7400)" },
+    { "cluster", 0, "ID",
+      "do nothing unless the cluster's id begins with these 8 or more digits; `cairn status` shows "
+      "the id" },
     { "timeout", 0, "DURATION", "give up after this long without progress (default: 5s)" },
     { "consistency", 0, "LEVEL",
       "for reads: linearizable (the default), lease (faster, but relies on the nodes' clock "
@@ -585,18 +588,23 @@ const struct ctl_command ctl_commands[] = {
         .options = {
             { "for", 0, "DURATION", "keep a version this long after it was replaced (required)" },
             { "bytes", 0, "SIZE",
-              "remove the oldest versions beyond this size, such as 1GiB (default: no limit)" },
+              "remove the oldest versions beyond this size, such as 1GiB, or none (default: "
+              "unchanged)" },
             { "versions", 0, "N",
-              "keep only the newest N old values of each key, at most 100 (default: no limit)" },
+              "keep only the newest N old values of each key, at most 100, or none (default: "
+              "unchanged)" },
             { "exclude", 0, "GLOB",
               "keep no history of the keys that match, written as in .gitignore; may be repeated" },
+            { "unexclude", 0, "GLOB", "remove this pattern from the exclusions; may be repeated" },
             { "force", 0, NULL,
-              "needed to lower a rule's limits or add exclusions, which discards history" },
+              "needed to lower a rule's limits or add exclusions, which discards history, and for "
+              "a new rule that keeps keys which another rule excludes" },
         },
         .details =
             "Creates or changes the rule for PREFIX ('' for all keys). From then on, every change "
-            "is kept with its time, author and transaction. Options that you omit are removed from "
-            "an existing rule. Needs an administrator.",
+            "is kept with its time, author and transaction. An existing rule keeps the limits that "
+            "you omit, and `--exclude` adds to its patterns. A new rule has no limits but those "
+            "given. Needs an administrator.",
         .examples = { "cairn history keep config/ --for 30d --bytes 1GiB",
                       "cairn history keep src/ --for 7d --versions 20 --exclude '*.o'" },
     },
