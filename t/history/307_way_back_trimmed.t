@@ -17,7 +17,7 @@ my $TRIMMED = 'to undo this and all later changes there after history is trimmed
 typed($folder, 'seq 400000 >big');
 
 sub prefix_of {
-    my ($name) = $_[0] =~ /snapshot remove (\S+)/ or return 'no snapshot';
+    my ($name) = $_[0] =~ /snapshot remove .* (\S+)/ or return 'no snapshot';
     return join ' ', map { $_->{prefix} } grep { $_->{name} eq $name } @{ json(qw(snapshot list)) };
 }
 
@@ -35,7 +35,7 @@ for my $case (
     my ($top, $prefix, $arguments) = @$case;
     cairn(qw(history keep), "$top/", qw(--for 1d --bytes 1MiB));
     my $said = typed($root, 'cairn undo ' . $arguments->(map { upload("$top/up/$_") } qw(a b)));
-    like($said, qr/^to undo this: cairn undo \w+-\d+.*^$TRIMMED /ms, "$top: the ids come first");
+    like($said, qr/^to undo this: cairn undo --cluster \w{8} \w+-\d+.*^$TRIMMED /ms, "$top: the ids come first");
     is(prefix_of($said), $prefix, 'the snapshot has the common prefix');
     my ($id) = $said =~ /^to undo this: .* (\S+)/m;
     wait_until('the undo is trimmed', sub { (attempt(qw(undo -n), $id))[0] ne '0' }, 120);
@@ -54,7 +54,7 @@ is(prefix_of(cairn(qw(undo --last full/f))), 'no snapshot', 'nor does a rename o
 my $moved = typed($root, 'echo 1 >roomy/f; mv roomy/f out/; cairn undo --last ./roomy/f');
 like(try_typed($root, $moved =~ /^to undo this: (.*)/m), qr/\A0 /, 'the ids work although the snapshot has a key without a rule');
 is(typed($root, 'find roomy out -name f'), "out/f\n", 'they move the file out again');
-my ($wider) = cairn(qw(undo --last roomy/f)) =~ /snapshot remove (\S+)/;
+my ($wider) = cairn(qw(undo --last roomy/f)) =~ /snapshot remove .* (\S+)/;
 is(cairn(qw(get out/f --at), $wider), "1\n", 'such a snapshot does have that key');
 
 # The mount stores the time of roomy/ late, and bob may not undo that.
@@ -69,6 +69,6 @@ is(scalar @{ json(qw(snapshot list)) }, $count, 'leaves no snapshot');
 cairn(qw(user add root --admin --save), "$folder/root");
 cairn(qw(user add bob --read roomy/ --write roomy/k --save), "$folder/bob", '--token-file', "$folder/root");
 $ENV{CAIRN_TOKEN_FILE} = "$folder/bob";
-like(typed('/', "cairn undo roomy/ --to $id"), qr/warning: .*only until history is trimmed.*^to undo this: cairn undo \w+-\d+\n\z/ms,
+like(typed('/', "cairn undo roomy/ --to $id"), qr/warning: .*only until history is trimmed.*^to undo this: cairn undo --cluster \w{8} \w+-\d+\n\z/ms,
     'a script that is refused the snapshot gets a warning, and the ids');
 done_testing;

@@ -99,7 +99,7 @@ for my $change ('echo 2 > plain', 'echo 2 >> one', 'setfattr -n user.a -v 2 plai
 for my $file (qw(plain pair)) {
     shell('cd shared; echo 1 > pair; ln pair ../private/pair; setfattr -n user.a -v 2 pair') if $file eq 'pair';
     shell("setfattr -n user.a -v 3 shared/$file");
-    my ($named) = as_ann('undo', last_transaction("shared/$file")) =~ /extended attributes changed.*: cairn undo (\S+)/;
+    my ($named) = as_ann('undo', last_transaction("shared/$file")) =~ /extended attributes changed.*: cairn undo --cluster .* (\S+)/;
     like(as_ann('undo', $named), qr{^attributes +shared/$file  \(its extended attributes\)$}m,
         "undoing the newest transaction of a setfattr on $file names the right one, whose undo names the file");
     is(shell("a shared/$file"), '2', 'and restores the attribute');

@@ -21,7 +21,7 @@ my $id = last_transaction('k/t/');
 is(cairn('undo', $id, '--dry-run'), "update      k/t/a\ncreate      k/t/b\ndelete      k/t/c\nwould change 3 keys\n",
     'a dry run lists the changes');
 is(contents('k/t/'), 'k/t/a=2 k/t/c=2', 'and makes none');
-my ($undo) = cairn('undo', $id) =~ /^to undo this: cairn undo (\S+)$/m;
+my ($undo) = cairn('undo', $id) =~ /^to undo this: cairn undo --cluster \w{8} --endpoints \S+ (\S+)$/m;
 is(contents('k/t/'), 'k/t/a=1 k/t/b=1', 'a transaction is undone');
 is(scalar @{ json(qw(log --transaction), $undo) }, 3, 'by one transaction');
 like(cairn('undo', $id), qr/nothing to undo/, 'a second time, nothing is written');

@@ -70,16 +70,16 @@ created   w/p/new
 deleted   w/p/deleted
 touched   w/p/mode
 END
-    like($err, qr{^to undo this run: cairn undo w/p/ --to \S+~ --by label:sh-[0-9a-f]{8}\n\z}m, 'and ends with the undo');
+    like($err, qr{^to undo this run: cairn undo --cluster \w{8} w/p/ --to \S+~ --by label:sh-[0-9a-f]{8}\n\z}m, 'and ends with the undo');
     undo($err);
     is((shell('cat edited deleted mode link2; ls'))[1] =~ s/\n/ /gr, 'old old old old deleted edited link2 linked mode ', 'which works');
     is((shell('cairn run --label idle -- true'))[2], "cairn: run idle changed no file or key that has history\n", 'a run without changes');
     unlike((shell(q{cairn run -- sh -c 'touch brief; rm brief'}))[2], qr/to undo/, 'or without lasting ones, has no undo');
     like((shell(q{cairn -o json run --label j -- sh -c 'printf partial >&2; touch json' 2>&1 | tail -1; rm json}))[1],
-        qr{\A\{"label":"j","complete":true,"conflicts":0,.*"created":1,"undo_whole":"(cairn undo w/p/ --to \S+ --by label:j)","undo":"\1 --skip-conflicts"\}\n\z}, 'the report in JSON');
+        qr{\A\{"label":"j","complete":true,"conflicts":0,.*"created":1,"undo_whole":"(cairn undo --cluster \w{8} w/p/ --to \S+ --by label:j)","undo":"\1 --skip-conflicts"\}\n\z}, 'the report in JSON');
     like((shell('cd ..; cairn run -- true'))[2], qr{changes under w/p/ can be undone}, 'the warning names the rules further down');
     $err = (shell(q{unset CAIRN_ENDPOINTS; cairn run -- sh -c 'mkdir many; cd many; touch $(seq 30)'}))[2];
-    like($err, qr/\A.*the mount's cluster.*\n(?:  created .*\n){10}  \.\.\.\ncairn: run \S+: 31 created\nto undo this run: cairn --endpoints \S+ undo /, "it is bounded, and names the mount's cluster if necessary");
+    like($err, qr/\A.*the mount's cluster.*\n(?:  created .*\n){10}  \.\.\.\ncairn: run \S+: 31 created\nto undo this run: cairn undo --cluster \w{8} --endpoints \S+ /, "it is bounded, and names the mount's cluster if necessary");
     delete local $ENV{CAIRN_ENDPOINTS};
     undo($err);
     ok(!-e "$ENV{P}/many", 'so that the undo finds it');
@@ -94,7 +94,7 @@ cairn run --label all -- sh -ec 'echo 1 > $P2/other-mount; cairn put w/p/key 1 >
 END
     is("$exit $out", "0 7MB\n", "psql keeps the user's options") or diag $err;
     is(join(' ', map { label_of($_) } qw(other-mount key bare)), 'all all all', 'another mount, the command line, and a process without the environment');
-    like($err, qr{undo rows/ .* && cairn undo w/p/ }, 'one command line covers both rules');
+    like($err, qr{undo (--cluster \w{8}) rows/ .* && cairn undo \1 w/p/ }, 'one command line covers both rules');
     undo($err);
     is(contents('rows/') . names($ENV{P}), 'deleted edited link2 linked mode', 'and undoes everything');
     is((shell('cairn run -- psql -XAt -d template1 -c "SELECT 1"'))[1], "1\n", 'a database without the extension');
@@ -127,7 +127,7 @@ subtest 'a write that has the changes of two writers' => sub {
 
 subtest 'history that begins during the run' => sub {
     like((shell(q{cairn run -- sh -c 'cairn put late/a 1; cairn history keep late/ --for 1h; cairn put late/b 1'}))[2],
-        qr{^to undo this run partially: cairn undo late/ }m, 'gives a partial undo');
+        qr{^to undo this run partially: cairn undo --cluster \w{8} late/ }m, 'gives a partial undo');
 };
 
 subtest 'signals' => sub {
@@ -167,7 +167,7 @@ subtest 'processes that outlive the command' => sub {
 
 subtest 'warnings and refusals' => sub {
     my ($exit, $out, $err) = shell(q{cd ../unkept; cairn run -- sh -c 'echo started >&2'});
-    like($err, qr{\A.*no rule keeps the history of w/unkept/.*\n.*: cairn history keep w/unkept/ --for 7d\nstarted\n}, 'without a rule, it says so first');
+    like($err, qr{\A.*no rule keeps the history of w/unkept/.*\n.*: cairn history keep --cluster \w{8} w/unkept/ --for 7d\nstarted\n}, 'without a rule, it says so first');
     like((shell('cd $T; cairn run -- true'))[2], qr/not on a Cairn mount/, 'outside a mount too');
     my $refuses = sub {
         my ($exit, $out, $err) = shell("$_[0] echo started");

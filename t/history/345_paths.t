@@ -55,7 +55,7 @@ like(sh('cairn log "my team/proj/src"'), qr{did you mean "my team/proj/src/"}, '
 like(sh('cairn log ./proj/.cairn-snap/now/f'), qr/inside \.cairn-snap/, 'a path in the past is refused');
 
 subtest 'a deleted directory' => sub {
-    my ($undo) = sh('cd proj; rm -r src; cairn log ./src') =~ /to undo .*: (cairn undo \.\/src .*)/;
+    my ($undo) = sh('cd proj; rm -r src; cairn log ./src') =~ /to undo .*: (cairn undo --cluster \w{8} \.\/src .*)/;
     is(logged('proj', './src'), $SRC, 'means its prefix');
     like(sh("cd proj; $undo"), qr/changed 2 keys/, 'the log prints the command that restores it');
     is(read_bytes("$root/proj/src/a"), "one\n", 'it is back');
@@ -82,7 +82,7 @@ subtest 'a series of deletions' => sub {
     is($count->('s'), "6\n", 'restores the whole directory');
     is(sh('cd proj; for i in 1 2 3; do cairn undo --last . >/dev/null 2>&1; test -e s/a/1 || echo gone; done'), "gone\ngone\n",
         'and each further --last takes the one before it back');
-    my ($all) = sh("$make; rm -r s t; cairn undo --last .") =~ /end of a series of 13 deletions; .*: (cairn undo \. .*)/;
+    my ($all) = sh("$make; rm -r s t; cairn undo --last .") =~ /end of a series of 13 deletions; .*: (cairn undo --cluster \w{8} \. .*)/;
     sh("cd proj; $all");
     is($count->('s t'), "9\n", 'it prints the command for the other directories');
 };

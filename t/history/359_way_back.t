@@ -51,7 +51,7 @@ for my $words ([ '--', "it's a/key" ], [qw(--prefix -- part)], [qw(-- -dash/)], 
 cairn(qw(history keep ruled/ --for 1h));
 cairn(qw(history keep partly/ --for 1h --exclude *.o));
 cairn('put', "$_/a.o", 1) for qw(ruled partly);
-like(cairn(@undo, 'ruled/'), qr/changed 1 key\nto undo this: cairn undo \w+-\d+\n\z/, 'a rule needs no snapshot');
+like(cairn(@undo, 'ruled/'), qr/changed 1 key\nto undo this: cairn undo --cluster \w{8} --endpoints \S+ \w+-\d+\n\z/, 'a rule needs no snapshot');
 follow(cairn(@undo, 'partly/'), 'to undo this');
 is(contents('partly/'), 'partly/a.o=1', 'unless it has exclusions');
 

@@ -343,7 +343,7 @@ static int use_mount_endpoints(struct translation *self)
         return ctl_fail(CAIRN_NO_MEMORY, "out of memory");
     }
     free((void *)(uintptr_t)ctl->endpoints);
-    ctl->endpoints = endpoints;
+    ctl->endpoints = ctl->settings[SETTING_ENDPOINTS] = endpoints;
     self->has_switched_cluster = true;
     fprintf(stderr,
             "cairn: using the mount's cluster; commands without a path need --endpoints %s\n",

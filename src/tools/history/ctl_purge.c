@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "tools/cli/printed_command.h"
 #include "tools/history/ctl_past.h"
 
 enum { NAMES_MAX = 200 };
@@ -87,7 +88,7 @@ static void print_json(const struct ctl *ctl, const struct purge *purge)
     ctl_print_json(object, ctl->output == CTL_JSON);
 }
 
-static void print_text(const struct purge *purge)
+static void print_text(const struct ctl *ctl, const struct purge *purge)
 {
     const struct cairn_history_report *report = purge->report;
     printf("purged %" PRIu64 " old version%s of ", report->purged, past_plural(report->purged));
@@ -98,9 +99,9 @@ static void print_text(const struct purge *purge)
     }
     for (size_t i = 0; i < report->snapshot_count; i++) {
         const char *name = report->snapshots[i].name;
-        printf("  - the snapshot %s, until it ends or you run `cairn snapshot remove %s`; purge "
-               "again afterwards to be sure\n",
-               name, name);
+        printf("  - the snapshot %s, until it ends or you run `%s %s`; purge again "
+               "afterwards to be sure\n",
+               name, printed_command(ctl, "snapshot remove").text, name);
     }
     for (size_t i = 1; i < purge->name_count; i++) {
         fputs("  - the key ", stdout);
@@ -139,7 +140,7 @@ int ctl_history_purge(struct ctl *ctl)
     if (ctl_is_json(ctl)) {
         print_json(ctl, &purge);
     } else {
-        print_text(&purge);
+        print_text(ctl, &purge);
     }
     fflush(stdout);
     if (key.data[key.size - 1] == '/') {

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "client/history/schedules.h"
+#include "tools/cli/printed_command.h"
 #include "tools/cli/shell_word.h"
 #include "tools/history/ctl_series.h"
 
@@ -110,7 +111,7 @@ void series_print_undo(const struct ctl *ctl, FILE *file, const struct past_scop
     bool is_literal = !is_path && (argument[0] == '-' || ctl->literal_from == 0);
     char id[CAIRN_COMMIT_ID_BYTES];
     cairn_commit_format(first, id);
-    fputs("cairn undo", file);
+    fputs(printed_command(ctl, "undo").text, file);
     if (scope->prefix.size > 0 && !key_is_directory(scope->prefix)) {
         fputs(" --prefix", file);
     }

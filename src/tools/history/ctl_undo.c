@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "client/undo/undo_review.h"
 #include "query/generation_list.h"
+#include "tools/cli/printed_command.h"
 #include "tools/history/ctl_filter.h"
 #include "tools/history/ctl_past.h"
 #include "tools/cli/ctl_progress.h"
@@ -352,16 +353,18 @@ static void print_kept(const struct cairn_undo_report *report, size_t most)
     }
 }
 
-static void print_commits(const struct job *job)
+static void print_commits(const struct ctl *ctl, const struct job *job)
 {
+    if (job->done_count == 0) {
+        return;
+    }
+    printf("to undo this: %s", printed_command(ctl, "undo").text);
     for (size_t i = job->done_count; i-- > 0;) {
         char id[CAIRN_COMMIT_ID_BYTES];
         cairn_commit_format(job->done[i], id);
-        printf("%s %s", i + 1 == job->done_count ? "to undo this: cairn undo" : "", id);
+        printf(" %s", id);
     }
-    if (job->done_count > 0) {
-        putchar('\n');
-    }
+    putchar('\n');
 }
 
 static void print_nothing(struct ctl *ctl, const struct cairn_undo_options *options)
@@ -374,8 +377,8 @@ static void print_nothing(struct ctl *ctl, const struct cairn_undo_options *opti
     if (options->to == 0 && undo_files_find_xattr_change(ctl, options->commit, &xattrs)) {
         char id[CAIRN_COMMIT_ID_BYTES];
         cairn_commit_format(xattrs, id);
-        printf("the file's extended attributes changed in the transaction before: cairn undo %s\n",
-               id);
+        printf("the file's extended attributes changed in the transaction before: %s %s\n",
+               printed_command(ctl, "undo").text, id);
     }
 }
 
@@ -532,9 +535,9 @@ static int fail(struct ctl *ctl, int status, const struct job *job,
     if (status == CAIRN_NOT_FOUND && options->to == 0) {
         return ctl_fail(status,
                         "the transaction %s has no change of a key whose history you may read, or "
-                        "that history has been trimmed; if `cairn log` shows it, use `cairn undo "
+                        "that history has been trimmed; if `cairn log` shows it, use `%s "
                         "KEY --to %s~`",
-                        id, id);
+                        id, printed_command(ctl, "undo").text, id);
     }
     if (status == CAIRN_LIMIT && report && !options->in_parts) {
         return ctl_fail(status, "%s (--in-parts)", cairn_last_error(ctl->cairn));
@@ -592,7 +595,7 @@ static int undo_target(struct ctl *ctl, struct job *job, size_t index)
             ctl_print_json(job->json, ctl->output == CTL_JSON);
         } else if (!ctl_is_json(ctl)) {
             if (job->way_back.has_ids) {
-                print_commits(job);
+                print_commits(ctl, job);
             }
             way_back_print(&job->way_back, stdout, job->may_have_changed);
         }

@@ -15,6 +15,7 @@
 #include "base/internal_key.h"
 #include "client/history/schedules.h"
 #include "client/undo_plan/undo_record.h"
+#include "tools/cli/printed_command.h"
 #include "tools/cli/shell_word.h"
 
 #define NAME_PATTERN "before-*-????????T??????.??????Z-????????"
@@ -302,15 +303,15 @@ int way_back_begin(struct way_back *way)
     return exit_code;
 }
 
-/* A path stays a path, because its mount may be all that names the cluster. */
+/* A path stays a path, as the user has typed it. */
 static void print_undo(const struct way_back *way, FILE *file, const char *what, const char *point)
 {
     bool is_path = way->undo && way->ctl->path && strcmp(way->scope.text, way->ctl->path_key) == 0;
     const char *path = is_path ? way->ctl->path : NULL;
     const char *keys = path ? path : way->scope.text;
     struct span prefix = way->scope.prefix;
-    (void)fprintf(file, "to undo %s: cairn undo --to %s%s%s%s ", what, point,
-                  way->is_large ? " --in-parts" : "",
+    (void)fprintf(file, "to undo %s: %s --to %s%s%s%s ", what,
+                  printed_command(way->ctl, "undo").text, point, way->is_large ? " --in-parts" : "",
                   prefix.size > 0 && prefix.data[prefix.size - 1] != '/' ? " --prefix" : "",
                   !path && strspn(keys, "-./~") > 0 ? " --" : "");
     (void)fprintf(file, "%s\n", shell_word(keys).text);
@@ -325,8 +326,9 @@ static void print_wider_undo(const struct way_back *way, FILE *file, const char 
         (void)snprintf(prefix, sizeof prefix, "%.*s", (int)reach, way->scope.text);
         (void)fprintf(file,
                       "  or, to undo the outside keys too, and all later changes under this wider "
-                      "prefix: cairn undo --to %s%s -- ",
-                      point, way->is_large ? " --in-parts" : "");
+                      "prefix: %s --to %s%s -- ",
+                      printed_command(way->ctl, "undo").text, point,
+                      way->is_large ? " --in-parts" : "");
         (void)fprintf(file, "%s\n", shell_word(prefix).text);
     }
 }
@@ -335,9 +337,8 @@ void way_back_print(const struct way_back *way, FILE *file, bool may_change)
 {
     if (may_change && way->has_snapshot) {
         (void)fprintf(file,
-                      "a snapshot keeps the replaced keys for a day; to remove it sooner: cairn "
-                      "snapshot remove %s\n",
-                      way->point);
+                      "a snapshot keeps the replaced keys for a day; to remove it sooner: %s %s\n",
+                      printed_command(way->ctl, "snapshot remove").text, way->point);
     }
     if (may_change && way->time != 0) {
         const char *later = "this and all later changes there after history is trimmed";

@@ -12,7 +12,6 @@ struct run {
     struct run_probe *probes; /* one for each of `mounts`, from run_register on */
     bool is_on_mount;
     struct mount_path directory; /* the working directory, if is_on_mount */
-    bool names_endpoints;        /* the commands that it prints need --endpoints */
     uint64_t since;              /* a commit time before the run's first write */
 };
 

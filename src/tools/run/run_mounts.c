@@ -29,17 +29,6 @@ struct run_probe {
     bool is_used; /* it was known to be of the cluster before the command started */
 };
 
-/* Whether a `cairn` command without options would use this cluster. */
-static bool are_default(const char *endpoints)
-{
-    const char *const none[SETTING_COUNT] = { NULL };
-    struct ctl plain = { 0 };
-    ctl_find_cluster(&plain, none);
-    bool is_shared = path_share_endpoint(plain.endpoints, endpoints);
-    ctl_free_cluster(&plain);
-    return is_shared;
-}
-
 bool run_find_directory(struct run *run)
 {
     enum mount_path_status status = mount_path_find(&run->mounts, ".", &run->directory);
@@ -48,11 +37,7 @@ bool run_find_directory(struct run *run)
         return false;
     }
     run->is_on_mount = status == MOUNT_PATH_OK;
-    if (run->is_on_mount && path_use_endpoints(run->ctl, &run->directory) != 0) {
-        return false;
-    }
-    run->names_endpoints = !are_default(run->ctl->endpoints);
-    return true;
+    return !run->is_on_mount || path_use_endpoints(run->ctl, &run->directory) == 0;
 }
 
 /* Returns 0 or an errno. */

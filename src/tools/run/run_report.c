@@ -9,6 +9,7 @@
 #include "base/author.h"
 #include "base/check.h"
 #include "base/mem.h"
+#include "tools/cli/printed_command.h"
 #include "tools/cli/shell_word.h"
 #include "tools/history/ctl_filter.h"
 #include "tools/history/ctl_past.h"
@@ -50,23 +51,15 @@ static struct span directory_of(const struct run *run)
     return span_of(run->directory.key, run->directory.key_size);
 }
 
-static void print_cairn(const struct run *run, FILE *file)
-{
-    fputs("cairn ", file);
-    if (run->names_endpoints) {
-        fprintf(file, "--endpoints %s ", shell_word(run->ctl->endpoints).text);
-    }
-}
-
 /* A prefix that could be taken for an option or a path comes last, after "--". */
 static void print_command(const struct run *run, FILE *file, const char *command,
                           const char *prefix, const char *options)
 {
-    print_cairn(run, file);
+    fputs(printed_command(run->ctl, command).text, file);
     if (prefix[0] == '-' || prefix[strspn(prefix, ".")] == '/') {
-        fprintf(file, "%s %s -- %s", command, options, shell_word(prefix).text);
+        fprintf(file, " %s -- %s", options, shell_word(prefix).text);
     } else {
-        fprintf(file, "%s %s %s", command, shell_word(prefix).text, options);
+        fprintf(file, " %s %s", shell_word(prefix).text, options);
     }
 }
 
