@@ -53,6 +53,7 @@ struct commit {
     bool is_individual;          /* the writes are not sent as a transaction */
     TimestampTz send_until;      /* the timeout of the transaction; 0 until it is sent */
     char id[CAIRN_TXN_ID_BYTES]; /* of that transaction; "" if it was never sent */
+    char cluster_id[CAIRN_GENERATION_CLUSTER_BYTES]; /* of the cluster that knows that id */
 };
 
 static inline bool commit_is_ready(const struct commit *commit)

@@ -91,7 +91,8 @@ static char *describe_progress(const struct commit *commit)
     bool is_unknown = commit->result.outcome == COMMIT_UNKNOWN;
     char *applied = psprintf("%zu of %zu writes were applied and cannot be rolled back",
                              commit->applied, commit->total);
-    char *ask = psprintf("run \"cairn txn --outcome %s\" within ten minutes", commit->id);
+    char *ask = psprintf("run \"cairn txn --cluster %.8s --outcome %s\" within ten minutes",
+                         commit->cluster_id, commit->id);
     char *whole = psprintf("The transaction was applied either completely or not at all. To find "
                            "out which, %s.",
                            ask);

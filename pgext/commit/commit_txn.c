@@ -296,6 +296,7 @@ bool commit_transact(struct commit *commit, bool is_resend)
         status = 0;
     }
     strlcpy(commit->id, outcome.id, sizeof commit->id);
+    cairn_generation_cluster(connection->handle, commit->cluster_id);
     commit->result = result_of(connection, &transaction, is_load, status, outcome.failed);
     MemoryContextDelete(context);
     return status == 0 && note_committed(commit);
