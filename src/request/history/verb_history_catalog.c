@@ -31,6 +31,7 @@
 
 #include "base/check.h"
 #include "base/level.h"
+#include "request/history/rule_overlap.h"
 #include "request/history/verb_history_private.h"
 #include "request/usage/quota_guard.h"
 
@@ -163,11 +164,48 @@ static bool lowers_limits(const HistoryRule *rule, const HistoryRequest *asked)
            (is_smaller || has_fewer || excludes_more || asked->keep_us < rule->keep_us);
 }
 
+/* `rule` may be NULL. */
+static bool has_limits(const HistoryRule *rule, const HistoryRule *limits)
+{
+    if (!rule) {
+        return limits->keep_us == 0;
+    }
+    return rule->keep_us == limits->keep_us && rule->max_bytes == limits->max_bytes &&
+           rule->max_versions == limits->max_versions &&
+           span_equal(span_of_field(rule->exclusions), span_of_field(limits->exclusions));
+}
+
+/* Refuses a new rule that would keep what another one excludes (rule_overlap.h). */
+static int judge_overlaps(const struct catalog *catalog, const HistoryRequest *asked,
+                          struct err *err)
+{
+    struct overlap_rule added = { span_of_field(asked->prefix), span_of_field(asked->exclusions) };
+    for (size_t i = 0; i < catalog->message->n_rules; i++) {
+        const HistoryRule *rule = catalog->message->rules[i];
+        struct overlap_rule old = { span_of_field(rule->prefix), span_of_field(rule->exclusions) };
+        struct rule_overlap overlap;
+        char prefix[ACCESS_TEXT_BYTES], excluded[ACCESS_TEXT_BYTES], missing[ACCESS_TEXT_BYTES];
+        if (rule_overlap_find(old, added, &overlap)) {
+            return err_set(err, ERR_USAGE,
+                           "the rule for \"%.40s\" excludes \"%.30s\", which the new rule would "
+                           "keep; use force to keep it, or make the new rule exclude \"%s\"",
+                           access_escape_quoted(old.prefix, prefix),
+                           access_escape_quoted(overlap.excluded, excluded),
+                           access_escape_quoted(span_of_string(overlap.missing), missing));
+        }
+    }
+    return CATALOG_APPLIES;
+}
+
 static int judge_rule(const struct catalog *catalog, const HistoryRequest *asked, struct err *err)
 {
     char text[ACCESS_TEXT_BYTES];
     struct span prefix = span_of_field(asked->prefix);
     const HistoryRule *rule = catalog_find_rule(catalog, prefix);
+    if (asked->if_rule && !has_limits(rule, asked->if_rule)) {
+        return err_set(err, ERR_EXISTS, "the rule for \"%.100s\" has changed meanwhile",
+                       access_escape_quoted(prefix, text));
+    }
     if (rule && lowers_limits(rule, asked) && !asked->is_forced) {
         return err_set(err, ERR_CONDITION_FAILED,
                        "lowering the limits of the rule for \"%.100s\" may discard history at "
@@ -186,7 +224,9 @@ static int judge_rule(const struct catalog *catalog, const HistoryRequest *asked
                        "a cluster can have %d history rules; remove one, or use a shorter prefix",
                        HISTORY_RULES_MAX);
     }
-    return CATALOG_APPLIES;
+    /* A request without a condition sets a whole rule, as a restore does in any order. */
+    return asked->if_rule && !asked->is_forced ? judge_overlaps(catalog, asked, err)
+                                               : CATALOG_APPLIES;
 }
 
 size_t catalog_capacity(const struct catalog *catalog)
