@@ -4,6 +4,7 @@
 
 #include "client/cairn.h"
 #include "client/file_access.h"
+#include "client/history/rule_edit.h"
 #include "client/undo/undo_digest.h"
 
 void cairn_snapshot_close(struct cairn_snapshot *snapshot)
@@ -21,6 +22,16 @@ int cairn_history_submit(struct cairn *cairn, const struct cairn_history_request
                          cairn_history_done done, void *arg)
 {
     return CAIRN_UNSUPPORTED;
+}
+
+int cairn_rule_edit_submit(struct cairn *cairn, struct cairn_rule_edit *edit,
+                           cairn_history_done done, void *arg)
+{
+    return CAIRN_UNSUPPORTED;
+}
+
+void cairn_rule_edit_fini(struct cairn_rule_edit *edit)
+{
 }
 
 int cairn_snapshot_at(struct cairn *cairn, uint64_t time, struct cairn_snapshot **out)

@@ -51,23 +51,17 @@ static int submit(struct cairn *cairn, struct cairn_history_request request,
     return core_history_submit(cairn->core, &request, done, arg, sockets_now_us(), id);
 }
 
-struct waiting_report {
-    bool is_done;
-    int status;
-    struct cairn_history_report *report;
-};
-
-static void report_done(void *arg, int status, struct cairn_history_report *report)
+void history_waiting_done(void *arg, int status, struct cairn_history_report *report)
 {
-    *(struct waiting_report *)arg = (struct waiting_report){ true, status, report };
+    *(struct history_waiting *)arg = (struct history_waiting){ true, status, report };
 }
 
 static int call(struct cairn *cairn, const struct cairn_history_request *request,
                 struct cairn_history_report **out)
 {
-    struct waiting_report waiting = { 0 };
+    struct history_waiting waiting = { 0 };
     uint64_t id = 0;
-    int status = submit(cairn, *request, report_done, &waiting, &id);
+    int status = submit(cairn, *request, history_waiting_done, &waiting, &id);
     status = status ? status : client_wait_for(cairn, &waiting.is_done, id);
     *out = waiting.report;
     return status ? status : waiting.status;
@@ -84,10 +78,10 @@ int cairn_history_call(struct cairn *cairn, const struct cairn_history_request *
 static int call_admin(struct cairn *cairn, const struct history_admin_request *request,
                       struct cairn_history_report **out)
 {
-    struct waiting_report waiting = { 0 };
+    struct history_waiting waiting = { 0 };
     uint64_t id = 0;
-    int status =
-        history_admin_submit(cairn->core, request, report_done, &waiting, sockets_now_us(), &id);
+    int status = history_admin_submit(cairn->core, request, history_waiting_done, &waiting,
+                                      sockets_now_us(), &id);
     status = status ? status : client_wait_for(cairn, &waiting.is_done, id);
     *out = waiting.report;
     return status ? status : waiting.status;

@@ -14,7 +14,7 @@
 enum {
     EXCLUSIONS_BYTES_MAX = 4096, /* more than nodes accept, so that they say what is wrong */
     MESSAGE_BYTES_MAX = LIMIT_KEY_BYTES + BACKUP_NAME_BYTES_MAX + CAIRN_CLAIM_BYTES_MAX +
-                        EXCLUSIONS_BYTES_MAX + 192,
+                        2 * EXCLUSIONS_BYTES_MAX + 256,
 };
 
 struct history_call {
@@ -258,21 +258,19 @@ static int check_request(struct core *core, const struct history_admin_request *
     return status;
 }
 
-/* message->exclusions then points into `room`. */
-static int pack_filter(struct core *core, const struct cairn_rule_filter *filter,
-                       Cairn__V1__HistoryRequest *message, uint8_t room[EXCLUSIONS_BYTES_MAX])
+/* *out then points into `room`. */
+static int pack_exclusions(struct core *core, const struct cairn_rule_filter *filter,
+                           uint8_t room[EXCLUSIONS_BYTES_MAX], ProtobufCBinaryData *out)
 {
-    message->has_filter = true;
-    message->max_versions = filter->max_versions;
-    message->exclusions.data = room;
+    out->data = room;
     for (size_t i = 0; i < filter->exclusion_count; i++) {
         size_t size = strlen(filter->exclusions[i]) + 1;
-        if (size > EXCLUSIONS_BYTES_MAX - message->exclusions.len) {
+        if (size > EXCLUSIONS_BYTES_MAX - out->len) {
             core_set_error(core, ERR_USAGE, "the patterns to exclude are too long");
             return ERR_USAGE;
         }
-        memcpy(room + message->exclusions.len, filter->exclusions[i], size);
-        message->exclusions.len += size;
+        memcpy(room + out->len, filter->exclusions[i], size);
+        out->len += size;
     }
     return 0;
 }
@@ -317,10 +315,21 @@ int history_admin_submit(struct core *core, const struct history_admin_request *
 {
     const struct cairn_history_request *request = &whole->base;
     Cairn__V1__HistoryRequest message = CAIRN__V1__HISTORY_REQUEST__INIT;
-    uint8_t packed[MESSAGE_BYTES_MAX], exclusions[EXCLUSIONS_BYTES_MAX];
+    Cairn__V1__HistoryRule if_rule = CAIRN__V1__HISTORY_RULE__INIT;
+    uint8_t packed[MESSAGE_BYTES_MAX];
+    uint8_t exclusions[EXCLUSIONS_BYTES_MAX], if_exclusions[EXCLUSIONS_BYTES_MAX];
     int status = check_request(core, whole);
     if (status == 0 && whole->filter && request->verb == CAIRN_HISTORY_KEEP) {
-        status = pack_filter(core, whole->filter, &message, exclusions);
+        message.has_filter = true;
+        message.max_versions = whole->filter->max_versions;
+        status = pack_exclusions(core, whole->filter, exclusions, &message.exclusions);
+    }
+    if (status == 0 && whole->if_rule) {
+        message.if_rule = &if_rule;
+        if_rule.keep_us = whole->if_rule->keep_us;
+        if_rule.max_bytes = whole->if_rule->max_bytes;
+        if_rule.max_versions = whole->if_rule->filter.max_versions;
+        status = pack_exclusions(core, &whole->if_rule->filter, if_exclusions, &if_rule.exclusions);
     }
     if (status != 0) {
         return status;
@@ -342,7 +351,7 @@ int history_admin_submit(struct core *core, const struct history_admin_request *
     message.max_bytes = request->max_bytes;
     message.is_forced = request->is_forced;
     message.token = core_random(core) | 1;
-    message.claim = core->claim;
+    message.claim = whole->claim ? (char *)whole->claim : core->claim;
     CHECK(message_size(&message.base) <= sizeof packed);
     struct history_call call = { core, done, arg, too_old };
     struct ask_control asked = {

@@ -4,6 +4,7 @@
 #define CLIENT_HISTORY_ADMIN_H
 
 #include "client/core.h"
+#include "client/history/rule_edit.h"
 #include "client/history/schedules.h"
 
 /* Actions beyond enum cairn_history_verb. They take base.name, and SCHEDULE_SET base.prefix. */
@@ -18,8 +19,10 @@ enum history_admin_action {
 
 struct history_admin_request {
     struct cairn_history_request base;
-    const struct cairn_rule_filter *filter; /* KEEP; NULL: the rule's filter stays */
-    struct cairn_rules_options listing;     /* LIST; its timeout is ignored */
+    const struct cairn_rule_filter *filter;  /* KEEP; NULL: the rule's filter stays */
+    const struct cairn_rule_limits *if_rule; /* KEEP: ERR_EXISTS if the rule differs; may be NULL */
+    const char *claim;                       /* NULL: the core's */
+    struct cairn_rules_options listing;      /* LIST; its timeout is ignored */
     enum history_admin_action action;
     uint64_t life_us;         /* SNAPSHOT_CREATE; 0: it does not expire */
     uint64_t every_us;        /* SCHEDULE_SET, BACKUP_REPORT */
@@ -33,5 +36,14 @@ struct history_admin_request {
 /* Like core_history_submit. */
 int history_admin_submit(struct core *core, const struct history_admin_request *request,
                          cairn_history_done done, void *arg, uint64_t now_us, uint64_t *id);
+
+/* The state that a blocking call waits on, and the callback that fills it in. */
+struct history_waiting {
+    bool is_done;
+    int status;
+    struct cairn_history_report *report;
+};
+
+void history_waiting_done(void *arg, int status, struct cairn_history_report *report);
 
 #endif
