@@ -73,7 +73,7 @@ subtest 'changing exclusions' => sub {
     ok(wait_until('the space', sub { rule('c/')->{bytes} < 110_000 }), 'and frees the old values');
     my $during = put('three', 'c/k', 'c/log');
     put('four', 'c/log');
-    cairn(qw(history keep c/ --for 1h));
+    cairn(qw(history keep c/ --for 1h --unexclude log));
     my $after = put('five', 'c/k', 'c/log');
     put('six', 'c/k', 'c/log');
     like(fails($cluster, 'get', '--at', $_, 'c/log'), qr/ERR_NO_HISTORY/, 'removing it brings no past back') for $before, $during;
@@ -133,7 +133,7 @@ for my $program (bin('cairn'), $released) {
 }
 
 subtest 'a backup, and a restart' => sub {
-    cairn('history', 'keep', '', qw(--for 1h --exclude *.o));
+    cairn('history', 'keep', '', qw(--for 1h --exclude *.o --force));
     my $point = put('seven', 'q.c', 'q.o');
     $cluster->stop($_) for $cluster->nodes;
     $cluster->start($_) for $cluster->nodes;

@@ -22,7 +22,7 @@ sub says {
 says('a retention time needs a unit', 2, qr/with a unit/, qw(history keep a/ --for 30));
 says("$_ is not taken for something shorter", 2, qr/"$_" is not .*d or w/, qw(history keep a/ --for), $_) for qw(1M 1y);
 is(cairn(qw(history keep a/ --for 2w --bytes 1G)), "keeping the history of a/ for 14d, up to 1 GiB\n", 'weeks');
-like(cairn(qw(history keep a/ --for 1w --force)), qr/for 7d \(before: 14d, up to 1 GiB\)/, 'a changed rule is shown');
+like(cairn(qw(history keep a/ --for 1w --bytes none --force)), qr/for 7d \(before: 14d, up to 1 GiB\)/, 'a changed rule is shown');
 cairn(qw(put a/k), $_) for qw(one two);
 my $id = last_transaction('a/k');
 says('a shorter time is refused', 4, qr/"7d" to "1m".*--force/, qw(history keep a/ --for 1m));

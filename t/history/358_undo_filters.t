@@ -147,7 +147,7 @@ subtest 'cairn run' => sub {
     begin_story('mkdir build');
     like(run('w a.o A'), qr{the rule for \S+/in/ excludes \*\.o build/ \.\*, so changes of those keys cannot be undone\n.* changed no file}s,
         'names the exclusions before it starts');
-    like(shell('cd build; cairn run -- true'), qr{a rule excludes \S+/in/build/, so the command's changes there cannot be undone\n.*history keep \S+/in/build/ },
+    like(shell('cd build; cairn run -- true'), qr{a rule excludes \S+/in/build/, so the command's changes there cannot be undone\n.*history keep --cluster \w{8} \S+/in/build/ },
         'and an excluded working directory');
     cairn(qw(history keep), "$top/in/build/", qw(--for 1h));
     unlike(shell('cd build; cairn run -- true'), qr/cannot be undone/, 'unless another rule keeps that');
@@ -177,7 +177,7 @@ subtest 'a limit on versions' => sub {
 
 subtest 'a rule for all keys' => sub {
     begin_story('w a A; ln a a.o; w b.o B; x b.o 1');
-    cairn('history', 'keep', '', qw(--for 1h --exclude *.o));
+    cairn('history', 'keep', '', qw(--for 1h --exclude *.o --force));
     cairn('put', 'point', 1);
     shell('w a B; rm a; ln b.o b; w b C; x b 2');
     cairn('undo', '', '--to', last_transaction('point'));

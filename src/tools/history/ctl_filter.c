@@ -24,30 +24,45 @@ static void warn_of_repeated_prefix(struct span prefix, const char *pattern)
     }
 }
 
-int filter_read(struct ctl *ctl, struct span prefix, struct cairn_rule_filter *out)
+/* Returns the values of a repeated option. Free the array with mem_free. */
+static const char **read_patterns(const struct ctl *ctl, const char *option, size_t *count)
 {
-    const char *versions = ctl_option(ctl, "versions"), *pattern;
     const char **patterns = (const char **)mem_zalloc((ctl->given_count + 1) * sizeof *patterns);
-    uint64_t count = 0;
-    out->exclusions = patterns;
-    for (size_t at = 0; (pattern = ctl_next_value(ctl, "exclude", &at));) {
-        patterns[out->exclusion_count++] = pattern;
-        warn_of_repeated_prefix(prefix, pattern);
+    size_t at = 0;
+    for (*count = 0; (patterns[*count] = ctl_next_value(ctl, option, &at));) {
+        ++*count;
     }
-    if (versions && !ctl_parse_u64("--versions", versions, &count)) {
+    return patterns;
+}
+
+int filter_read(struct ctl *ctl, struct cairn_rule_edit *edit)
+{
+    struct cairn_rule_filter *filter = &edit->given.filter;
+    filter->exclusions = read_patterns(ctl, "exclude", &filter->exclusion_count);
+    edit->lifted = read_patterns(ctl, "unexclude", &edit->lifted_count);
+    for (size_t i = 0; i < filter->exclusion_count; i++) {
+        warn_of_repeated_prefix(span_of(edit->prefix, edit->prefix_size), filter->exclusions[i]);
+    }
+    const char *versions = ctl_option(ctl, "versions");
+    uint64_t count;
+    edit->has_max_versions = versions != NULL;
+    if (!versions || strcmp(versions, "none") == 0) {
+        return 0;
+    }
+    if (!ctl_parse_u64("--versions", versions, &count)) {
         return CTL_USAGE_EXIT;
     }
-    if (versions && (count == 0 || count > VERSIONS_MAX)) {
-        return ctl_usage("--versions must be from 1 to %d; without it, there is no limit",
-                         VERSIONS_MAX);
+    if (count == 0 || count > VERSIONS_MAX) {
+        return ctl_usage("--versions must be from 1 to %d, or none", VERSIONS_MAX);
     }
-    out->max_versions = (uint32_t)count;
+    filter->max_versions = (uint32_t)count;
     return 0;
 }
 
-void filter_fini(struct cairn_rule_filter *filter)
+void filter_fini(struct cairn_rule_edit *edit)
 {
-    mem_free((void *)(uintptr_t)filter->exclusions);
+    mem_free((void *)(uintptr_t)edit->given.filter.exclusions);
+    mem_free((void *)(uintptr_t)edit->lifted);
 }
 
 char *filter_list_exclusions(const struct cairn_rule_filter *filter)

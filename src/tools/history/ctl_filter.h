@@ -1,15 +1,16 @@
-/* A rule's filter on the command line: the options --exclude and --versions, their display, and the
- * notice that a read of the past has skipped keys. */
+/* A rule's filter on the command line: the options --exclude, --unexclude and --versions, their
+ * display, and the notice that a read of the past has skipped keys. */
 #ifndef TOOLS_CTL_FILTER_H
 #define TOOLS_CTL_FILTER_H
 
 #include "base/bytes.h"
+#include "client/history/rule_edit.h"
 #include "tools/cli/ctl.h"
 
-/* Reads the options of the rule for `prefix` into a zeroed *out. Returns 0 or an exit code. Call
- * filter_fini in both cases. */
-int filter_read(struct ctl *ctl, struct span prefix, struct cairn_rule_filter *out);
-void filter_fini(struct cairn_rule_filter *filter);
+/* Reads these options into an edit that has its prefix. Returns 0 or an exit code. Call filter_fini
+ * in both cases. */
+int filter_read(struct ctl *ctl, struct cairn_rule_edit *edit);
+void filter_fini(struct cairn_rule_edit *edit);
 
 /* Returns the patterns, separated by spaces. Free the text with mem_free. */
 char *filter_list_exclusions(const struct cairn_rule_filter *filter);

@@ -80,18 +80,19 @@ static struct cairn_history_request request_for(enum cairn_history_verb verb, co
 /* --- Rules */
 
 /* Returns "30d" or "30d, up to 1 GiB, without *.o", to be freed with mem_free. */
-static char *describe_limits(uint64_t keep_us, uint64_t max_bytes,
-                             const struct cairn_rule_filter *filter)
+static char *describe_limits(const struct cairn_rule_limits *limits)
 {
-    char kept[PAST_DURATION_BYTES], size[UNITS_TEXT_BYTES], *filtered = filter_describe(filter);
-    char *text = mem_printf("%s%s%s%s%s", past_duration(keep_us, kept), max_bytes ? ", up to " : "",
-                            max_bytes ? units_format_bytes(max_bytes, size) : "",
+    char kept[PAST_DURATION_BYTES], size[UNITS_TEXT_BYTES];
+    char *filtered = filter_describe(&limits->filter);
+    char *text = mem_printf("%s%s%s%s%s", past_duration(limits->keep_us, kept),
+                            limits->max_bytes ? ", up to " : "",
+                            limits->max_bytes ? units_format_bytes(limits->max_bytes, size) : "",
                             filtered[0] ? ", " : "", filtered);
     mem_free(filtered);
     return text;
 }
 
-static int read_limits(struct ctl *ctl, struct cairn_history_request *request)
+static int read_limits(struct ctl *ctl, struct cairn_rule_edit *edit)
 {
     const char *duration = ctl_option(ctl, "for"), *bytes = ctl_option(ctl, "bytes");
     uint64_t keep_ms;
@@ -105,91 +106,59 @@ static int read_limits(struct ctl *ctl, struct cairn_history_request *request)
                          "such as 30d; `cairn history stop` removes a rule",
                          duration);
     }
-    if (!ctl_parse_life_ms("--for", duration, &keep_ms) ||
-        (bytes && !ctl_parse_bytes("--bytes", bytes, &request->max_bytes))) {
+    if (!ctl_parse_life_ms("--for", duration, &keep_ms)) {
         return CTL_USAGE_EXIT;
     }
-    request->keep_us = keep_ms * 1000;
-    return bytes && request->max_bytes == 0 ? ctl_usage("--bytes must be above 0") : 0;
+    edit->given.keep_us = keep_ms * 1000;
+    edit->has_max_bytes = bytes != NULL;
+    if (!bytes || strcmp(bytes, "none") == 0) {
+        return 0;
+    }
+    if (!ctl_parse_bytes("--bytes", bytes, &edit->given.max_bytes)) {
+        return CTL_USAGE_EXIT;
+    }
+    return edit->given.max_bytes == 0 ? ctl_usage("--bytes must be above 0, or none") : 0;
 }
 
-/* Copies the rule that `request` changes; all zero if there is none. If `limits` is not NULL, it
- * gets the rule's describe_limits, or NULL. */
-static int find_rule(struct ctl *ctl, const struct cairn_history_request *request,
-                     struct cairn_history_rule *out, char **limits)
-{
-    struct cairn_history_request list = { .verb = CAIRN_HISTORY_LIST };
-    struct cairn_history_report *catalog;
-    *out = (struct cairn_history_rule){ 0 };
-    int status = cairn_history_call(ctl_open(ctl), &list, &catalog);
-    if (status != 0) {
-        return ctl_fail_last(ctl, status);
-    }
-    for (size_t i = 0; i < catalog->rule_count; i++) {
-        const struct cairn_history_rule *rule = &catalog->rules[i];
-        if (!span_equal(span_of(rule->prefix, rule->prefix_size),
-                        span_of(request->prefix, request->prefix_size))) {
-            continue;
-        }
-        *out = *rule;
-        out->prefix = request->prefix;
-        if (limits) {
-            *limits = describe_limits(rule->keep_us, rule->max_bytes,
-                                      &cairn_rule_details(catalog, i)->filter);
-        }
-        break;
-    }
-    free(catalog);
-    return 0;
-}
-
-/* `before` is NULL for a new rule. */
-static int keep(struct ctl *ctl, const struct cairn_history_request *request,
-                const struct cairn_rule_filter *filter, const char *before, const char *after)
+static int keep(struct ctl *ctl, struct cairn_rule_edit *edit)
 {
     char room[PAST_KEY_TEXT_BYTES];
-    const char *prefix = past_prefix(request->prefix, request->prefix_size, room);
+    const char *prefix = past_prefix(edit->prefix, edit->prefix_size, room);
     struct cairn_history_report *report;
-    int status = cairn_history_keep(ctl->cairn, request, filter, &report);
-    if (status == CAIRN_CONDITION_FAILED && before) {
-        return ctl_fail(status,
-                        "changing the rule for %s from \"%s\" to \"%s\" may discard history at "
-                        "once; add --force to do that",
-                        prefix, before, after);
-    }
-    if (status != 0) {
-        return ctl_fail_last(ctl, status);
-    }
-    if (ctl_is_json(ctl) && report->rule_count > 0) {
+    int status = cairn_rule_edit_call(ctl_open(ctl), edit, &report), exit_code = 0;
+    char *before = describe_limits(&edit->before), *after = describe_limits(&edit->after);
+    if (status == CAIRN_CONDITION_FAILED) {
+        exit_code =
+            ctl_fail(status,
+                     "changing the rule for %s from \"%s\" to \"%s\" may discard history at "
+                     "once; add --force to do that",
+                     prefix, before, after);
+    } else if (status != 0) {
+        exit_code = ctl_fail_last(ctl, status);
+    } else if (ctl_is_json(ctl) && report->rule_count > 0) {
         ctl_print_json(rule_json(report, 0), ctl->output == CTL_JSON);
-    } else if (before && strcmp(before, after) != 0) {
+    } else if (edit->before.keep_us != 0 && strcmp(before, after) != 0) {
         printf("keeping the history of %s for %s (before: %s)\n", prefix, after, before);
     } else {
         printf("keeping the history of %s for %s\n", prefix, after);
     }
+    mem_free(before);
+    mem_free(after);
     free(report);
-    return 0;
+    cairn_rule_edit_fini(edit);
+    return exit_code;
 }
 
 int ctl_history_keep(struct ctl *ctl)
 {
-    struct cairn_history_request request = request_for(CAIRN_HISTORY_KEEP, ctl->argv[0]);
-    struct cairn_history_rule old;
-    struct cairn_rule_filter filter = { 0 };
-    char *before = NULL;
-    request.is_forced = ctl_flag(ctl, "force");
-    int exit_code = read_limits(ctl, &request);
-    exit_code = exit_code ? exit_code
-                          : filter_read(ctl, span_of(request.prefix, request.prefix_size), &filter);
-    exit_code = exit_code ? exit_code : find_rule(ctl, &request, &old, &before);
+    struct cairn_rule_edit edit = { .prefix = ctl->argv[0],
+                                    .prefix_size = strlen(ctl->argv[0]),
+                                    .is_forced = ctl_flag(ctl, "force") };
+    int exit_code = read_limits(ctl, &edit);
+    exit_code = exit_code ? exit_code : filter_read(ctl, &edit);
     exit_code = exit_code ? exit_code : path_check_protected(ctl);
-    if (exit_code == 0) {
-        char *after = describe_limits(request.keep_us, request.max_bytes, &filter);
-        exit_code = keep(ctl, &request, &filter, before, after);
-        mem_free(after);
-    }
-    mem_free(before);
-    filter_fini(&filter);
+    exit_code = exit_code ? exit_code : keep(ctl, &edit);
+    filter_fini(&edit);
     return exit_code;
 }
 
@@ -282,6 +251,29 @@ int ctl_history_list(struct ctl *ctl)
     return 0;
 }
 
+/* Copies the rule that `request` names; all zero if there is none. */
+static int find_rule(struct ctl *ctl, const struct cairn_history_request *request,
+                     struct cairn_history_rule *out)
+{
+    struct cairn_history_request list = { .verb = CAIRN_HISTORY_LIST };
+    struct cairn_history_report *catalog;
+    *out = (struct cairn_history_rule){ 0 };
+    int status = cairn_history_call(ctl_open(ctl), &list, &catalog);
+    if (status != 0) {
+        return ctl_fail_last(ctl, status);
+    }
+    for (size_t i = 0; i < catalog->rule_count; i++) {
+        const struct cairn_history_rule *rule = &catalog->rules[i];
+        if (span_equal(span_of(rule->prefix, rule->prefix_size),
+                       span_of(request->prefix, request->prefix_size))) {
+            *out = *rule;
+            out->prefix = request->prefix;
+        }
+    }
+    free(catalog);
+    return 0;
+}
+
 /* Asks only on a terminal, so that scripts work as before. Returns 0 or an exit code. */
 static int confirm_stop(struct ctl *ctl, const struct cairn_history_request *request)
 {
@@ -290,7 +282,7 @@ static int confirm_stop(struct ctl *ctl, const struct cairn_history_request *req
     if (ctl_flag(ctl, "yes") || !isatty(STDIN_FILENO) || !isatty(STDERR_FILENO)) {
         return 0;
     }
-    int exit_code = find_rule(ctl, request, &rule, NULL);
+    int exit_code = find_rule(ctl, request, &rule);
     if (exit_code || rule.keep_us == 0) {
         return exit_code; /* the request will report that there is no such rule */
     }
