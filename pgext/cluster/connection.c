@@ -1016,6 +1016,19 @@ int connection_history(struct connection *connection, const struct cairn_history
     return status;
 }
 
+int connection_edit_rule(struct connection *connection, struct cairn_rule_edit *edit)
+{
+    struct cairn_history_report *report = NULL;
+    int status;
+
+    library_enter(connection);
+    status = cairn_rule_edit_call(connection->handle, edit, &report);
+    cairn_rule_edit_fini(edit);
+    free(report);
+    library_leave(connection);
+    return status;
+}
+
 static TimestampTz deadline_after(int timeout_ms)
 {
     return timeout_ms > 0 ? TimestampTzPlusMilliseconds(GetCurrentTimestamp(), timeout_ms) : 0;

@@ -15,6 +15,7 @@
 #include "pgext/cairn_fdw.h"
 #include "pgext/table/option.h"
 
+#include "client/history/rule_edit.h"
 #include "client/index/generations.h"
 
 #include "client/index/index_edit.h"
@@ -187,6 +188,8 @@ extern int connection_watch_next(struct connection *connection, struct cairn_wat
                                  struct cairn_change *change, int timeout_ms);
 /* Does nothing if the process is exiting from inside a library call. */
 extern void connection_watch_close(struct connection *connection, struct cairn_watch *watch);
+/* Returns the status and never raises an error. */
+extern int connection_edit_rule(struct connection *connection, struct cairn_rule_edit *edit);
 /* These two return the status and never raise an error. The report is NULL, or is freed with the
  * current memory context. */
 extern int connection_history(struct connection *connection,

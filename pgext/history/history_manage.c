@@ -78,14 +78,6 @@ static const struct cairn_history_report *perform(struct connection *connection,
         ereport(ERROR, (errcode(ERRCODE_DUPLICATE_OBJECT),
                         errmsg("snapshot \"%s\" already exists", request.name)));
     }
-    if (status == CAIRN_CONDITION_FAILED) { /* its usual SQLSTATE would invite a retry */
-        ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-                        errmsg("lowering the limits of the rule for prefix %s may discard history "
-                               "at once",
-                               key_quote(request.prefix, (int)request.prefix_size)),
-                        errhint("cairn_history_rules() shows the present limits. Pass force => "
-                                "true to lower them.")));
-    }
     if (status != 0) {
         connection_raise(connection, status, NULL);
     }
@@ -124,24 +116,36 @@ Datum cairn_fdw_history_keep(PG_FUNCTION_ARGS)
 {
     enum { PREFIX, KEEP, MAX_BYTES, FORCE, SERVER };
     struct connection *connection = connect_argument(fcinfo, SERVER);
-    struct cairn_history_request request = {
-        .verb = CAIRN_HISTORY_KEEP,
-        .prefix = history_to_cluster(history_required(fcinfo, PREFIX, "prefix")),
-    };
+    const char *prefix = history_to_cluster(history_required(fcinfo, PREFIX, "prefix"));
+    struct cairn_rule_edit edit = { .prefix = prefix, .prefix_size = strlen(prefix) };
+    int status;
 
     if (PG_ARGISNULL(KEEP)) {
         history_required(fcinfo, KEEP, "keep");
     }
-    request.keep_us = interval_us(PG_GETARG_INTERVAL_P(KEEP));
-    if (!PG_ARGISNULL(MAX_BYTES) && PG_GETARG_INT64(MAX_BYTES) <= 0) {
+    edit.given.keep_us = interval_us(PG_GETARG_INTERVAL_P(KEEP));
+    edit.has_max_bytes = !PG_ARGISNULL(MAX_BYTES);
+    if (edit.has_max_bytes && PG_GETARG_INT64(MAX_BYTES) < 0) {
         ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-                        errmsg("\"max_bytes\" must be positive, or null for no limit")));
+                        errmsg("\"max_bytes\" must not be negative"),
+                        errhint("Pass 0 for no limit, or null to keep the rule's limit.")));
     }
-    request.max_bytes = PG_ARGISNULL(MAX_BYTES) ? 0 : (uint64)PG_GETARG_INT64(MAX_BYTES);
-    request.is_forced = !PG_ARGISNULL(FORCE) && PG_GETARG_BOOL(FORCE);
+    edit.given.max_bytes = edit.has_max_bytes ? (uint64)PG_GETARG_INT64(MAX_BYTES) : 0;
+    edit.is_forced = !PG_ARGISNULL(FORCE) && PG_GETARG_BOOL(FORCE);
     check_may_change(connection, "cairn_history_keep()");
-    connection_check_selection(connection, &(struct cairn_selection){ .text = request.prefix });
-    perform(connection, request);
+    connection_check_selection(connection, &(struct cairn_selection){ .text = prefix });
+    status = connection_edit_rule(connection, &edit);
+    if (status == CAIRN_CONDITION_FAILED) { /* its usual SQLSTATE would invite a retry */
+        ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+                        errmsg("lowering the limits of the rule for prefix %s may discard history "
+                               "at once",
+                               key_quote(prefix, (int)edit.prefix_size)),
+                        errhint("cairn_history_rules() shows the present limits. Pass force => "
+                                "true to lower them.")));
+    }
+    if (status != 0) {
+        connection_raise(connection, status, NULL);
+    }
     PG_RETURN_VOID();
 }
 
