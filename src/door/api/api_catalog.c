@@ -1,9 +1,10 @@
 /* The methods of the service History that manage rules and named snapshots, and purge keys. See
- * api.h. Each is one request of the client library, whose report becomes the response. */
+ * api.h. Each is one call of the client library, whose report becomes the response. */
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "client/history/rule_edit.h"
 #include "door/api/api.h"
 #include "door/door_private.h"
 
@@ -28,21 +29,25 @@ static void asked(void *arg, int status, struct cairn_history_report *report)
 
 /* The nodes see only the gateway's address, so the claim tells their audit trail the client's. It is
  * left out for snapshots, which would store it. */
-static int submit(struct api_call *call, const struct cairn_history_request *request,
-                  struct asking *asking)
+static void claim_client(struct api_call *call)
 {
     const struct exchange *exchange = call->exchange;
     char claim[CAIRN_CLAIM_BYTES_MAX + 1] = "";
 
-    if (exchange->carrier &&
-        (request->verb == CAIRN_HISTORY_KEEP || request->verb == CAIRN_HISTORY_STOP ||
-         request->verb == CAIRN_HISTORY_PURGE)) {
+    if (exchange->carrier) {
         snprintf(claim, sizeof claim, "http:%s", env_conn_peer(exchange->door->env, exchange->raw));
     }
     cairn_claim(call->cairn, claim);
-    int status = cairn_history_submit(call->cairn, request, asked, asking);
+}
+
+static void end_submit(struct api_call *call, int status)
+{
     cairn_claim(call->cairn, NULL);
-    return status;
+    if (status) {
+        api_fail_history(call, status);
+    } else {
+        api_submitted(call, 0);
+    }
 }
 
 static void ask(struct api_call *call, enum cairn_history_verb verb,
@@ -53,12 +58,10 @@ static void ask(struct api_call *call, enum cairn_history_verb verb,
     *asking = (struct asking){ call, answer };
     request.verb = verb;
     request.timeout_ms = call->timeout_ms;
-    int status = submit(call, &request, asking);
-    if (status) {
-        api_fail_history(call, status);
-    } else {
-        api_submitted(call, 0);
+    if (verb == CAIRN_HISTORY_STOP || verb == CAIRN_HISTORY_PURGE) {
+        claim_client(call);
     }
+    end_submit(call, cairn_history_submit(call->cairn, &request, asked, asking));
 }
 
 static struct cairn_history_request request_for(ProtobufCBinaryData prefix)
@@ -176,20 +179,46 @@ static void answer_rule(struct api_call *call, const struct cairn_history_report
 
 static const char prefix_missing[] = "prefix is missing; an empty one means all keys";
 
+struct editing {
+    struct asking asking;
+    struct cairn_rule_edit edit;
+};
+
+static void edited(void *arg, int status, struct cairn_history_report *report)
+{
+    struct editing *editing = arg;
+
+    cairn_rule_edit_fini(&editing->edit);
+    asked(&editing->asking, status, report);
+}
+
+static void edit_rule(struct api_call *call, const Cairn__V1__KeepHistoryRequest *request)
+{
+    struct editing *editing = api_alloc(call, 1, sizeof *editing);
+
+    editing->asking = (struct asking){ call, answer_rule };
+    editing->edit = (struct cairn_rule_edit){
+        .prefix = request->prefix.data,
+        .prefix_size = request->prefix.len,
+        .given = { .keep_us = request->keep_ms * 1000, .max_bytes = request->max_bytes },
+        .has_max_bytes = request->optional_max_bytes_case != 0,
+        .is_forced = request->force,
+        .timeout_ms = call->timeout_ms,
+    };
+    claim_client(call);
+    end_submit(call, cairn_rule_edit_submit(call->cairn, &editing->edit, edited, editing));
+}
+
 static void keep_run(struct api_call *call)
 {
     const Cairn__V1__KeepHistoryRequest *request = call->request;
-    struct cairn_history_request keep = request_for(request->prefix);
 
     if (!request->required_prefix_case) {
         api_refuse(call, ERR_USAGE, prefix_missing);
     } else if (request->keep_ms == 0 || request->keep_ms > UINT64_MAX / 1000) {
         api_refuse(call, ERR_USAGE, "keep_ms must be a positive number of milliseconds");
     } else {
-        keep.keep_us = request->keep_ms * 1000;
-        keep.max_bytes = request->max_bytes;
-        keep.is_forced = request->force;
-        ask(call, CAIRN_HISTORY_KEEP, keep, answer_rule);
+        edit_rule(call, request);
     }
 }
 
