@@ -60,7 +60,7 @@ my @changes = (
     [ 'a transaction',                'txn', { input => join '', map {"put txn/$_ x\n"} 1 .. 9 } ],
     [ 'a fence without a key',        qw(del --fence 7 absent) ],
     [ 'a user',                       qw(user add reader --read txn/) ],
-    [ 'a setting',                    qw(history keep other/ --for 2h) ],
+    [ 'a setting',                    qw(history keep other/ --for 2h --exclude *.o) ],
 );
 for (@changes) {
     my ($name, @command) = @$_;

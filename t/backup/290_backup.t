@@ -184,7 +184,7 @@ symlink '000002.keys', "$small/000002.keys" or die;    # even root cannot open a
 is(join(' ', (local_cairn('verify', $small))[0, 1]), '1 ', 'what cannot be read gets no verdict');
 rename "$folder/away", "$small/000002.keys";
 truncate((glob "$small/000001-*")[0], 3);
-like((local_cairn('verify', $small))[1], qr/^good backups: none\n.*: 1 to 2\nbackup 2 still has 1 key; .*\n.*: 1 to 2\n.*--skip-damaged .*\n.*keep them where they are: .*\n.*cairn backup --full /, 'what rests on damage is not good');
+like((local_cairn('verify', $small))[1], qr/^good backups: none\n.*: 1 to 2\nbackup 2 still has 1 key; .*\n.*: 1 to 2\n.*--skip-damaged .*\n.*keep them where they are: .*\n.*cairn backup (?:--cluster \w{8} )?--full /, 'what rests on damage is not good');
 $tiny->cairn('backup', '--full', $small);
 my ($needless) = (local_cairn('verify', $small))[1] =~ /^good backups: 3\n(?:.*\n)+.*older data: (.*)\n.* move them .*\n\z/;
 is($needless, '000001* 000002*', 'after a full one it says what to move away');

@@ -105,7 +105,7 @@ $cluster->kill9(3);
 remove_tree($cluster->folder(3));
 $cluster->join_node(3);
 is($cluster->reap(3), 1, 'who takes the name of a node that is down is refused');
-like((split /\n/, $cluster->log_text(3))[-1], qr/which is down.*If that is lost, run `cairn node remove n3`/, 'and told what to do');
+like((split /\n/, $cluster->log_text(3))[-1], qr/which is down.*If that is lost, run `cairn node remove --cluster \w{8} n3`/, 'and told what to do');
 remove_tree($cluster->folder(3));
 unlink $cluster->folder . '/n3.log';    # which says "filled" of its former life
 node_command(qw(remove n3));

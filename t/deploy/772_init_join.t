@@ -64,7 +64,7 @@ sub invite {
     my ($exit, $token, $err) = cairn('invite', '--dir', "$dir/n1", @_);
     die "invite @_: $err" if $exit ne '0';
     push @tokens, $token;
-    return wantarray ? ($token, $err =~ /^cairn cert revoke (\w{64})$/m) : $token;
+    return wantarray ? ($token, $err =~ /^cairn cert revoke --cluster \w{8} (\w{64})$/m) : $token;
 }
 
 sub invite_node { return invite($_[0], '--address', $address{ $_[0] }) }
@@ -226,7 +226,7 @@ is_refused("a removal with the node's own certificate", qr/with its own certific
 stop('n2');
 remove_tree("$dir/n2/data");
 $token = invite('n2');
-is_refused('a member without its data', qr/cairn node remove n2/, sub { join_as('n2', $token) });
+is_refused('a member without its data', qr/cairn node remove --cluster \w{8} n2/, sub { join_as('n2', $token) });
 is((admin(qw(node remove n2)))[0], 0, 'it is removed');
 like(scalar join_as('n2', scalar invite_node('n2')), qr/^n2 has joined/, 'and joins again');
 like(read_page("$dir/n2/cairnd.conf"), qr/^zone = b$/m, 'with its earlier options');

@@ -161,7 +161,7 @@ sub lose_volume {
     is($node->stop, 0, 'SIGTERM stops a node cleanly');
     $node->{mounts} = [ new_volume() ];
     is($node->start->publish->wait_exit, 1, 'with an empty volume, it exits');
-    like($node->log_text, qr/starting with --join.*cairn node remove $node->{name}/s, 'and says what to do');
+    like($node->log_text, qr/starting with --join.*cairn node remove --cluster \w{8} $node->{name}/s, 'and says what to do');
 }
 
 lose_volume($n1);

@@ -434,7 +434,7 @@ sub members { return join ' ', sort +($pods[0]->run(qw(cairn --timeout 30s node 
 $pods[2]->signal('KILL')->wait_exit;
 $pods[2]{mounts} = new_mounts();
 is($pods[2]->start->publish->wait_exit, 1, 'a pod with an empty volume exits');
-like($pods[2]->log_text, qr/cairn node remove cairn-2/, 'and says what to do');
+like($pods[2]->log_text, qr/cairn node remove --cluster \w{8} cairn-2/, 'and says what to do');
 follow_example('node remove cairn-2', sub { is(members(), 'cairn-0 cairn-1', 'it is removed') });
 
 # While moves are paused, the pod joins but gets no replicas.

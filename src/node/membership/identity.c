@@ -15,6 +15,7 @@
  *   I1  The topology file has one writer at a time. All writers use the same temporary file, so two
  *       could leave a damaged or outdated topology. */
 #include "base/check.h"
+#include "cluster/cluster_tag.h"
 #include "node/node_private.h"
 
 const uint8_t *identity_data_id(const struct node *node)
@@ -65,11 +66,14 @@ static int refuse_genesis(const struct node *node, const Cairn__Control__Genesis
                 genesis->nodes[i]->name, name);
         }
         if (strcmp(genesis->nodes[i]->name, name) == 0) {
+            char tag[CLUSTER_TAG_BYTES];
             return err_set(
                 err, ERR_CLUSTER_MISMATCH,
                 "cluster '%s' was formed with another node named %s, and this is not that node's "
-                "data directory (if that is lost, run `cairn node remove %s`, then use --join)",
-                genesis->cluster_name, name, name);
+                "data directory (if that is lost, run `cairn node remove --cluster %s %s`, then "
+                "use --join)",
+                genesis->cluster_name, name, cluster_tag_format(genesis->cluster_id.data, tag),
+                name);
         }
     }
     struct buf topology = { 0 };

@@ -22,6 +22,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "cluster/cluster_tag.h"
 #include "node/membership/join_probe.h"
 #include "node/membership/member_search.h"
 #include "node/node_private.h"
@@ -355,13 +356,15 @@ static int check_claim(const struct node *node, const Cairn__V1__Hello *hello, s
     }
     const struct replica *control = groups_find(&node->groups, 0);
     if (same && !same->is_leaving) {
+        char tag[CLUSTER_TAG_BYTES];
         /* Only the primary refuses permanently. Another node may not know yet that the old node has
          * left. */
         return err_set(err,
                        control && replica_is_primary(control) ? ERR_CLUSTER_MISMATCH : ERR_BUSY,
                        "the cluster '%s' has a node %s, which is down: start it with its own data "
-                       "directory. If that is lost, run `cairn node remove %s` first",
-                       topology->cluster_name, same->name, same->name);
+                       "directory. If that is lost, run `cairn node remove --cluster %s %s` first",
+                       topology->cluster_name, same->name,
+                       cluster_tag_format(topology->cluster_id, tag), same->name);
     }
     return 0;
 }

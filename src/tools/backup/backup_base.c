@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "base/mem.h"
+#include "cluster/cluster_tag.h"
 #include "tools/backup/backup_io.h"
 #include "tools/backup/backup_small_file.h"
 #include "tools/backup/backup_verify.h"
@@ -246,9 +247,7 @@ enum { LINE_BYTES = sizeof "3f9a12c4-20260131T120000Z-07be\n" - 1 };
 
 const char *base_format_series(const uint8_t cluster_id[16], char out[SERIES_CLUSTER_BYTES])
 {
-    snprintf(out, SERIES_CLUSTER_BYTES, "%02x%02x%02x%02x", cluster_id[0], cluster_id[1],
-             cluster_id[2], cluster_id[3]);
-    return out;
+    return cluster_tag_format(cluster_id, out);
 }
 
 static bool is_series(const uint8_t cluster_id[16], const char *series)

@@ -16,6 +16,7 @@
 #include "base/mem.h"
 
 #include "tools/cli/ctl.h"
+#include "tools/cli/printed_command.h"
 #include "tools/cluster/ctl_cluster.h"
 #include "tools/cli/ctl_outage.h"
 #include "tools/dev/dev_process.h"
@@ -86,8 +87,10 @@ void cluster_report_blockers(const json_t *status, const char *except, struct bu
             !json_is_true(json_object_get(member, "leaving"))) {
             buf_printf(&text,
                        "the moves may be waiting for %s, which does not answer: start it, or run "
-                       "`cairn node remove %s`\n",
-                       name, name);
+                       "`%s %s`\n",
+                       name,
+                       printed_command_for(cluster_text(status, "cluster_id"), "node remove").text,
+                       name);
         }
         const json_t *counters = json_object_get(cluster_node(status, name), "counters");
         if (strcmp(name, except) != 0 &&

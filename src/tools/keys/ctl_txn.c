@@ -25,6 +25,7 @@
 
 #include "tools/cli/ctl_batch.h"
 #include "tools/cli/ctl_input.h"
+#include "tools/cli/printed_command.h"
 
 /* A transaction that is being parsed. It owns copies of the keys and values. */
 struct gathered {
@@ -512,10 +513,8 @@ static int run(struct ctl *ctl, const struct gathered *gathered)
     } else if (status) {
         exit_code = ctl_fail_last(ctl, status);
         if (status == CAIRN_UNKNOWN_OUTCOME && outcome.id[0]) {
-            fprintf(stderr,
-                    "cairn: to learn whether it was committed, run `cairn txn --outcome "
-                    "%s`\n",
-                    outcome.id);
+            fprintf(stderr, "cairn: to learn whether it was committed, run `%s --outcome %s`\n",
+                    printed_command(ctl, "txn").text, outcome.id);
         }
     }
     cairn_outcome_free(&outcome);

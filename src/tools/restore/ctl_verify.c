@@ -10,6 +10,7 @@
 #include "tools/backup/backup_verify.h"
 #include "tools/backup/ctl_losses.h"
 #include "tools/cli/ctl.h"
+#include "tools/cli/printed_command.h"
 #include "tools/cli/shell_word.h"
 #include "tools/watch/ctl_follow.h"
 #include "tools/cli/ctl_progress.h"
@@ -223,6 +224,19 @@ static size_t find_newest_good(const struct backup_set *set, const bool *is_bad)
     return at;
 }
 
+/* A full backup of another cluster would start a new series, which a restore then prefers. */
+static struct printed_command backup_command(const struct backup_set *set)
+{
+    char series[SERIES_CLUSTER_BYTES];
+    for (size_t i = set->count; i-- > 0;) {
+        const struct layer_head *head = &set->layers[i].head;
+        if (head->id != 0) {
+            return printed_command_for(base_format_series(head->cluster_id, series), "backup");
+        }
+    }
+    return (struct printed_command){ "cairn backup" }; /* no file tells the cluster */
+}
+
 static void print_advice(const struct backup_set *set, const bool *is_bad, bool is_newest_bad)
 {
     const char *directory = set->directory;
@@ -242,8 +256,8 @@ static void print_advice(const struct backup_set *set, const bool *is_bad, bool 
     print_files(set, is_bad, good, set->count,
                 "may have the only copy of some data; keep them where they are");
     if (is_newest_bad) {
-        printf("if the cluster still has its data, take a new backup: cairn backup --full %s\n",
-               shell_word(directory).text);
+        printf("if the cluster still has its data, take a new backup: %s --full %s\n",
+               backup_command(set).text, shell_word(directory).text);
     }
 }
 

@@ -22,6 +22,7 @@
 #include "cluster/rights.h"
 #include "health/cluster_view.h"
 #include "proto/control.pb-c.h"
+#include "tools/cli/printed_command.h"
 #include "tools/cli/shell_word.h"
 #include "tools/security/ctl_user.h"
 #include "wire/message.h"
@@ -188,9 +189,9 @@ static void warn_of_internal_grants(const struct ctl *ctl)
                 fprintf(stderr,
                         "cairn: warning: --%s %s gives %s access to other users' hard-linked "
                         "files, extended attributes and locks. Only clients and nodes older than "
-                        "0.2.0 need it (remove it with: cairn user revoke %s --%s %s)\n",
-                        options[i], shown, ctl->argv[0], ctl->argv[0], options[i],
-                        shell_word(text).text);
+                        "0.2.0 need it (remove it with: %s %s --%s %s)\n",
+                        options[i], shown, ctl->argv[0], printed_command(ctl, "user revoke").text,
+                        ctl->argv[0], options[i], shell_word(text).text);
             }
         }
     }

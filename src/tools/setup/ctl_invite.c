@@ -11,6 +11,7 @@
 #include "cluster/rights.h"
 #include "client/transport/client_file.h"
 #include "health/cluster_view.h"
+#include "tools/cli/printed_command.h"
 #include "tools/cli/shell_word.h"
 #include "tools/setup/invitation.h"
 #include "tools/setup/setup.h"
@@ -131,10 +132,10 @@ static int check_member(struct invite *invite, const json_t *member)
                         "the cluster already has a node %s, at %s. To move it with its data, run "
                         "`cairn cert node %s %s --dir %s --renew`, copy the two files over its "
                         "node.crt and node.key, set advertise and listen in its cairnd.conf, and "
-                        "restart it. For a new node, choose another name, or run `cairn node "
-                        "remove %s` first",
+                        "restart it. For a new node, choose another name, or run `%s %s` first",
                         invite->name, address, invite->name, shell_word(host).text,
-                        shell_word(invite->directory).text, invite->name);
+                        shell_word(invite->directory).text,
+                        printed_command(invite->ctl, "node remove").text, invite->name);
     }
     snprintf(invite->address, sizeof invite->address, "%s", address);
     fprintf(stderr, "%s is already a member, so this token can only renew its certificate.\n",
@@ -213,9 +214,10 @@ static int print_token(const struct invite *invite, const char *token, const cha
     fprintf(stderr,
             "The token for the %s %s holds a private key, so keep it secret, also after use.\n"
             "To revoke it, which locks out the %s that uses it:\n"
-            "cairn cert revoke %s\n",
+            "%s %s\n",
             invite->is_client ? "user" : "node", invite->name,
-            invite->is_client ? "client" : "node", digits);
+            invite->is_client ? "client" : "node", printed_command(invite->ctl, "cert revoke").text,
+            digits);
     if (ctl_is_json(invite->ctl)) {
         ctl_print_json(json_pack("{s:s, s:s*, s:s, s:s}", "name", invite->name, "address",
                                  invite->is_client ? NULL : invite->address, "fingerprint", digits,

@@ -18,6 +18,7 @@
 #include "client/trouble.h"
 #include "client/transport/client_file.h"
 #include "health/cluster_view.h"
+#include "tools/cli/printed_command.h"
 #include "tools/cli/shell_word.h"
 #include "tools/cli/shell_word.h"
 #include "tools/dev/dev_process.h"
@@ -279,6 +280,11 @@ static int join_client(struct join *join)
 
 /* --- A node */
 
+static struct printed_command node_remove_command(const struct join *join)
+{
+    return printed_command_for(join->token.cluster, "node remove");
+}
+
 /* The cluster and this machine must agree on whether the node has joined. */
 static int check_membership(const struct join *join, const struct setup *setup)
 {
@@ -288,8 +294,8 @@ static int check_membership(const struct join *join, const struct setup *setup)
         return ctl_fail(CAIRN_EXISTS,
                         "the cluster already has a node %s, whose data is not in %s. A token is "
                         "for one node; for another one, run `cairn invite` with another name. If "
-                        "%s has lost its data, run `cairn node remove %s`, and invite it again",
-                        name, setup->data, name, name);
+                        "%s has lost its data, run `%s %s`, and invite it again",
+                        name, setup->data, name, node_remove_command(join).text, name);
     }
     if (!member && setup->has_data) {
         return ctl_fail(CAIRN_EXISTS,
@@ -542,8 +548,8 @@ static int join_node(struct join *join)
         if (exit_code) {
             fprintf(stderr,
                     "cairn: %s is a member of the cluster, so its files are kept; repeat the "
-                    "command to continue, or run `cairn node remove %s`\n",
-                    setup.name, setup.name);
+                    "command to continue, or run `%s %s`\n",
+                    setup.name, node_remove_command(join).text, setup.name);
         }
     }
     return setup_close(&setup, exit_code);

@@ -131,7 +131,10 @@ END
     fails(["SELECT cairn_history_keep('users/', $_)"], qr/55000.*force => true/s, "a rule is not lowered to $_")
         for "'1 minute'", "'1 hour', 1000";
     is(sql("SELECT cairn_history_keep('users/', '2 hours')", "SELECT cairn_history_keep('users/', '50 minutes', force => true)",
-        'SELECT keep, max_bytes FROM cairn_history_rules()'), "\n\n00:50:00|", 'but raised, or lowered with force');
+        'SELECT keep, max_bytes FROM cairn_history_rules()'), "\n\n00:50:00|1000000000", 'but raised, or lowered with force');
+    is(sql("SELECT cairn_history_keep('users/', '50 minutes', 0)", 'SELECT keep, max_bytes FROM cairn_history_rules()'),
+        "\n00:50:00|", 'its limit on size stays until it is set to 0');
+    fails(["SELECT cairn_history_keep('users/', '1 hour', -1)"], qr/22023/, 'a negative limit');
 };
 
 subtest 'privileges' => sub {

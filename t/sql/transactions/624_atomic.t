@@ -90,11 +90,11 @@ subtest 'a cancelled COMMIT' => sub {
     run_command(['psql', '-Xqc', "SELECT pg_cancel_backend($pid)"]);
     my $text = $session->receive;
     timing_ok(time - $start, '<', 3, 'ends soon, though nobody answers');
-    my ($id) = $text =~ /ERROR:  57014(?s:.*)DETAIL:  The transaction was applied either completely or not at all\. To find out which, run "cairn txn --outcome (\S+)" within/;
+    my ($tag, $id) = $text =~ /ERROR:  57014(?s:.*)DETAIL:  The transaction was applied either completely or not at all\. To find out which, run "cairn txn --cluster (\w{8}) --outcome (\S+)" within/;
     ok($id, 'says how to ask for the outcome') or diag $text;
     $cluster->resume($_) for $cluster->nodes;
     $cluster->wait_ready;
-    my ($exit, $out, $err) = $cluster->cairn('txn', '--outcome', $id // '');
+    my ($exit, $out, $err) = $cluster->cairn('txn', '--cluster', $tag // '', '--outcome', $id // '');
     is($postgres->value('SELECT count(*) FROM accounts WHERE v = -1000000'), $exit eq '0' ? 3 : 0, "what it says is so: exit $exit") or diag $out, $err;
     $session->close;
 };
