@@ -220,6 +220,13 @@ int config_load_file(struct config *config, struct env *env, const char *path, s
     size_t size;
     int status = env_file_open(env, path, ENV_FILE_READ, &file, err);
 
+    /* No installation creates this file, and the service's log is where its user will look. */
+    if (status == ERR_NOT_FOUND && strcmp(path, "/etc/cairn/cairnd.conf") == 0) {
+        return err_set(err, status,
+                       "this machine is not set up as a node, because %s does not exist; run "
+                       "`sudo cairn init` to create a cluster, or `sudo cairn join` to enter one",
+                       path);
+    }
     if (status) {
         return err_prefix(err, "--config");
     }
