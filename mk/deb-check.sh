@@ -77,10 +77,14 @@ CAIRN_BIN=/usr/bin /tour /tmp/tour >/tmp/tour.log 2>&1 || { cat /tmp/tour.log; f
 cairn dev destroy --dir /tmp/tour >/dev/null
 echo 'ok: the tour'
 
-# One node with the installed configuration.
+check "the service's command serves nothing, and says what to run" 'sudo cairn init' \
+    "$(as_cairn timeout 10 cairnd --config /etc/cairn/cairnd.conf 2>&1 | grep -o 'sudo cairn init')"
+
+# One node, configured by hand.
+printf '%s\n' 'standalone = yes' 'data = /var/lib/cairn/lone' 'http = 127.0.0.1:7480' >/etc/cairn/cairnd.conf
 as_cairn cairnd --config /etc/cairn/cairnd.conf 2>/tmp/cairnd.log &
 lone=$!
-wait_for 'the node starts as it is installed' cairn put greeting hello
+wait_for 'a single node starts' cairn put greeting hello
 check 'curl finds it' hello "$(curl -s 127.0.0.1:7480/v1/kv/greeting)"
 kill $lone
 wait $lone || fail "cairnd ended with $?"

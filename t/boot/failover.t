@@ -10,6 +10,10 @@ use Cairn::Boot;
 my ($db1, $db2, $db3) = start_machines();
 install_cairn();
 boot_as_guests($db2);
+is($db2->must('sudo systemctl start cairnd 2>/dev/null || echo failed; pgrep -cx cairnd || sudo ls -A /var/lib/cairn'),
+    "failed\n0\n", 'before `cairn join`, neither the boot nor systemctl starts a node');
+is($db2->must('systemctl show -P ActiveState -P NRestarts cairnd | sort'), "0\nfailed\n", 'systemd does not try again');
+$db2->prints('sudo journalctl -u cairnd', qr/`sudo cairn join`/, 'the journal says what to run');
 form_cluster();
 
 # --- PostgreSQL. The image has it, but does not start it.

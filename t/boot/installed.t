@@ -24,6 +24,8 @@ my $install = "sudo $MAKE_INSTALL PREFIX=/opt/cairn";
 my ($link) = $db1->must($install) =~ /^ +(sudo ln .*)/m;
 is($db1->must(q(systemctl list-unit-files --no-legend 'cairn*' | awk '{ print $2 }'; pgrep cairn || true)),
     "disabled\n" x 5, 'systemd has the units, and nothing is enabled or runs');
+$db1->prints('sudo systemctl start cairnd || sudo journalctl -u cairnd', qr/`sudo cairn init`/,
+    'the service does not start, and says what to run');
 ok($link, 'make says how sudo can find cairn');
 $db1->must("$link; sudo cairn init --set partitions=4");
 $db1->must(<<"SH", new_login => 1);

@@ -54,7 +54,7 @@ my $packages = Cairn::Packages::directory();
 
 my ($major) = (run_command([$ENV{PG_CONFIG} // 'pg_config', '--version']))[1] =~ /(\d+)/;
 my %holds = (
-    'cairn-server' => [qw(/usr/bin/cairnd /usr/share/cairn-server/cairnd.conf /lib/systemd/system/cairnd.service /lib/systemd/system/cairnd@.service /usr/share/man/man8/cairnd.8.gz
+    'cairn-server' => [qw(/usr/bin/cairnd /lib/systemd/system/cairnd.service /lib/systemd/system/cairnd@.service /usr/share/man/man8/cairnd.8.gz
         /usr/libexec/cairn-await-mounts)],
     'cairn-client' => [qw(/usr/bin/cairn /usr/share/man/man1/cairn.1.gz /usr/share/bash-completion/completions/cairn
         /usr/share/zsh/vendor-completions/_cairn /usr/share/fish/vendor_completions.d/cairn.fish
@@ -169,8 +169,8 @@ FSTAB
 for my $program (qw(cairnd cairn cairn-fuse)) {
     like((run_command(["$root/usr/bin/$program", '--version']))[1], qr/\b\Q$version\E\b/, "$program runs");
 }
-($exit, $out, $err) = run_command(["$root/usr/bin/cairnd", '--config', "$root/usr/share/cairn-server/cairnd.conf", '--data', "$dir/data", '--check-config']);
-is($exit, 0, 'the configuration is right') or diag $err;
+($exit, $out, $err) = run_command(["$root/usr/bin/cairnd", '--config', "$root/usr/share/doc/cairn-server/examples/n1.conf", '--data', "$dir/data", '--check-config']);
+is($exit, 0, 'an example configuration is right') or diag $err;
 like($out, qr/^listen = 127\.0\.0\.1:/m, 'and listens on loopback');
 for my $page (glob "$root/usr/share/man/man*/*.gz") {
     next if -l $page;

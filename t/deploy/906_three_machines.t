@@ -101,12 +101,6 @@ is_refused('db1', 'sudo cairn init --address db2', qr/db2:7400 leads to 10\.77\.
 is_refused('db1', 'sudo cairn init db9', qr/cannot resolve the name db9/, 'an unknown name');
 is_refused('db1', 'sudo cairn init --set partitions=3', qr/not a power of two/, 'an option that the node rejects');
 is_refused('db1', 'sudo cairn init --set data=/home/data', qr/cannot write below/, "a directory outside the service's sandbox");
-on_db1('cairn put precious 1');
-is_refused('db1', 'sudo cairn init', qr/in use: it has keys/, "a key in the package's node");
-is(on_db1('cairn get precious && cairn del precious >/dev/null'), '1', 'which is still there');
-as_root('db1', 'echo "zone = a" >>/etc/cairn/cairnd.conf');
-is_refused('db1', 'sudo cairn init', qr/has been edited/, 'an edited configuration');
-as_root('db1', q(sed -i '$d' /etc/cairn/cairnd.conf));
 
 my $psql = 'sudo -iu postgres psql -At';
 $guide->follow('2. Form the cluster', 'invite' => is_healthy(3));
@@ -369,7 +363,7 @@ $install->follow('Set up by hand',
     'bootstrap'   => prints('sudo ls /var/lib/cairn/$(hostname)', qr/^log$/m),
     'client.env'  => is_healthy(3),
     'user remove' => prints('cairn user list', qr/\Aadmin \(no token\)\n +administrator\n\z/));
-$install->follow('Installing', 'apt' => prints('cairn health', qr/^ok: 1 node/));
+$install->follow('Installing', 'apt' => $is_stopped);
 as_reader('sudo cairn init --http --set partitions=1', 'db4');
 like(as_root('db4', <<'SH'), qr/^cairn_build_info.*invite serve HTTPS/ms, 'with --http, the service serves HTTPS by its name');
 cd /home/reader/.config/cairn
