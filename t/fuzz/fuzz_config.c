@@ -92,7 +92,6 @@ static void try_editor(struct span bytes)
     const char *edited = setup_config_set(&files, text, "tls-ca", "a #b");
     CHECK(setup_config_has(&files, edited, "tls-ca", "a #b"));
     CHECK(setup_config_has(&files, edited, "data", setup_config_get(&files, text, "data")));
-    CHECK(!setup_config_is_packaged(&files, edited));
     setup_files_fini(&files);
 }
 

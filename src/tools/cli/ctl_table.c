@@ -1442,8 +1442,8 @@ const struct ctl_command ctl_commands[] = {
             "The node's files go to /etc/cairn. The CA and the administrator's client file go to "
             "~/.config/cairn of the user who ran sudo, whose commands then use the new cluster. A "
             "CA that is already there is used.\n\n"
-            "The command replaces only the package's unedited configuration, and only if that "
-            "node has no keys. If it fails, it changes nothing. It is safe to repeat.",
+            "The command never replaces another node's configuration. If it fails, it changes "
+            "nothing. It is safe to repeat.",
         .examples = { "sudo cairn init", "cairn init n1 --dir n1 --address 127.0.0.1:7401" },
     },
     {
@@ -1494,8 +1494,8 @@ const struct ctl_command ctl_commands[] = {
             "Reads a token of `cairn invite` from FILE or standard input. The token cannot be an "
             "argument, because other users can see those.\n\n"
             "With a node's token, it writes the node's files to /etc/cairn, starts the service "
-            "cairnd, and waits for the node's replicas. It replaces only the package's unedited "
-            "configuration, and only if that node has no keys.\n\n"
+            "cairnd, and waits for the node's replicas. It never replaces another node's "
+            "configuration.\n\n"
             "With a client's token, it writes a certificate and a client file to ~/.config/cairn, "
             "or for root to /etc/cairn.\n\n"
             "If it is refused, it changes nothing. It is safe to repeat, and then continues an "

@@ -542,7 +542,6 @@ static int join_node(struct join *join)
     exit_code = exit_code ? exit_code : setup_commit(&setup);
     if (exit_code == 0) {
         setup_files_keep(&setup.files);
-        setup.has_stopped = false; /* the package's node is gone for good */
         exit_code = start_node(join, &setup);
         setup_files_keep(&setup.files);
         if (exit_code) {

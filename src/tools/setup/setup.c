@@ -11,7 +11,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "client/users.h"
 #include "client/transport/client_file.h"
 #include "health/cluster_view.h"
 #include "tools/cli/shell_word.h"
@@ -133,13 +132,7 @@ int setup_open(struct setup *setup, struct ctl *ctl)
     int exit_code = setup->is_service ? check_service(setup) : 0;
     exit_code = exit_code ? exit_code : lock_directory(setup);
     exit_code = exit_code ? exit_code : setup_read(files, setup->config_path, &setup->installed);
-    exit_code = exit_code ? exit_code : setup_read(files, setup->pending_path, &setup->pending);
-    if (exit_code == 0 && setup->is_service && setup->installed &&
-        setup_config_is_packaged(files, setup->installed)) {
-        setup->is_packaged = true;
-        setup->installed = NULL;
-    }
-    return exit_code;
+    return exit_code ? exit_code : setup_read(files, setup->pending_path, &setup->pending);
 }
 
 /* --- The plan */
@@ -152,7 +145,7 @@ static const char *new_config(struct setup *setup)
         { "data", setup->is_service ? setup_path(files, "/var/lib/cairn", setup->name)
                                     : setup_path(files, setup->directory, "data") },
         { "advertise", setup->address },
-        { "http", setup->is_service ? SETUP_PACKAGED_HTTP : "" },
+        { "http", setup->is_service ? "127.0.0.1:7480" : "" },
         { "tls-ca", setup_path(files, setup->directory, "ca.crt") },
         { "tls-cert", setup_path(files, setup->directory, "node.crt") },
         { "tls-key", setup_path(files, setup->directory, "node.key") },
@@ -213,9 +206,12 @@ static int check_installed(struct setup *setup)
     if (!setup_config_has(files, text, "tls-cert",
                           setup_path(files, setup->directory, "node.crt"))) {
         return ctl_fail(CAIRN_EXISTS,
-                        "%s has been edited, or was written by hand; if its node is not needed, "
-                        "stop the node and move the file away",
-                        setup->config_path);
+                        "%s configures a node that `cairn init` or `cairn join` did not set up, "
+                        "or has been edited. To replace that node, save its keys with `cairn "
+                        "backup DIR`, stop it%s, move the file away, and repeat this command. Its "
+                        "data is not deleted",
+                        setup->config_path,
+                        setup->is_service ? " with `sudo systemctl stop cairnd`" : "");
     }
     if (strcmp(name, setup->name) != 0 ||
         !setup_config_has(files, text, "advertise", setup->address)) {
@@ -376,69 +372,6 @@ int setup_plan(struct setup *setup, const char *name, const char *address, const
     return exit_code || setup->installed ? exit_code : check_leftovers(setup);
 }
 
-/* --- The package's node */
-
-/* Sets *use to what the cluster has, such as "keys", or leaves it NULL. */
-static int find_use(struct cairn *cairn, const char **use)
-{
-    struct cairn_history_report *history = NULL;
-    struct cairn_scan *scan;
-    struct cairn_entry entry;
-    struct buf users = { 0 };
-    uint64_t version;
-    json_t *cluster = NULL;
-    int status = users_read(cairn, false, &users, &version);
-    if (status == CAIRN_UNAUTHENTICATED || status == CAIRN_DENIED) {
-        *use = "users";
-        return 0;
-    }
-    buf_fini(&users);
-    status = status ? status : setup_load_status(cairn, &cluster);
-    *use = json_array_size(json_object_get(cluster, "members")) > 1 ? "other nodes" : *use;
-    json_decref(cluster);
-    struct cairn_history_request list = { .verb = CAIRN_HISTORY_LIST };
-    status = status ? status : cairn_history_call(cairn, &list, &history);
-    *use = history && history->rule_count + history->snapshot_count > 0 ? "history" : *use;
-    free(history);
-    struct cairn_scan_options first = { .limit = 1, .keys_only = true };
-    status = status ? status : cairn_scan_open(cairn, &first, &scan);
-    if (status == 0) {
-        status = cairn_scan_next(scan, &entry);
-        *use = status == 1 ? "keys" : *use;
-        cairn_scan_close(scan);
-    }
-    return status < 0 ? status : 0;
-}
-
-/* Its data directory is never touched, but its keys would vanish from its users' view. */
-static int check_packaged_node(struct setup *setup, bool is_running)
-{
-    if (!is_running) {
-        return setup->pending || setup_is_empty(SETUP_PACKAGED_DATA)
-                   ? 0
-                   : ctl_fail(CAIRN_EXISTS,
-                              "cannot tell whether %s has keys, because the service cairnd does "
-                              "not run; start it, or move that directory away",
-                              SETUP_PACKAGED_DATA);
-    }
-    struct setup_connection connection;
-    const char *use = NULL;
-    int exit_code = setup_connect(&connection, setup->ctl, SETUP_PACKAGED_LISTEN, NULL);
-    int status = exit_code ? 0 : find_use(connection.cairn, &use);
-    if (status) {
-        exit_code = ctl_fail(status, "cannot tell whether the node on %s has keys: %s",
-                             SETUP_PACKAGED_LISTEN, cairn_last_error(connection.cairn));
-    } else if (use) {
-        exit_code = ctl_fail(CAIRN_EXISTS,
-                             "the one-node cluster on this machine is in use: it has %s. Save what "
-                             "you need with `cairn backup`, stop the service cairnd, and move %s "
-                             "away",
-                             use, SETUP_PACKAGED_DATA);
-    }
-    setup_disconnect(&connection);
-    return exit_code;
-}
-
 /* --- Starting */
 
 /* While the service runs, the ports of its configuration count as free. */
@@ -453,11 +386,7 @@ static int check_port(struct setup *setup, const char *option, bool is_running)
     if (!setup_address_is_valid(address)) {
         return ctl_usage("%s: \"%s\" is not HOST:PORT", option, address);
     }
-    const char *packaged =
-        strcmp(option, "http") == 0 ? SETUP_PACKAGED_HTTP : SETUP_PACKAGED_LISTEN;
-    bool is_own = is_running && (!setup->is_packaged || strcmp(setup_address_port(address),
-                                                               setup_address_port(packaged)) == 0);
-    if (is_own || setup_address_check_free(address, &err) == 0) {
+    if (is_running || setup_address_check_free(address, &err) == 0) {
         return 0;
     }
     return ctl_fail(err.code, "%s; stop the program that uses this port, or choose another with %s",
@@ -477,12 +406,11 @@ int setup_check_start(struct setup *setup)
 {
     setup_stop_run(setup);
     bool is_running = setup_service_is_running(setup);
-    if (is_running && !setup->is_packaged && !setup->installed && !setup->pending) {
+    if (is_running && !setup->installed && !setup->pending) {
         return ctl_fail(CAIRN_EXISTS, "a node still runs, although %s is gone; stop it first",
                         setup->config_path);
     }
-    int exit_code = setup->is_packaged ? check_packaged_node(setup, is_running) : 0;
-    return exit_code ? exit_code : check_ports(setup, is_running);
+    return check_ports(setup, is_running);
 }
 
 int setup_prepare(struct setup *setup, const char *config)
@@ -490,7 +418,6 @@ int setup_prepare(struct setup *setup, const char *config)
     struct setup_files *files = &setup->files;
     int exit_code = setup_write(files, setup->pending_path, config, 0644, NULL);
     if (exit_code == 0) {
-        setup->has_stopped = setup_service_is_running(setup);
         exit_code = setup_service_stop(setup); /* also one that systemd keeps restarting */
     }
     exit_code = exit_code ? exit_code : check_ports(setup, false);
@@ -576,7 +503,6 @@ int setup_close(struct setup *setup, int exit_code)
     }
     if (exit_code) {
         setup_files_undo(&setup->files);
-        setup_service_restore(setup);
     }
     if (setup->output_fd >= 0) {
         close(setup->output_fd);

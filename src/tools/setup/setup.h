@@ -4,7 +4,7 @@
  *
  *   setup_open     finds the directories, and locks them against a second command
  *   setup_plan     makes the configuration, and checks names, addresses, ports and existing data
- *   setup_prepare  writes cairnd.conf.pending, and stops the package's node
+ *   setup_prepare  writes cairnd.conf.pending, and stops the service
  *   setup_run      the first start: cairnd runs as this command's child, with the pending file
  *   setup_commit   stops it and writes cairnd.conf; the service is started then
  *   setup_close    after a failure, takes back the changes that have not been kept
@@ -37,9 +37,8 @@ struct setup {
     struct account owner;     /* who runs the node */
     const char *program;      /* cairnd */
     const char *config_path, *pending_path, *pid_path;
-    const char *installed; /* the text of cairnd.conf; NULL if it is absent, or the package's */
+    const char *installed; /* the text of cairnd.conf; NULL if it is absent */
     const char *pending;   /* the text that an interrupted command has left; else NULL */
-    bool is_packaged;      /* cairnd.conf is the package's */
     int lock_fd;
     bool serves_https; /* `cairn init --http`; the caller sets it before setup_plan */
 
@@ -52,7 +51,6 @@ struct setup {
     /* For setup_service.c: */
     pid_t child;      /* the first start; 0 if it does not run */
     int output_fd;    /* what it, or systemctl, has printed */
-    bool has_stopped; /* the service ran, and this command has stopped it */
     bool has_started; /* this command has started the service */
 };
 
@@ -67,7 +65,7 @@ const char *setup_find_hidden_parent(const char *path);
 int setup_open(struct setup *setup, struct ctl *ctl);
 /* `join` is the value of that option. */
 int setup_plan(struct setup *setup, const char *name, const char *address, const char *join);
-/* Checks that a node could start: its ports are free, and the package's node is not in use. */
+/* Checks that a node could start: its ports are free, and no other node runs as the service. */
 int setup_check_start(struct setup *setup);
 /* `config` is the configuration of the first start. */
 int setup_prepare(struct setup *setup, const char *config);
@@ -103,7 +101,5 @@ bool setup_service_is_running(struct setup *setup);
 int setup_service_stop(struct setup *setup);
 /* Enables and starts the service, and waits until the node is ready. It may already run. */
 int setup_service_start(struct setup *setup);
-/* Starts the package's node again, if this command has stopped it. */
-void setup_service_restore(struct setup *setup);
 
 #endif

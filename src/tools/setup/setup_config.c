@@ -71,26 +71,6 @@ const char *setup_config_set(struct setup_files *files, const char *text, const 
     return setup_text(files, "%.*s%s%s", (int)(line - text), text, new_line, next_line(line));
 }
 
-bool setup_config_is_packaged(struct setup_files *files, const char *text)
-{
-    static const char *const packaged[][2] = { { "standalone", "yes" },
-                                               { "data", SETUP_PACKAGED_DATA },
-                                               { "listen", SETUP_PACKAGED_LISTEN },
-                                               { "http", SETUP_PACKAGED_HTTP } };
-    for (size_t i = 0; i < sizeof packaged / sizeof *packaged; i++) {
-        if (!setup_config_has(files, text, packaged[i][0], packaged[i][1])) {
-            return false;
-        }
-        text = setup_config_set(files, text, packaged[i][0], "");
-    }
-    for (; *text; text = next_line(text)) {
-        if (!strchr("#;\n", text[strspn(text, blanks)])) {
-            return false;
-        }
-    }
-    return true;
-}
-
 bool setup_config_can_hold(const char *value)
 {
     for (; *value; value++) {

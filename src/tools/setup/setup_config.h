@@ -12,13 +12,7 @@ bool setup_config_has(struct setup_files *files, const char *text, const char *n
 /* Returns the text with the option's line replaced, or added. An empty value removes the line. */
 const char *setup_config_set(struct setup_files *files, const char *text, const char *name,
                              const char *value);
-/* Whether the text sets exactly what the package's file does. */
-bool setup_config_is_packaged(struct setup_files *files, const char *text);
 /* Whether a value can be written to a cairnd.conf and to a client file. */
 bool setup_config_can_hold(const char *value);
-
-#define SETUP_PACKAGED_DATA "/var/lib/cairn/cairnd"
-#define SETUP_PACKAGED_LISTEN "127.0.0.1:7400"
-#define SETUP_PACKAGED_HTTP "127.0.0.1:7480"
 
 #endif

@@ -295,10 +295,3 @@ int setup_service_start(struct setup *setup)
     }
     return is_running ? 0 : start_in_background(setup);
 }
-
-void setup_service_restore(struct setup *setup)
-{
-    if (setup->has_stopped && setup->is_packaged) {
-        change_service(setup, "start");
-    }
-}
