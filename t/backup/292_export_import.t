@@ -154,12 +154,21 @@ like(join(' ', (try_cairn('export', '/dev/full', $prefix))[0, 2]), qr/^1 .*local
     my (undef, $all) = $other->cairn('scan');
     for my $escapes (0, 1) {
         my (undef, $text, $said) = $other->cairn('export', '--format', 'csv', '-', ('--escape-formulas') x $escapes);
-        like($text, $escapes ? qr/^'=key,'=1\+1,.*,true\r$/m : qr/^=key,=1\+1,/m, $escapes ? 'formulas are escaped' : 'formulas are kept');
-        like($said, $escapes ? qr/\A\z/ : qr/formula.*--escape-formulas/, 'only live formulas get a warning');
+        like($text, qr/^'=key,'=1\+1,.*,true\r$/m, 'formulas are escaped' . ($escapes ? ' with the option too' : ''));
+        is($said, '', 'without a warning');
         $other->cairn('del', '--prefix', '', '--yes');
         $other->cairn('import', '-', { input => $text });
         ok(length $all > 10_000 && ($other->cairn('scan'))[1] eq $all, 'import gives back the same keys and values');
     }
+    $other->cairn('import', '-', { input => "key,value\r\nforeign,'=1+1\r\n" });
+    is(($other->cairn(qw(get -o raw foreign)))[1], "'=1+1", 'a file without the column "escaped" keeps its apostrophes');
+
+    # What an interrupted export of 0.7.0 leaves.
+    for ([ part => "key,value\r\n=key,=1+1\r\n" ], [ 'part.of' => "csv\n" ]) {
+        open my $file, '>', "$folder/old.csv.$_->[0]" or die "old.csv: $!";
+        print $file $_->[1];
+    }
+    like(join(' ', $other->cairn('export', '--resume', "$folder/old.csv")), qr/^2 .*omit --resume/s, 'a part with live formulas is not resumed');
 }
 
 # --- Interrupted runs

@@ -35,7 +35,7 @@ static void check_equal(const struct cairn_request *a, const struct cairn_reques
     CHECK(a->attributes.expires_at_us == b->attributes.expires_at_us);
 }
 
-static void check_round_trip(const struct table_row *row, struct table_writer writer)
+static void check_round_trip(const struct table_row *row, enum table_format format)
 {
     if (!has_four_digit_year(row->put.attributes.mtime_us) ||
         !has_four_digit_year(row->put.attributes.expires_at_us)) {
@@ -50,14 +50,14 @@ static void check_round_trip(const struct table_row *row, struct table_writer wr
     struct table_row again;
     struct buf text = { 0 };
     struct err err;
-    table_write_head(&writer, &text);
-    table_write(&writer, &text, &entry, row->xattrs, row->link);
+    table_write_head(format, &text);
+    table_write(format, &text, &entry, row->xattrs, row->link);
     FILE *file = open_text(buf_span(&text));
     CHECK(table_open(&reader, file, TABLE_UNKNOWN, &err) == 0);
     CHECK(table_next(&reader, &again, &err) == 1);
     check_equal(&row->put, &again.put);
     CHECK(row->xattrs ? json_equal(row->xattrs, again.xattrs) : !again.xattrs);
-    CHECK(writer.format == TABLE_CSV || again.link == row->link);
+    CHECK(format == TABLE_CSV || again.link == row->link);
     table_row_fini(&again);
     CHECK(table_next(&reader, &again, &err) == 0);
     table_fini(&reader);
@@ -71,9 +71,8 @@ static int read_table(struct table_reader *reader, enum table_format format, str
     int code = table_begin(reader, format, err);
     while (code >= 0 && (code = table_next(reader, &row, err)) == 1) {
         CHECK(row.put.key_size > 0 && row.put.key_size <= CAIRN_KEY_BYTES_MAX);
-        check_round_trip(&row, (struct table_writer){ .format = TABLE_JSONL });
-        check_round_trip(&row, (struct table_writer){ .format = TABLE_CSV,
-                                                      .escapes_formulas = reader->line % 2 });
+        check_round_trip(&row, TABLE_JSONL);
+        check_round_trip(&row, TABLE_CSV);
         table_row_fini(&row);
     }
     table_row_fini(&row);

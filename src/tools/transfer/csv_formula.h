@@ -3,9 +3,9 @@
  * The escape is the usual one: a leading apostrophe. A cell that already has apostrophes before a
  * formula gets one more, so that removing one always restores the original.
  *
- * table.c calls csv_needs_escape for `cairn export --escape-formulas`, and adds the apostrophe
- * itself. On import it calls csv_unescape, but only for rows that are marked as escaped. The
- * functions accept any bytes, allocate nothing and cannot fail. */
+ * table.c calls csv_needs_escape for `cairn export`, and adds the apostrophe itself. On import it
+ * calls csv_unescape, but only for rows that are marked as escaped. The functions accept any bytes,
+ * allocate nothing and cannot fail. */
 #ifndef TOOLS_CSV_FORMULA_H
 #define TOOLS_CSV_FORMULA_H
 

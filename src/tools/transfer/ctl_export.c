@@ -53,7 +53,7 @@ struct export
     FILE *file;
     int lock;     /* descriptor of the note; -1 if it is not open */
     bool is_torn; /* a write has failed, so the file has fewer rows than `rows` */
-    struct table_writer writer;
+    enum table_format format;
     struct buf text, last; /* output not yet written; the last key exported */
     uint64_t rows;
     uint64_t broken; /* keys that a recovery has broken, and that were named */
@@ -86,10 +86,10 @@ static void describe_settings(struct export *export)
     if (export->time != 0) {
         cairn_commit_format((struct cairn_commit){ .time = export->time }, point);
     }
-    snprintf(export->settings, sizeof export->settings, "%s%s%s%s",
-             export->writer.format == TABLE_CSV ? "csv" : "jsonl",
-             export->writer.escapes_formulas ? " --escape-formulas" : "", point[0] ? " --at " : "",
-             point);
+    /* Up to 0.7.0, plain "csv" meant a part without the column "escaped", which cannot be resumed. */
+    snprintf(export->settings, sizeof export->settings, "%s%s%s",
+             export->format == TABLE_CSV ? "csv --escape-formulas" : "jsonl",
+             point[0] ? " --at " : "", point);
 }
 
 static int write_note(const struct export *export)
@@ -131,7 +131,7 @@ static uint64_t read_rows(struct export *export, FILE *file)
     struct err err;
     uint64_t good = 0;
     export->rows = 0;
-    int code = table_open(&reader, file, export->writer.format, &err);
+    int code = table_open(&reader, file, export->format, &err);
     good = table_position(&reader);
     while (code == 0 && table_next(&reader, &row, &err) == 1) {
         uint64_t position = table_position(&reader);
@@ -286,7 +286,7 @@ static int add_row(struct export *export, struct cairn_entry *entry)
     status =
         status ? status : xattrs_read(export->ctl, &entry->meta, export->ctl->snapshot, &xattrs);
     if (status == 0) {
-        table_write(&export->writer, &export->text, entry, xattrs, link);
+        table_write(export->format, &export->text, entry, xattrs, link);
     }
     cairn_result_free(&found[0]);
     cairn_result_free(&found[1]);
@@ -486,7 +486,7 @@ static int run(struct export *export)
     }
     uint64_t resumed_rows = export->rows;
     if (resumed_rows == 0) {
-        table_write_head(&export->writer, &export->text);
+        table_write_head(export->format, &export->text);
     } else if (export->time == 0) {
         fprintf(stderr, "cairn: the keys after the first %llu come from a later snapshot\n",
                 (unsigned long long)resumed_rows);
@@ -511,12 +511,11 @@ int ctl_export(struct ctl *ctl)
     struct export export = {
         .ctl = ctl, .path = ctl->argv[0], .lock = -1, .prefix = ctl->argc > 1 ? ctl->argv[1] : ""
     };
-    if (!table_choose(ctl_option(ctl, "format"), export.path, &export.writer.format)) {
+    if (!table_choose(ctl_option(ctl, "format"), export.path, &export.format)) {
         return CTL_USAGE_EXIT;
     }
-    export.writer.format = export.writer.format ? export.writer.format : TABLE_JSONL;
-    export.writer.escapes_formulas = ctl_flag(ctl, "escape-formulas");
-    if (export.writer.escapes_formulas && export.writer.format != TABLE_CSV) {
+    export.format = export.format ? export.format : TABLE_JSONL;
+    if (ctl_flag(ctl, "escape-formulas") && export.format != TABLE_CSV) {
         return ctl_usage("--escape-formulas needs CSV: add --format csv");
     }
     const char *when = ctl_option(ctl, "at");
@@ -531,12 +530,6 @@ int ctl_export(struct ctl *ctl)
     exit_code = run(&export);
     if (exit_code == 0 && ctl->is_past_ruled) {
         filter_note_skipped(ctl, span_of_string(export.prefix));
-    }
-    if (export.writer.formulas > 0) {
-        fprintf(stderr,
-                "cairn: warning: a spreadsheet would run %llu cell%s of this file as a formula "
-                "(text that starts with =, +, - or @); --escape-formulas prevents that\n",
-                (unsigned long long)export.writer.formulas, export.writer.formulas == 1 ? "" : "s");
     }
     if (export.file && export.file != stdout) {
         fclose(export.file);

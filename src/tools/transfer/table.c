@@ -20,8 +20,7 @@ static const char *const columns[] = { "key",  "value",  "version", "modified_at
                                        "link", "escaped" };
 enum {
     COLUMN_COUNT = sizeof columns / sizeof *columns,
-    WRITTEN_COUNT =
-        COLUMN_COUNT - 2, /* CSV omits the last two: older versions refuse unknown columns */
+    WRITTEN_COUNT = COLUMN_COUNT - 2, /* CSV omits "link", and "escaped" is no field of a key */
 };
 
 static bool has_end(const char *text, const char *end)
@@ -46,22 +45,21 @@ bool table_choose(const char *option, const char *path, enum table_format *out)
 
 /* --- Writing */
 
-void table_write_head(const struct table_writer *writer, struct buf *out)
+void table_write_head(enum table_format format, struct buf *out)
 {
-    if (writer->format != TABLE_CSV) {
+    if (format != TABLE_CSV) {
         return;
     }
     for (size_t i = 0; i < WRITTEN_COUNT; i++) {
         buf_printf(out, "%s%s", i ? "," : "", columns[i]);
     }
-    buf_printf(out, "%s\r\n", writer->escapes_formulas ? ",escaped" : "");
+    buf_printf(out, ",escaped\r\n");
 }
 
 /* Returns true if the cell was escaped. */
-static bool write_text(struct table_writer *writer, struct buf *out, struct span text)
+static bool write_text(struct buf *out, struct span text)
 {
-    if (!writer->escapes_formulas || !csv_needs_escape(text)) {
-        writer->formulas += csv_is_formula(text);
+    if (!csv_needs_escape(text)) {
         csv_write(out, text);
         return false;
     }
@@ -74,11 +72,10 @@ static bool write_text(struct table_writer *writer, struct buf *out, struct span
 }
 
 /* Returns true if the cell was escaped. */
-static bool write_cell(struct table_writer *writer, struct buf *out, const json_t *value)
+static bool write_cell(struct buf *out, const json_t *value)
 {
     if (json_is_string(value)) {
-        return write_text(writer, out,
-                          span_of(json_string_value(value), json_string_length(value)));
+        return write_text(out, span_of(json_string_value(value), json_string_length(value)));
     }
     if (json_is_integer(value)) {
         buf_printf(out, "%lld", (long long)json_integer_value(value));
@@ -92,19 +89,16 @@ static bool write_cell(struct table_writer *writer, struct buf *out, const json_
     return false;
 }
 
-static void write_cells(struct table_writer *writer, struct buf *out, const json_t *row)
+static void write_cells(struct buf *out, const json_t *row)
 {
     bool is_escaped = false;
     for (size_t i = 0; i < WRITTEN_COUNT; i++) {
         if (i) {
             buf_append(out, ",", 1);
         }
-        is_escaped |= write_cell(writer, out, json_object_get(row, columns[i]));
+        is_escaped |= write_cell(out, json_object_get(row, columns[i]));
     }
-    if (writer->escapes_formulas) {
-        buf_printf(out, ",%s", is_escaped ? "true" : "");
-    }
-    buf_append(out, "\r\n", 2);
+    buf_printf(out, ",%s\r\n", is_escaped ? "true" : "");
 }
 
 static int append_piece(const char *text, size_t size, void *out)
@@ -113,7 +107,7 @@ static int append_piece(const char *text, size_t size, void *out)
     return 0;
 }
 
-void table_write(struct table_writer *writer, struct buf *out, const struct cairn_entry *entry,
+void table_write(enum table_format format, struct buf *out, const struct cairn_entry *entry,
                  json_t *xattrs, uint64_t link)
 {
     json_t *row = json_object();
@@ -126,8 +120,8 @@ void table_write(struct table_writer *writer, struct buf *out, const struct cair
     if (link) {
         json_object_set_new(row, "link", json_sprintf("%016llx", (unsigned long long)link));
     }
-    if (writer->format == TABLE_CSV) {
-        write_cells(writer, out, row);
+    if (format == TABLE_CSV) {
+        write_cells(out, row);
     } else {
         json_line_dump(row, append_piece, out);
         buf_append(out, "\n", 1);

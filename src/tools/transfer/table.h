@@ -19,18 +19,12 @@ bool table_choose(const char *option, const char *path, enum table_format *out);
 
 /* --- Writing. These functions append to `out`. */
 
-struct table_writer {
-    enum table_format format;
-    /* CSV: escapes formulas (csv_formula.h). An extra column, "escaped", marks the rows in which it
-     * did, so that the reader needs no option. */
-    bool escapes_formulas;
-    uint64_t formulas; /* counts the cells that were written as live formulas */
-};
-
-void table_write_head(const struct table_writer *writer, struct buf *out);
+/* CSV cells that a spreadsheet would run are escaped (csv_formula.h). The last column, "escaped",
+ * marks the rows that have such a cell, so the reader changes no row of another program's file. */
+void table_write_head(enum table_format format, struct buf *out);
 /* `xattrs` holds the file's extended attributes (xattrs.h), or is NULL. `link` is equal for all
  * hard links of a file, and 0 for a file with one name. CSV omits it. */
-void table_write(struct table_writer *writer, struct buf *out, const struct cairn_entry *entry,
+void table_write(enum table_format format, struct buf *out, const struct cairn_entry *entry,
                  json_t *xattrs, uint64_t link);
 
 /* --- Reading */
