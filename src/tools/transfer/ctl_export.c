@@ -35,6 +35,7 @@
 #include "tools/cli/ctl_progress.h"
 #include "tools/transfer/ctl_load.h"
 #include "tools/transfer/local_file.h"
+#include "tools/transfer/privacy.h"
 #include "tools/transfer/table.h"
 #include "tools/transfer/xattrs.h"
 
@@ -56,6 +57,7 @@ struct export
     enum table_format format;
     struct buf text, last; /* output not yet written; the last key exported */
     uint64_t rows;
+    mode_t closed;   /* by the modes of those rows; see privacy.h */
     uint64_t broken; /* keys that a recovery has broken, and that were named */
     struct progress progress;
 };
@@ -142,6 +144,7 @@ static uint64_t read_rows(struct export *export, FILE *file)
             buf_clear(&export->last);
             buf_append(&export->last, row.key, row.put.key_size);
             export->rows++;
+            export->closed |= privacy_of_key(&row.put.attributes);
         }
         table_row_fini(&row);
     }
@@ -182,8 +185,8 @@ static bool is_taken(const char *path, int fd)
 static int open_part(struct export *export, bool is_resumed)
 {
     int flags = O_CLOEXEC | (is_resumed ? O_RDWR : O_WRONLY | O_CREAT);
-    /* The file that it replaces may be private; see copy_permissions. */
-    int fd = open(export->part, flags, access(export->place, F_OK) == 0 ? 0600 : 0666);
+    /* Any row may be private; see set_permissions. */
+    int fd = open(export->part, flags, 0600);
     export->file = fd < 0 ? NULL : fdopen(fd, is_resumed ? "r+" : "w");
     if (!export->file) {
         return is_resumed && errno == ENOENT
@@ -197,6 +200,7 @@ static int open_part(struct export *export, bool is_resumed)
     if (is_taken(export->note, export->lock) || is_taken(export->part, fd)) {
         return ctl_fail(CAIRN_BUSY, "another export into %s is in progress", export->place);
     }
+    (void)fchmod(fd, 0600); /* the part may have existed */
     return is_resumed || ftruncate(fd, 0) == 0 ? 0 : fail_file(export, "truncating");
 }
 
@@ -296,6 +300,7 @@ static int add_row(struct export *export, struct cairn_entry *entry)
     }
     buf_clear(&export->last);
     buf_append(&export->last, entry->key, entry->key_size);
+    export->closed |= privacy_of_key(&entry->meta.attributes);
     progress_update(&export->progress, ++export->rows);
     return 0;
 }
@@ -412,20 +417,26 @@ static void print_resume_advice(struct export *export)
             export->part, (unsigned long long)export->rows);
 }
 
-/* Gives the part the owner and mode of the file that it replaces, as far as the user and the file
- * system allow. If the group cannot be kept, the new group gets only the rights of others. */
-static void copy_permissions(const struct export *export)
+/* A new file follows the umask, and keeps out all whom an exported key keeps out. The group of an
+ * existing file may have been chosen to read such keys, so that file is closed only to others. */
+static void set_permissions(const struct export *export)
 {
     struct stat old;
     int fd = fileno(export->file);
-    if (stat(export->place, &old) != 0) {
-        return;
-    }
-    mode_t mode = old.st_mode & 0777;
-    if (fchown(fd, old.st_uid, old.st_gid) != 0 && fchown(fd, (uid_t)-1, old.st_gid) != 0) {
-        mode = (mode & 0707) | (mode & 0007) << 3;
-    }
+    mode_t mode = stat(export->place, &old) == 0
+                      ? local_file_inherit(fd, &old) & ~(export->closed & S_IRWXO)
+                      : 0666 & ~privacy_umask() & ~export->closed;
     (void)fchmod(fd, mode);
+}
+
+/* Adds the directories above the prefix to export->closed. If in doubt, the file is private. */
+static void close_like_parents(struct export *export)
+{
+    size_t denied_size = 0;
+    mode_t closed;
+    int status = privacy_read_above(ctl_open(export->ctl), span_of_string(export->prefix), 0,
+                                    &denied_size, &closed);
+    export->closed |= status == 0 ? closed : PRIVACY_ALL_CLOSED;
 }
 
 /* An export without keys may be due to a mistyped prefix. The prefix may also have become empty, so
@@ -456,7 +467,8 @@ static int finish_part(struct export *export, int exit_code)
         return ctl_fail(CAIRN_CANCELLED, "%s is unchanged", export->path);
     }
     if (exit_code == 0) {
-        copy_permissions(export);
+        close_like_parents(export);
+        set_permissions(export);
     }
     int store_code = store_part(export);
     if (exit_code != 0 && store_code == 0) {

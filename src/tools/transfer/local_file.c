@@ -34,3 +34,12 @@ int local_file_sync_parent(const char *path, struct err *err)
     mem_free(copy);
     return code;
 }
+
+mode_t local_file_inherit(int fd, const struct stat *old)
+{
+    mode_t mode = old->st_mode & 0777;
+    if (fchown(fd, old->st_uid, old->st_gid) != 0 && fchown(fd, (uid_t)-1, old->st_gid) != 0) {
+        return (mode & 0707) | (mode & 0007) << 3;
+    }
+    return mode;
+}

@@ -1,4 +1,4 @@
-/* Syncs files on the machine where the command runs, and reports their errors.
+/* Syncs and replaces files on the machine where the command runs, and reports their errors.
  *
  * The backup modules and `cairn export` call local_file_fail directly after a failed system call,
  * while errno is still set. It writes the text into the caller's `err` and prints nothing. */
@@ -7,6 +7,7 @@
 
 #include <errno.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "base/err.h"
 
@@ -32,5 +33,10 @@ static inline bool local_file_is_full(const struct err *err)
  * `path`. They return 0 or ERR_IO. */
 int local_file_sync_directory(const char *directory, struct err *err);
 int local_file_sync_parent(const char *path, struct err *err);
+
+/* Gives a new file the owner and group of the one that it replaces, as far as the user and the file
+ * system allow, and returns the mode that it should get. That is the old one, but if the group could
+ * not be kept, the new group gets only the rights of others. */
+mode_t local_file_inherit(int fd, const struct stat *old);
 
 #endif
