@@ -24,7 +24,9 @@
 #include "query/generation_list.h"
 #include "tools/import/import_databases.h"
 #include "tools/import/import_sources.h"
+#include "tools/import/import_target.h"
 #include "tools/index/index_duplicates.h"
+#include "tools/transfer/privacy.h"
 #include "tools/transfer/table.h"
 #include "tools/transfer/table_definition.h"
 #include "tools/transfer/xattrs.h"
@@ -44,6 +46,8 @@ struct import {
     uint64_t rows, expired;
     uint64_t open_line; /* first row that may not be stored yet; 0 if none */
     json_t *links;      /* for each linked inode, a hash of its first row */
+    struct buf private_key; /* of the last directory for which flush_if_private has waited */
+    struct cairn_attributes private_attributes;
 };
 
 static uint64_t hash_row(const struct table_row *row, const struct cairn_request *put)
@@ -112,7 +116,31 @@ static int map_key(struct import *import, const struct table_row *row, struct er
                        ctl_escape(name.data, name.size, shown, sizeof shown),
                        key.size == 0 ? "empty" : "one of Cairn's own");
     }
+    if (key.size == 0 && privacy_of_key(&row->put.attributes) != 0) {
+        return err_set(err, ERR_USAGE, "line %llu: " TARGET_PRIVATE_ROOT, line,
+                       row->put.attributes.mode & 07777);
+    }
     return 0;
+}
+
+/* A private directory's marker must be stored before its files, but the puts of a batch arrive in any
+ * order. The import need not wait if the last such directory contains this one and protects it. */
+static int flush_if_private(struct import *import, const struct cairn_request *put)
+{
+    struct span key = span_of(put->key, put->key_size);
+    const struct cairn_attributes *own = &put->attributes, *last = &import->private_attributes;
+    if (!privacy_is_directory_mode(key, own) || privacy_of_key(own) == 0) {
+        return 0;
+    }
+    if (import->private_key.size > 0 && span_has_prefix(key, buf_span(&import->private_key)) &&
+        own->uid == last->uid && own->gid == last->gid &&
+        (privacy_of_key(own) & ~privacy_of_entering(last->mode)) == 0) {
+        return 0;
+    }
+    buf_clear(&import->private_key);
+    buf_append_span(&import->private_key, key);
+    import->private_attributes = *own;
+    return load_flush(&import->load);
 }
 
 /* Stores a row under import->key. */
@@ -156,6 +184,7 @@ static int store(struct import *import, const struct table_row *row)
         exit_code = row->xattrs ? xattrs_store(import->ctl, row->xattrs, &put, true) : 0;
         exit_code = exit_code ? exit_code : load_put(&import->load, &put);
     }
+    exit_code = exit_code ? exit_code : flush_if_private(import, &put);
     import_databases_expect(&import->databases, &put);
     import->open_line = exit_code == 0 && import->load.batch.count == 0 ? 0 : import->open_line;
     return exit_code;
@@ -302,6 +331,7 @@ static int import_table(struct ctl *ctl, struct table_reader *reader, enum table
     import_databases_fini(&import.databases);
     buf_fini(&import.key);
     buf_fini(&import.definition);
+    buf_fini(&import.private_key);
     json_decref(import.links);
     return exit_code;
 }

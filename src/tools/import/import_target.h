@@ -11,6 +11,11 @@
 #include "tools/index/index_duplicates.h"
 #include "tools/transfer/ctl_load.h"
 
+/* Why a private directory cannot become the root of the cluster. The argument is its mode. */
+#define TARGET_PRIVATE_ROOT                                                                        \
+    "the directory has mode %04o, but the root of the cluster has no mode, so its files would be " \
+    "open to every account on a mount; add --prefix, which gets that mode"
+
 struct target {
     struct ctl *ctl;
     struct span prefix; /* borrowed */

@@ -334,11 +334,6 @@ static int import_root(struct tree *tree, struct source_file *root)
         close(root->fd);
         return target_close(target, exit_code);
     }
-    if (prefix.size == 0 && (root->stat.st_mode & OPEN_TO_ALL) != OPEN_TO_ALL) {
-        ctl_warn("without --prefix, the mode %04o of %s is not stored, and no longer protects the "
-                 "files in it",
-                 root->stat.st_mode & 07777, root->path);
-    }
     progress_begin(&target->progress, target->is_check ? "checking" : "importing",
                    target->is_check ? "files" : NULL, 0);
     exit_code = walk(tree, root);
@@ -363,6 +358,11 @@ static int open_root(struct tree *tree, const char *path)
     int exit_code = fstat(root.fd, &root.stat) == 0
                         ? check_options(tree->target.ctl, root.fd)
                         : ctl_fail(ERR_IO, "reading %s: %s", path, strerror(errno));
+    if (exit_code == 0 && tree->mapping.prefix_size == 0 &&
+        (root.stat.st_mode & OPEN_TO_ALL) != OPEN_TO_ALL) {
+        exit_code =
+            ctl_usage("cannot import %s: " TARGET_PRIVATE_ROOT, path, root.stat.st_mode & 07777);
+    }
     if (exit_code != 0) {
         close(root.fd);
         return exit_code;

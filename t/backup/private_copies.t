@@ -1,0 +1,60 @@
+#!/usr/bin/perl
+# Shows that `cairn import` and `cairn export` do not open private files to other accounts.
+#
+# Tier: short
+use strict;
+use warnings;
+use File::Temp qw(tempdir);
+use Test::More;
+use Cairn::Cluster;
+use Cairn::FileShim qw(start_held start_held_sending);
+use Cairn::Json qw(decode_json);
+use Cairn::Short qw(cairn must_run try_cairn);
+
+my $work    = tempdir(CLEANUP => 1);
+my $cluster = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 2)]);
+umask 022;
+
+sub stored_mode { return decode_json(cairn(qw(get --meta -o json), $_[0]))->{mode} }
+sub mode_of     { return sprintf '%o', (stat $_[0])[2] & 0777 }
+
+subtest 'import' => sub {
+    must_run([ 'sh', '-ec', "cd $work; mkdir -m 700 share; echo secret >share/key" ]);
+    for my $check ([], ['--check']) {
+        like(join(' ', try_cairn('import', @$check, "$work/share")), qr/^2 .*mode 0700.*--prefix/s,
+            "import @$check refuses a private directory at the root");
+    }
+    is(cairn('scan'), '', 'and stores nothing');
+    cairn(qw(import --prefix share/), "$work/share");
+    is(stored_mode('share/'), '0700', 'a prefix gets its mode');
+
+    cairn('export', "$work/share.jsonl", 'share/');
+    like(join(' ', try_cairn(qw(import --strip-prefix share/), "$work/share.jsonl")), qr/^2 .*mode 0700.*--prefix/s,
+        'the export of a private directory is refused at the root too');
+    is((try_cairn(qw(get key)))[0], 3, 'before its files are stored');
+    my $import = start_held_sending($cluster, 'secret', qw(import --strip-prefix share/ --prefix copy/), "$work/share.jsonl");
+    is(eval { stored_mode('copy/') }, '0700', "a private directory's row is stored before its files are sent");
+    is($import->stop('CONT'), 0, 'the import ends');
+
+    chmod 0755, "$work/share";
+    is((try_cairn('import', "$work/share"))[0], 0, 'an open directory can go to the root');
+};
+
+subtest 'export' => sub {
+    my %modes = ('open/a' => 644, 'group/a' => 640, 'secret/a' => 600, map { ("secret/b$_" => 644) } 1 .. 20_000);
+    cairn(qw(import -), { input => join '', map {qq({"key":"$_","value":"x","mode":"$modes{$_}"}\n)} keys %modes });
+    my $exported = sub { cairn('export', "$work/$_[0]", @_[ 1 .. $#_ ]); mode_of("$work/$_[0]") };
+    is($exported->(qw(open open/)),       644, 'of open files follows the umask');
+    is($exported->(qw(group group/)),     640, "of a group's file is closed to others");
+    is($exported->(qw(secret secret/a)),  600, 'of a private file is private');
+    is($exported->(qw(directory share/)), 600, 'so is that of a private directory');
+    is($exported->(qw(inside share/k)),   600, 'and of a file in it');
+    is($exported->(qw(open secret/a)),    640, 'an existing file keeps its group, and is closed to others');
+
+    my $export = start_held($cluster, '*.part', 100_000, 'export', "$work/resumed", 'secret/');
+    is(mode_of("$work/resumed.part"), 600, 'the part is private');
+    $export->stop('KILL');
+    is($exported->(qw(resumed secret/ --resume)), 600, 'a resumed export counts the earlier rows');
+};
+
+done_testing;
