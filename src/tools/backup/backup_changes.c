@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "base/reference.h"
 #include "client/history/raw_log.h"
+#include "client/large/shared_piece.h"
 #include "tools/watch/ctl_follow.h"
 
 enum {
@@ -100,20 +101,6 @@ static void add_range(struct buf *ranges, uint64_t offset, uint64_t size, bool i
     }
 }
 
-/* Returns how many bytes at the start of a piece are those of the old value. */
-static uint32_t share_piece(const struct reference *old, uint32_t index,
-                            const struct reference_piece *piece)
-{
-    struct reference_piece was;
-    if (index >= old->count) {
-        return 0;
-    }
-    reference_piece(old, index, &was);
-    bool is_same =
-        memcmp(was.key, piece->key, sizeof was.key) == 0 && was.checksum == piece->checksum;
-    return !is_same ? 0 : was.size < piece->size ? was.size : piece->size;
-}
-
 static size_t share_tail(const struct reference *old, const struct reference *new)
 {
     size_t shared = 0;
@@ -138,7 +125,7 @@ bool changes_find_ranges(struct span old_reference, struct span new_reference, s
     for (uint32_t i = 0; i < new.count; i++) {
         struct reference_piece piece;
         reference_piece(&new, i, &piece);
-        uint32_t shared = share_piece(&old, i, &piece);
+        uint32_t shared = shared_piece_size(&old, i, &piece);
         add_range(ranges, offset + shared, piece.size - shared, false);
         offset += piece.size;
         all_shared += shared;
