@@ -53,6 +53,8 @@ like(cairn(qw(ls -l d/)), qr/image/, 'it is listed');
 like(cairn(qw(diff d/ before -u)), qr/image/, 'and compared');
 like(cairn(qw(scan d/ --where a=1)), qr{\Ad/row\b.*\n\z}, 'a filter passes over it');
 is(sql(q{SELECT key FROM kv WHERE key LIKE 'd/i%'}), 'd/image', 'SQL reads its key');
+cairn('sync', '--once', $_, "$directory/$_") for qw(d/ linked/);
+is(-s "$directory/$_", $LARGEST, "sync copies $_") for qw(d/image linked/a);
 
 # --- What does
 refuses(qw(get d/image -o json));
@@ -63,7 +65,6 @@ for my $prefix (qw(d/ linked/)) {
     refuses('export', '-', $prefix);
     like(cairn('watch', $prefix, qw(--initial --limit 2)), qr/^omitted\t$prefix\w+\tsize=$LARGEST version=\d+$/m,
         "a watch of $prefix omits it");
-    refuses('sync',   $prefix, "$directory/$prefix", '--once');
 }
 like(sql("SELECT length(value) FROM kv WHERE key $_"), qr{d/image $REFUSAL}, "SQL: key $_")
     for q{= 'd/image'}, q{LIKE 'd/%'};

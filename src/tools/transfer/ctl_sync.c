@@ -2,10 +2,10 @@
  * keys, then applies changes from a watch. After a recoverable error it compares all keys again.
  *
  * main calls ctl_sync through the command table. This file runs the watch and the --exec command,
- * and mirror.h changes the files. Nothing is ever written to the cluster, and the directory keeps
- * its last state during an outage. Any error ends the command before the first comparison has
- * finished, or with --once. Later, temporary errors of the cluster and errors of the directory are
- * retried after 2 seconds.
+ * mirror_feed.h reads what the changes lack, and mirror.h changes the files. Nothing is ever written
+ * to the cluster, and the directory keeps its last state during an outage. Any error ends the
+ * command before the first comparison has finished, or with --once. Later, temporary errors of the
+ * cluster and errors of the directory are retried after 2 seconds. A damaged value is only left out.
  *
  * The command is owed from a change until it has succeeded, also across restarts. Files from one
  * cluster are not compared with another before that seems restored (sync_stranger.h). */
@@ -42,6 +42,7 @@ enum { LOCAL_ERROR = 1, OTHER_CLUSTER = 2 };
 struct syncing {
     struct ctl *ctl;
     struct mirror *mirror;
+    struct mirror_feed feed;    /* of the present watch */
     struct mirror_links *links; /* those that the present watch has reported */
     uint64_t links_checked_ms;
     const char *directory, *command;
@@ -153,10 +154,11 @@ static int take(struct syncing *syncing, const struct cairn_change *change, bool
         syncing->has_begun = true;
         return status;
     }
-    mirror_links_note(syncing->links, change, is_link && change->kind != CAIRN_CHANGE_DELETE);
-    return change->kind == CAIRN_CHANGE_DELETE
-               ? mirror_delete(syncing->mirror, change->key, change->key_size)
-               : mirror_put(syncing->mirror, change);
+    uint64_t version;
+    int changed = mirror_feed_change(&syncing->feed, change, is_link, &version);
+    mirror_links_note(syncing->links, change, is_link && change->kind != CAIRN_CHANGE_DELETE,
+                      version);
+    return changed;
 }
 
 /* Takes a result of the mirror's functions. Returns false if it is an error. */
@@ -175,7 +177,7 @@ static int check_links(struct syncing *syncing)
     if (!syncing->has_begun || now_ms() - syncing->links_checked_ms < LINKS_MS) {
         return 0;
     }
-    int changed = mirror_links_check(syncing->links, syncing->ctl->cairn, syncing->mirror);
+    int changed = mirror_links_check(syncing->links, &syncing->feed);
     syncing->links_checked_ms = now_ms();
     return changed;
 }
@@ -214,7 +216,7 @@ static int follow(struct syncing *syncing, struct cairn_watch *watch)
             return status;
         }
         if (!count_changes(syncing, take(syncing, &change, client_watch_is_at_link(watch)))) {
-            return LOCAL_ERROR;
+            return syncing->feed.status != 0 ? syncing->feed.status : LOCAL_ERROR;
         }
         if (change.kind == CAIRN_CHANGE_READY && syncing->is_once) {
             settle(syncing, true);
@@ -234,13 +236,17 @@ static bool run_once(struct syncing *syncing)
                                            .initial = true };
     int status = cairn_watch_open(ctl_open(syncing->ctl), &options, &watch);
     if (status == 0) {
+        client_watch_limit_values(watch, 0);
         mirror_begin(syncing->mirror);
+        syncing->feed =
+            (struct mirror_feed){ .cairn = syncing->ctl->cairn, .mirror = syncing->mirror };
         syncing->links = mirror_links_new();
         status = follow(syncing, watch);
         mirror_links_free(syncing->links);
+        mirror_feed_fini(&syncing->feed);
         cairn_watch_close(watch);
     }
-    if (status == 0) {
+    if (status == 0 || (status < 0 && follow_is_over())) {
         return false;
     }
     if (status == OTHER_CLUSTER) {
@@ -346,6 +352,9 @@ int ctl_sync(struct ctl *ctl)
     free(syncing.prefix);
     if (syncing.exit_code == 0 && syncing.is_once && !syncing.has_begun) {
         return ctl_fail(CAIRN_CANCELLED, "interrupted before %s was up to date", syncing.directory);
+    }
+    if (syncing.exit_code == 0 && syncing.is_once && syncing.feed.unreadable > 0) {
+        return cairn_error(CAIRN_CORRUPT)->exit_code;
     }
     if (syncing.exit_code == 0 && syncing.is_once && syncing.is_partial) {
         return cairn_error(CAIRN_DENIED)->exit_code;

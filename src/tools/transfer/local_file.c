@@ -43,3 +43,26 @@ mode_t local_file_inherit(int fd, const struct stat *old)
     }
     return mode;
 }
+
+bool local_file_write(int fd, struct span bytes)
+{
+    for (size_t done = 0; done < bytes.size;) {
+        ssize_t written = write(fd, bytes.data + done, bytes.size - done);
+        if (written == 0 || (written < 0 && errno != EINTR)) {
+            return false;
+        }
+        done += written > 0 ? (size_t)written : 0;
+    }
+    return true;
+}
+
+bool local_file_read(int fd, struct buf *out)
+{
+    enum { STEP_BYTES = 64 << 10 };
+    ssize_t got;
+    do {
+        got = read(fd, buf_reserve(out, STEP_BYTES), STEP_BYTES);
+        buf_commit(out, got > 0 ? (size_t)got : 0);
+    } while (got > 0 || (got < 0 && errno == EINTR));
+    return got == 0;
+}

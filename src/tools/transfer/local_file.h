@@ -1,4 +1,4 @@
-/* Syncs and replaces files on the machine where the command runs, and reports their errors.
+/* Reads, writes and syncs files on the machine where the command runs, and reports their errors.
  *
  * The backup modules and `cairn export` call local_file_fail directly after a failed system call,
  * while errno is still set. It writes the text into the caller's `err` and prints nothing. */
@@ -9,6 +9,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "base/bytes.h"
 #include "base/err.h"
 
 #define LOCAL_FILE_FULL "the local disk is full, not the cluster's: "
@@ -38,5 +39,10 @@ int local_file_sync_parent(const char *path, struct err *err);
  * system allow, and returns the mode that it should get. That is the old one, but if the group could
  * not be kept, the new group gets only the rights of others. */
 mode_t local_file_inherit(int fd, const struct stat *old);
+
+/* Writes all bytes. Returns false with errno. */
+bool local_file_write(int fd, struct span bytes);
+/* Appends the rest of the file to `out`. Returns false with errno. */
+bool local_file_read(int fd, struct buf *out);
 
 #endif

@@ -28,6 +28,8 @@
 #include "client/file_access.h"
 #include "fsformat/mapping.h"
 #include "tools/cli/ctl.h"
+#include "tools/transfer/local_file.h"
+#include "tools/transfer/mirror_bases.h"
 
 #define JOURNAL ".cairn-sync%+"
 #define DRAFT ".cairn-draft%+"
@@ -261,16 +263,28 @@ static bool is_link(const struct cairn_change *change)
     return strcmp(cairn_type(&change->meta), "symlink") == 0;
 }
 
-/* Copies the link's target as a string. Returns false if it is too long. */
+/* Copies the link's target as a string. Returns false if it is too long, as a large value is. */
 static bool read_target(const struct cairn_change *change, char target[PATH_MAX])
 {
     size_t size = change->value_size;
-    if (size < PATH_MAX) {
-        memcpy(target, change->value, size);
-        target[size] = '\0';
+    if (!change->value || size >= PATH_MAX) {
+        return false;
     }
-    return size < PATH_MAX;
+    memcpy(target, change->value, size);
+    target[size] = '\0';
+    return true;
 }
+
+/* A key's file while it is brought up to date. */
+struct update {
+    const struct spot *spot;
+    const struct cairn_change *change;
+    struct large_copy *large; /* NULL if the value is in the change */
+    bool is_there;            /* something has the file's name, and `found` describes it */
+    struct stat found;
+    int old_fd;          /* of that, if it is a regular file that can be read; else -1 */
+    struct stat written; /* of the draft, if it is a regular file */
+};
 
 static bool is_same_link(const struct spot *spot, const struct cairn_change *change)
 {
@@ -280,32 +294,41 @@ static bool is_same_link(const struct spot *spot, const struct cairn_change *cha
            memcmp(target, change->value, change->value_size) == 0;
 }
 
-static bool is_same(const struct spot *spot, const struct stat *found,
-                    const struct cairn_change *change)
+static bool has_bytes(int fd, struct span value)
 {
-    size_t size = change->value_size, done = 0;
-    if (is_link(change)) {
-        return S_ISLNK(found->st_mode) && is_same_link(spot, change);
-    }
-    if (!S_ISREG(found->st_mode) || (size_t)found->st_size != size) {
-        return false;
-    }
-    int fd = openat(spot->dir_fd, spot->name, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
     char bytes[1 << 14];
-    ssize_t got = 1;
-    while (fd >= 0 && done < size && (got = read(fd, bytes, sizeof bytes)) > 0 &&
-           done + (size_t)got <= size &&
-           memcmp((const char *)change->value + done, bytes, (size_t)got) == 0) {
+    size_t done = 0;
+    ssize_t got;
+    while (done < value.size && (got = read(fd, bytes, sizeof bytes)) > 0 &&
+           done + (size_t)got <= value.size && memcmp(value.data + done, bytes, (size_t)got) == 0) {
         done += (size_t)got;
     }
-    if (fd >= 0) {
-        close(fd);
-    }
-    return fd >= 0 && done == size;
+    return done == value.size;
 }
 
-static bool write_draft(const struct spot *spot, const struct cairn_change *change)
+static bool is_same(const struct update *update)
 {
+    const struct cairn_change *change = update->change;
+    if (is_link(change)) {
+        return S_ISLNK(update->found.st_mode) && is_same_link(update->spot, change);
+    }
+    uint64_t size = update->large ? reference_size(update->large->reference) : change->value_size;
+    if (update->old_fd < 0 || (uint64_t)update->found.st_size != size) {
+        return false;
+    }
+    return update->large ? large_copy_is_equal(update->large)
+                         : has_bytes(update->old_fd, span_of(change->value, change->value_size));
+}
+
+static bool has_cluster_failed(const struct update *update)
+{
+    return update->large && update->large->status != 0;
+}
+
+static bool write_draft(struct update *update)
+{
+    const struct spot *spot = update->spot;
+    const struct cairn_change *change = update->change;
     uint64_t time_us = change->meta.attributes.mask & CAIRN_ATTR_MTIME
                            ? change->meta.attributes.mtime_us
                            : change->meta.time_us;
@@ -320,49 +343,77 @@ static bool write_draft(const struct spot *spot, const struct cairn_change *chan
     }
     int fd =
         openat(spot->dir_fd, DRAFT, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600);
-    bool is_fine = fd >= 0;
-    for (size_t done = 0; is_fine && done < change->value_size;) {
-        ssize_t written = write(fd, (const char *)change->value + done, change->value_size - done);
-        is_fine = written > 0 || (written < 0 && errno == EINTR);
-        done += written > 0 ? (size_t)written : 0;
+    if (fd < 0) {
+        return false;
     }
+    bool is_fine = update->large ? large_copy_write(update->large, fd)
+                                 : local_file_write(fd, span_of(change->value, change->value_size));
     is_fine = is_fine && fchmod(fd, mode_of(&change->meta)) == 0;
     if (is_fine) {
-        futimens(
-            fd,
-            times); /* ignore failure: the file matters more than its timestamp */
+        futimens(fd, times); /* ignore failure: the file matters more than its timestamp */
+        is_fine = fstat(fd, &update->written) == 0;
     }
     int error = errno;
-    is_fine = fd >= 0 && close(fd) == 0 && is_fine;
-    if (!is_fine) {
-        errno = error;
+    if (close(fd) != 0 && is_fine) {
+        return false;
     }
+    errno = error;
     return is_fine;
 }
 
-static int put_file(struct mirror *mirror, const char *path, const struct spot *spot,
-                    const struct cairn_change *change)
+static int update_file(struct mirror *mirror, const char *path, struct update *update)
 {
-    struct stat found;
-    bool is_there = fstatat(spot->dir_fd, spot->name, &found, AT_SYMLINK_NOFOLLOW) == 0;
-    bool is_equal = is_there && is_same(spot, &found, change);
+    const struct spot *spot = update->spot;
     bool is_ours = get_kind(mirror, path) == KIND_FILE;
-    if (is_there && !is_ours && !is_equal && !mirror->options.takes_over) {
+    if (is_ours) {
+        remember(mirror, path, KIND_FILE); /* it stays even if the new value cannot be read */
+    }
+    bool is_equal = update->is_there && is_same(update);
+    if (has_cluster_failed(update)) {
+        return -1;
+    }
+    if (update->is_there && !is_ours && !is_equal && !mirror->options.takes_over) {
         return leave(path);
     }
     if (!own(mirror, path, KIND_FILE)) {
         return fail(path, "recording it in the journal");
     }
-    if (is_equal && (is_link(change) || (found.st_mode & 0777) == mode_of(&change->meta))) {
-        return 0;
-    }
-    if (!write_draft(spot, change) || !owe_reload(mirror) ||
-        renameat(spot->dir_fd, DRAFT, spot->dir_fd, spot->name) != 0) {
-        int status = fail(path, "writing it");
+    bool stays = is_equal && (is_link(update->change) ||
+                              (update->found.st_mode & 0777) == mode_of(&update->change->meta));
+    if (!stays && (!write_draft(update) || !owe_reload(mirror) ||
+                   renameat(spot->dir_fd, DRAFT, spot->dir_fd, spot->name) != 0)) {
+        int status = has_cluster_failed(update) ? -1 : fail(path, "writing it");
         unlinkat(spot->dir_fd, DRAFT, 0);
         return status;
     }
-    return 1;
+    if (update->large) {
+        mirror_bases_store(mirror->root, path, stays ? &update->found : &update->written,
+                           update->large->reference);
+    } else if (!stays) {
+        mirror_bases_forget(mirror->root, path);
+    }
+    return !stays;
+}
+
+static int put_file(struct mirror *mirror, const char *path, const struct spot *spot,
+                    const struct cairn_change *change, struct large_copy *large)
+{
+    struct update update = { .spot = spot, .change = change, .large = large, .old_fd = -1 };
+    struct buf base = { 0 };
+    update.is_there = fstatat(spot->dir_fd, spot->name, &update.found, AT_SYMLINK_NOFOLLOW) == 0;
+    if (update.is_there && S_ISREG(update.found.st_mode)) {
+        update.old_fd = openat(spot->dir_fd, spot->name, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
+    }
+    if (large && update.old_fd >= 0) {
+        large_copy_use_old(large, update.old_fd,
+                           mirror_bases_find(mirror->root, path, &update.found, &base));
+    }
+    int status = update_file(mirror, path, &update);
+    if (update.old_fd >= 0) {
+        close(update.old_fd);
+    }
+    buf_fini(&base);
+    return status;
 }
 
 /* Creates the directory of a marker key. Such a key ends in '/', and its path in "/%E". */
@@ -423,7 +474,7 @@ static bool can_be_here(const struct mapping_path *path, const struct cairn_chan
     return is_inside;
 }
 
-int mirror_put(struct mirror *mirror, const struct cairn_change *change)
+int mirror_put(struct mirror *mirror, const struct cairn_change *change, struct large_copy *large)
 {
     struct mapping_path path;
     struct spot spot;
@@ -435,16 +486,13 @@ int mirror_put(struct mirror *mirror, const struct cairn_change *change)
     if (is_marker) {
         return put_directory(mirror, &path);
     }
-    if (!change->value) {
-        return 0; /* a later change brings the value */
-    }
     if (!can_be_here(&path, change)) {
         return mirror_delete(mirror, change->key, change->key_size);
     }
     if (enter(mirror, path.text, true, &spot) != 0) {
         return errno == ENOTDIR ? leave(path.text) : fail(path.text, "creating its directory");
     }
-    int status = put_file(mirror, path.text, &spot, change);
+    int status = put_file(mirror, path.text, &spot, change, large);
     close(spot.dir_fd);
     return status;
 }
@@ -458,12 +506,14 @@ static bool drop(struct mirror *mirror, char *path)
     }
     owe_reload(mirror); /* if the disk is full, only removing files makes room */
     if (enter(mirror, path, false, &spot) == 0) {
+        unlinkat(spot.dir_fd, DRAFT, 0); /* a crash may have left a large one */
         bool is_gone = unlinkat(spot.dir_fd, spot.name, 0) == 0 || errno == ENOENT;
         close(spot.dir_fd);
         if (!is_gone) {
             return false;
         }
     }
+    mirror_bases_forget(mirror->root, path);
     disown(mirror, path);
     tidy_up(mirror, path);
     return true;
@@ -559,19 +609,6 @@ static void read_journal(struct mirror *mirror, const char *text, size_t size)
     }
 }
 
-static char *read_all(int fd, size_t *size)
-{
-    struct stat found;
-    char *text = fstat(fd, &found) == 0 ? calloc(1, (size_t)found.st_size + 1) : NULL;
-    ssize_t got = 1;
-    *size = 0;
-    while (text && *size < (size_t)found.st_size && got > 0) {
-        got = pread(fd, text + *size, (size_t)found.st_size - *size, (off_t)*size);
-        *size += got > 0 ? (size_t)got : 0;
-    }
-    return text;
-}
-
 /* Rewrites the journal if most entries are obsolete. After a failure, the old one stays in use. */
 static void compact_journal(struct mirror *mirror)
 {
@@ -606,17 +643,17 @@ static void compact_journal(struct mirror *mirror)
 /* Opens, locks and reads the journal. Returns 0, or -1 with errno. */
 static int open_journal(struct mirror *mirror)
 {
-    size_t size;
     mirror->journal = openat(mirror->root, JOURNAL, JOURNAL_FLAGS, 0600);
     if (mirror->journal < 0 || flock(mirror->journal, LOCK_EX | LOCK_NB) != 0) {
         return -1;
     }
-    char *text = read_all(mirror->journal, &size);
-    if (!text) {
+    struct buf text = { 0 };
+    if (!local_file_read(mirror->journal, &text)) {
+        buf_fini(&text);
         return -1;
     }
-    read_journal(mirror, text, size);
-    free(text);
+    read_journal(mirror, (const char *)text.data, text.size);
+    buf_fini(&text);
     compact_journal(mirror);
     return 0;
 }

@@ -5,14 +5,15 @@
  *
  * A key cannot escape the directory, because symbolic links in a path are never followed.
  *
- * ctl_sync.c opens the mirror and passes each change of its watch to mirror_put or mirror_delete,
- * which only borrow the change. The journal is locked until mirror_close frees the mirror, so only
- * one process can use a directory. After a failure or a crash, a full pass from mirror_begin to
- * mirror_end brings the directory up to date again. */
+ * ctl_sync.c opens the mirror, and mirror_feed.c passes each change of the watch to mirror_put or
+ * mirror_delete, which only borrow the change. The journal is locked until mirror_close frees the
+ * mirror, so only one process can use a directory. After a failure or a crash, a full pass from
+ * mirror_begin to mirror_end brings the directory up to date again. */
 #ifndef TOOLS_MIRROR_H
 #define TOOLS_MIRROR_H
 
 #include "client/cairn.h"
+#include "tools/transfer/large_copy.h"
 
 struct mirror;
 
@@ -28,8 +29,9 @@ struct mirror *mirror_open(const char *directory, const char *prefix, struct mir
 void mirror_close(struct mirror *mirror);
 
 /* These functions and mirror_end return 1 if the directory changed, 0 if it did not, and -1 on
- * failure. Failures and skipped files are reported on stderr. */
-int mirror_put(struct mirror *mirror, const struct cairn_change *change);
+ * failure. Failures and skipped files are reported on stderr, except an error in large->status.
+ * The value is in the change if `large` is NULL. */
+int mirror_put(struct mirror *mirror, const struct cairn_change *change, struct large_copy *large);
 int mirror_delete(struct mirror *mirror, const void *key, size_t key_size);
 /* Pass every existing key to mirror_put between these two calls. mirror_end then removes the owned
  * files of all other keys. */

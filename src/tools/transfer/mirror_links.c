@@ -56,7 +56,8 @@ static struct mirrored_link *find_link(const struct mirror_links *links, struct 
     return NULL;
 }
 
-void mirror_links_note(struct mirror_links *links, const struct cairn_change *change, bool is_link)
+void mirror_links_note(struct mirror_links *links, const struct cairn_change *change, bool is_link,
+                       uint64_t version)
 {
     struct mirrored_link *link = find_link(links, span_of(change->key, change->key_size));
     if (!is_link) {
@@ -74,32 +75,23 @@ void mirror_links_note(struct mirror_links *links, const struct cairn_change *ch
         hashchain_add(&links->by_key, NULL, &link->by_key, hash_bytes(link->key, link->key_size));
         list_append(&links->in_turn, &link->in_turn);
     }
-    link->version = change->value ? change->meta.version : 0;
+    link->version = version;
 }
 
 /* Returns as mirror_put does. */
-static int copy_file(struct mirrored_link *link, struct cairn *cairn, struct mirror *mirror)
+static int copy_file(struct mirrored_link *link, struct mirror_feed *feed)
 {
-    struct cairn_request get = { .verb = CAIRN_GET, .key = link->key, .key_size = link->key_size };
-    struct cairn_result result;
-    int changed = 0;
-    if (cairn_call(cairn, &get, &result) == 0) {
-        struct cairn_change change = { .kind = CAIRN_CHANGE_PUT,
-                                       .key = link->key,
-                                       .key_size = link->key_size,
-                                       .value = result.value,
-                                       .value_size = result.value_size,
-                                       .meta = result.meta };
-        changed = mirror_put(mirror, &change);
-        link->version = result.meta.version;
-    } else if (result.status == CAIRN_VALUE_TOO_LARGE) {
-        changed = -1; /* the sync starts over, and its watch reports the error */
+    uint64_t version;
+    int changed = mirror_feed_read(feed, span_of(link->key, link->key_size), &version);
+    if (feed->status != 0) { /* the link is read again in its next turn */
+        feed->status = 0;
+        return 0;
     }
-    cairn_result_free(&result);
+    link->version = version;
     return changed;
 }
 
-int mirror_links_check(struct mirror_links *links, struct cairn *cairn, struct mirror *mirror)
+int mirror_links_check(struct mirror_links *links, struct mirror_feed *feed)
 {
     size_t count = links->by_key.count < CHECK_MAX ? links->by_key.count : CHECK_MAX;
     if (count == 0) {
@@ -116,12 +108,12 @@ int mirror_links_check(struct mirror_links *links, struct cairn *cairn, struct m
                                               .key_size = checked[i]->key_size,
                                               .timeout_ms = CHECK_TIMEOUT_MS };
     }
-    cairn_call_many(cairn, requests, count, results);
+    cairn_call_many(feed->cairn, requests, count, results);
     int total = 0;
     for (size_t i = 0; i < count; i++) {
         if (total >= 0 && results[i].status == 0 &&
             results[i].meta.version != checked[i]->version) {
-            int changed = copy_file(checked[i], cairn, mirror);
+            int changed = copy_file(checked[i], feed);
             total = changed < 0 ? -1 : total + changed;
         }
         cairn_result_free(&results[i]);

@@ -7,19 +7,21 @@
 #ifndef TOOLS_MIRROR_LINKS_H
 #define TOOLS_MIRROR_LINKS_H
 
-#include "tools/transfer/mirror.h"
+#include "tools/transfer/mirror_feed.h"
 
 struct mirror_links;
 
 struct mirror_links *mirror_links_new(void);
 void mirror_links_free(struct mirror_links *links);
 
-/* Records whether the key of a change from the watch is now a hard link. */
-void mirror_links_note(struct mirror_links *links, const struct cairn_change *change, bool is_link);
+/* Records whether the key of a change from the watch is now a hard link, and which version
+ * the mirror has. */
+void mirror_links_note(struct mirror_links *links, const struct cairn_change *change, bool is_link,
+                       uint64_t version);
 
 /* Checks up to 1,024 links, those that have waited longest, and stores the changed files in the
  * mirror. A link that cannot be read now is checked again in its next turn. Returns the number of
  * files that changed, or -1 after an error in the local directory. */
-int mirror_links_check(struct mirror_links *links, struct cairn *cairn, struct mirror *mirror);
+int mirror_links_check(struct mirror_links *links, struct mirror_feed *feed);
 
 #endif

@@ -1,0 +1,133 @@
+/* See mirror_feed.h. */
+#include "tools/transfer/mirror_feed.h"
+
+#include <stdio.h>
+
+#include "base/hash.h"
+#include "base/mem.h"
+#include "tools/cli/ctl.h"
+
+struct read_ahead {
+    uint64_t version;
+    size_t key_size;
+    char key[];
+};
+
+void mirror_feed_fini(struct mirror_feed *feed)
+{
+    size_t position = 0;
+    uint64_t hash;
+    for (void *ahead; (ahead = hashtab_next(&feed->ahead, &position, &hash));) {
+        mem_free(ahead);
+    }
+    hashtab_fini(&feed->ahead);
+}
+
+/* --- Keys that the mirror has ahead of the watch */
+
+static void note_ahead(struct mirror_feed *feed, struct span key, uint64_t version)
+{
+    struct read_ahead *ahead = mem_alloc(sizeof *ahead + key.size);
+    ahead->version = version;
+    ahead->key_size = key.size;
+    memcpy(ahead->key, key.data, key.size);
+    mem_free(hashtab_put(&feed->ahead, hash_bytes(key.data, key.size), ahead));
+}
+
+/* A hard link shows the versions of its inode, which cannot be compared with those of the key. */
+static bool is_outdated(struct mirror_feed *feed, const struct cairn_change *change, bool is_link)
+{
+    uint64_t hash = hash_bytes(change->key, change->key_size);
+    const struct read_ahead *ahead = hashtab_find(&feed->ahead, hash);
+    if (!ahead ||
+        !span_equal(span_of(ahead->key, ahead->key_size), span_of(change->key, change->key_size))) {
+        return false;
+    }
+    if (!is_link && change->kind != CAIRN_CHANGE_DELETE && change->meta.version < ahead->version) {
+        return true;
+    }
+    mem_free(hashtab_take(&feed->ahead, hash));
+    return false;
+}
+
+/* --- Values */
+
+static int put_found(struct mirror_feed *feed, struct span key, const struct cairn_result *found)
+{
+    struct cairn_change change = {
+        .kind = CAIRN_CHANGE_PUT, .key = key.data, .key_size = key.size, .meta = found->meta
+    };
+    if (found->meta.attributes.form != CAIRN_LARGE) {
+        change.value = found->value ? found->value : "";
+        change.value_size = found->value_size;
+        return mirror_put(feed->mirror, &change, NULL);
+    }
+    struct large_copy large;
+    int changed = -1;
+    feed->status = large_copy_open(&large, feed->cairn, found);
+    if (feed->status == 0) {
+        changed = mirror_put(feed->mirror, &change, &large);
+        feed->status = large.status;
+    }
+    large_copy_close(&large);
+    return changed;
+}
+
+static int read_once(struct mirror_feed *feed, struct span key, uint64_t *version)
+{
+    struct cairn_request get = {
+        .verb = CAIRN_GET, .key = key.data, .key_size = key.size, .attributes.form = CAIRN_LARGE
+    };
+    struct cairn_result found;
+    feed->status = cairn_call(feed->cairn, &get, &found);
+    *version = feed->status == 0 ? found.meta.version : 0;
+    int changed = feed->status == 0 ? put_found(feed, key, &found) : -1;
+    cairn_result_free(&found);
+    return changed;
+}
+
+int mirror_feed_read(struct mirror_feed *feed, struct span key, uint64_t *version)
+{
+    int changed;
+    uint64_t lost_version;
+    *version = 0;
+    do { /* the chunks of a replaced value may be freed while they are read */
+        lost_version = *version;
+        changed = read_once(feed, key, version);
+    } while (feed->status == CAIRN_SNAPSHOT_LOST && *version != lost_version);
+    if (feed->status == CAIRN_SNAPSHOT_LOST || feed->status == CAIRN_CORRUPT) {
+        char text[300];
+        fprintf(stderr,
+                "cairn: cannot read the value of %s, which is damaged on the nodes; its file is "
+                "not updated until the key is written again (see `cairn check`)\n",
+                ctl_escape(key.data, key.size, text, sizeof text));
+        feed->unreadable++;
+    } else if (feed->status != CAIRN_NOT_FOUND) { /* else its deletion follows */
+        return changed;
+    }
+    feed->status = 0;
+    return 0;
+}
+
+int mirror_feed_change(struct mirror_feed *feed, const struct cairn_change *change, bool is_link,
+                       uint64_t *version)
+{
+    struct span key = span_of(change->key, change->key_size);
+    feed->status = 0;
+    *version = 0;
+    if (is_outdated(feed, change, is_link)) {
+        return 0;
+    }
+    if (change->kind == CAIRN_CHANGE_DELETE) {
+        return mirror_delete(feed->mirror, key.data, key.size);
+    }
+    if (change->value) {
+        *version = change->meta.version;
+        return mirror_put(feed->mirror, change, NULL);
+    }
+    int changed = mirror_feed_read(feed, key, version);
+    if (!is_link && *version > change->meta.version) {
+        note_ahead(feed, key, *version);
+    }
+    return changed;
+}
