@@ -25,19 +25,22 @@
 #include "tools/watch/ctl_follow.h"
 #include "tools/transfer/mirror.h"
 #include "tools/transfer/mirror_links.h"
+#include "tools/transfer/privacy.h"
 #include "tools/transfer/sync_stranger.h"
 
 enum {
     POLL_MS = 250,
-    SETTLE_MS = 50,       /* the --exec command runs after this long without changes, */
-    SETTLE_MAX_MS = 1000, /* or at the latest this long after the first change */
-    LINKS_MS = 1000,      /* between two checks of hard-linked files */
+    SETTLE_MS = 50,          /* the --exec command runs after this long without changes, */
+    SETTLE_MAX_MS = 1000,    /* or at the latest this long after the first change */
+    LINKS_MS = 1000,         /* between two checks of hard-linked files */
+    ABOVE_MS = 5000,         /* between two checks of the directories above the prefix */
+    ABOVE_TIMEOUT_MS = 1000, /* short, because changes from the watch wait meanwhile */
     RETRY_MS = 2000,
     SILENCE_MS = 5 * 1000,
 };
 
 /* Results of `follow`, besides 0 and the errors of the watch. */
-enum { LOCAL_ERROR = 1, OTHER_CLUSTER = 2 };
+enum { LOCAL_ERROR = 1, OTHER_CLUSTER = 2, NEEDS_PASS = 3 };
 
 struct syncing {
     struct ctl *ctl;
@@ -45,6 +48,8 @@ struct syncing {
     struct mirror_feed feed;    /* of the present watch */
     struct mirror_links *links; /* those that the present watch has reported */
     uint64_t links_checked_ms;
+    uint64_t above_checked_ms; /* 0 until the present watch reports something */
+    size_t denied_size;        /* see privacy_read_above */
     const char *directory, *command;
     char *prefix;
     bool is_once, has_begun;    /* has_begun: the first comparison has finished */
@@ -182,6 +187,20 @@ static int check_links(struct syncing *syncing)
     return changed;
 }
 
+/* Tells the mirror whom the directories above the prefix keep out. The watch does not cover them.
+ * Returns 0 or a status. */
+static int check_above(struct syncing *syncing, uint32_t timeout_ms)
+{
+    mode_t closed;
+    int status = privacy_read_above(syncing->ctl->cairn, span_of_string(syncing->prefix),
+                                    timeout_ms, &syncing->denied_size, &closed);
+    if (status == 0) {
+        mirror_set_above(syncing->mirror, closed);
+    }
+    syncing->above_checked_ms = now_ms();
+    return status;
+}
+
 /* Call it before a change is applied. A handle never changes its cluster. */
 static int check_cluster(struct syncing *syncing)
 {
@@ -202,6 +221,12 @@ static int follow(struct syncing *syncing, struct cairn_watch *watch)
         if (!count_changes(syncing, check_links(syncing))) {
             return LOCAL_ERROR;
         }
+        if (syncing->above_checked_ms != 0 && now_ms() - syncing->above_checked_ms >= ABOVE_MS) {
+            (void)check_above(syncing, ABOVE_TIMEOUT_MS); /* the watch reports an outage */
+        }
+        if (mirror_needs_pass(syncing->mirror)) {
+            return NEEDS_PASS;
+        }
         int status = cairn_watch_next(watch, &change, syncing->changed ? SETTLE_MS : POLL_MS);
         if (status < 0) {
             return status;
@@ -212,6 +237,9 @@ static int follow(struct syncing *syncing, struct cairn_watch *watch)
             continue;
         }
         status = check_cluster(syncing);
+        if (status == 0 && syncing->above_checked_ms == 0) {
+            status = check_above(syncing, 0);
+        }
         if (status != 0) {
             return status;
         }
@@ -238,8 +266,11 @@ static bool run_once(struct syncing *syncing)
     if (status == 0) {
         client_watch_limit_values(watch, 0);
         mirror_begin(syncing->mirror);
-        syncing->feed =
-            (struct mirror_feed){ .cairn = syncing->ctl->cairn, .mirror = syncing->mirror };
+        syncing->feed = (struct mirror_feed){ .cairn = syncing->ctl->cairn,
+                                              .mirror = syncing->mirror,
+                                              .prefix_size = options.prefix_size };
+        syncing->above_checked_ms = 0;
+        syncing->denied_size = 0;
         syncing->links = mirror_links_new();
         status = follow(syncing, watch);
         mirror_links_free(syncing->links);
@@ -248,6 +279,9 @@ static bool run_once(struct syncing *syncing)
     }
     if (status == 0 || (status < 0 && follow_is_over())) {
         return false;
+    }
+    if (status == NEEDS_PASS) {
+        return true;
     }
     if (status == OTHER_CLUSTER) {
         syncing->exit_code =

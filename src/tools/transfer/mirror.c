@@ -7,7 +7,9 @@
  * is a piece of a split long name, and such pieces are never this short.
  *
  * Releases before 0.7.0 ignore the other entries. '=' and a cluster's id says where the files come
- * from. '!' is written before a change for which a reload is owed, and '.' after that reload.
+ * from. '!' is written before a change for which a reload is owed, and '.' after that reload. '^'
+ * and an octal mode says that the mirror has created its root, and has last given it that mode. The
+ * mirror owns the root only while it has that mode.
  *
  * A key that has other keys below it is a directory, and its own value is the file "%V" in it. A
  * file thus turns into a directory, and back, as keys are created and deleted. */
@@ -30,6 +32,8 @@
 #include "tools/cli/ctl.h"
 #include "tools/transfer/local_file.h"
 #include "tools/transfer/mirror_bases.h"
+#include "tools/transfer/mirror_modes.h"
+#include "tools/transfer/privacy.h"
 
 #define JOURNAL ".cairn-sync%+"
 #define DRAFT ".cairn-draft%+"
@@ -51,12 +55,18 @@ struct mirror {
     struct mapping mapping;
     json_t *owned; /* path → kind + 256 * number of the last listing that included it */
     json_int_t listing;
+    bool has_put; /* mirror_put has been called since mirror_begin */
+    bool needs_pass;
+    struct mirror_modes modes;
+    mode_t root_mode;    /* as in the journal; 0 if the mirror has not created the root */
+    mode_t closed_above; /* see mirror_set_above */
 };
 
 /* A name in an open directory. */
 struct spot {
     int dir_fd;
     const char *name; /* points into the path */
+    mode_t closed;    /* the bits that an entry here must not have; see mirror_modes.h */
 };
 
 /* --- Ownership */
@@ -127,6 +137,51 @@ static int leave(const char *path)
 
 /* --- Directories */
 
+/* Returns 0 after a failure. */
+static mode_t read_root_mode(const struct mirror *mirror)
+{
+    struct stat found;
+    return fstat(mirror->root, &found) == 0 ? found.st_mode & 07777 : 0;
+}
+
+/* After a failure, later processes do not own the root. */
+static bool write_root_mode(const struct mirror *mirror)
+{
+    char text[8];
+    snprintf(text, sizeof text, "%o", mirror->root_mode & 07777);
+    return write_journal(mirror, '^', 0, text);
+}
+
+/* Returns the closed bits of the root's entries. */
+static mode_t apply_root_mode(struct mirror *mirror)
+{
+    bool is_owned = mirror->root_mode != 0 && mirror->root_mode == read_root_mode(mirror);
+    mode_t closed =
+        mirror_modes_apply(&mirror->modes, mirror->root, "", is_owned, mirror->closed_above);
+    if (is_owned && mirror->root_mode != read_root_mode(mirror)) {
+        mirror->root_mode = read_root_mode(mirror);
+        write_root_mode(mirror);
+    }
+    return closed;
+}
+
+static bool make_directory(const struct mirror *mirror, const struct spot *spot, const char *path)
+{
+    mode_t mode = mirror_modes_for_new(&mirror->modes, path, spot->closed);
+    return mkdirat(spot->dir_fd, spot->name, mode) == 0;
+}
+
+/* A directory whose marker is deleted keeps its mode until this call, because the deletions of its
+ * files may arrive later. */
+static bool remove_directory(struct mirror *mirror, const struct spot *spot, const char *path)
+{
+    if (unlinkat(spot->dir_fd, spot->name, AT_REMOVEDIR) != 0) {
+        return false;
+    }
+    mirror_modes_forget(&mirror->modes, path);
+    return true;
+}
+
 /* Turns the file at `spot` into a directory that holds the file as "%V". */
 static bool make_room_below(struct mirror *mirror, const struct spot *spot, const char *path)
 {
@@ -134,7 +189,7 @@ static bool make_room_below(struct mirror *mirror, const struct spot *spot, cons
     snprintf(value, sizeof value, "%s/%s", path, VALUE);
     if (renameat(spot->dir_fd, spot->name, spot->dir_fd, DRAFT) != 0 ||
         !own(mirror, path, KIND_DIRECTORY) || !own(mirror, value, KIND_FILE) ||
-        mkdirat(spot->dir_fd, spot->name, 0777) != 0) {
+        !make_directory(mirror, spot, path)) {
         return false;
     }
     int dir_fd = openat(spot->dir_fd, spot->name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
@@ -145,35 +200,41 @@ static bool make_room_below(struct mirror *mirror, const struct spot *spot, cons
     return is_moved;
 }
 
-/* Opens the parent directory of a path. With `makes`, creates missing directories on the way. The
- * path is modified temporarily. Returns 0, or -1 with errno; ENOTDIR means that a file which the
- * mirror does not own is in the way. */
+/* Opens the parent directory of a path, and sets the modes of the directories on the way. With
+ * `makes`, creates those that are missing. The path is modified temporarily. Returns 0, or -1 with
+ * errno; ENOTDIR means that a file which the mirror does not own is in the way. */
 static int enter(struct mirror *mirror, char *path, bool makes, struct spot *spot)
 {
+    mode_t closed = apply_root_mode(mirror);
     int dir_fd = dup(mirror->root);
     char *name = path, *slash;
     for (; dir_fd >= 0 && (slash = strchr(name, '/')); name = slash + 1) {
         *slash = '\0';
-        struct spot at = { dir_fd, name };
+        struct spot at = { dir_fd, name, closed };
         int flags = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC;
         int next = openat(dir_fd, name, flags);
         if (next < 0 && errno == ENOTDIR && makes && get_kind(mirror, path) == KIND_FILE &&
             make_room_below(mirror, &at, path)) {
             next = openat(dir_fd, name, flags);
         } else if (next < 0 && errno == ENOENT && makes && own(mirror, path, KIND_DIRECTORY) &&
-                   mkdirat(dir_fd, name, 0777) == 0) {
+                   make_directory(mirror, &at, path)) {
             next = openat(dir_fd, name, flags);
         }
         int error = errno;
-        if (next >= 0 && get_kind(mirror, path)) {
-            remember(mirror, path, get_kind(mirror, path));
+        int kind = get_kind(mirror, path);
+        if (next >= 0 && kind) {
+            remember(mirror, path, kind);
+        }
+        if (next >= 0) {
+            bool is_owned = kind == KIND_DIRECTORY || kind == KIND_MARKED;
+            closed = mirror_modes_apply(&mirror->modes, next, path, is_owned, closed);
         }
         close(dir_fd);
         *slash = '/';
         dir_fd = next;
         errno = error;
     }
-    *spot = (struct spot){ dir_fd, name };
+    *spot = (struct spot){ dir_fd, name, closed };
     return dir_fd >= 0 ? 0 : -1;
 }
 
@@ -212,11 +273,10 @@ static void tidy_up(struct mirror *mirror, char *path)
         char value[MAPPING_PATH_MAX + 4];
         snprintf(value, sizeof value, "%s/%s", path, VALUE);
         if (count == 0) {
-            is_gone = unlinkat(spot.dir_fd, spot.name, AT_REMOVEDIR) == 0;
+            is_gone = remove_directory(mirror, &spot, path);
         } else if (count == 1 && has_value && get_kind(mirror, value) == KIND_FILE &&
                    renameat(dir_fd, VALUE, spot.dir_fd, DRAFT) == 0 &&
-                   unlinkat(spot.dir_fd, spot.name, AT_REMOVEDIR) == 0 &&
-                   own(mirror, path, KIND_FILE)) {
+                   remove_directory(mirror, &spot, path) && own(mirror, path, KIND_FILE)) {
             renameat(spot.dir_fd, DRAFT, spot.dir_fd, spot.name);
             disown(mirror, value);
         }
@@ -231,16 +291,25 @@ static void tidy_up(struct mirror *mirror, char *path)
 
 /* --- Files */
 
+/* Returns false if the key maps to no path. */
+static bool map_key(const struct mirror *mirror, struct span key, struct mapping_path *path)
+{
+    if (!mapping_key_to_path(&mirror->mapping, key.data, key.size, false, path)) {
+        return false;
+    }
+    path->text[path->size] = '\0';
+    return true;
+}
+
 /* Finds the path of the key's value, with "/%V" appended if the key is a directory. Returns false
  * if the key maps to no path. */
 static bool find_path(struct mirror *mirror, const void *key, size_t key_size,
                       struct mapping_path *path)
 {
     struct stat found;
-    if (!mapping_key_to_path(&mirror->mapping, key, key_size, false, path)) {
+    if (!map_key(mirror, span_of(key, key_size), path)) {
         return false;
     }
-    path->text[path->size] = '\0';
     struct spot spot;
     if (enter(mirror, path->text, false, &spot) == 0) {
         bool is_directory = fstatat(spot.dir_fd, spot.name, &found, AT_SYMLINK_NOFOLLOW) == 0 &&
@@ -251,11 +320,6 @@ static bool find_path(struct mirror *mirror, const void *key, size_t key_size,
         }
     }
     return true;
-}
-
-static uint32_t mode_of(const struct cairn_meta *meta)
-{
-    return meta->attributes.mask & CAIRN_ATTR_MODE ? meta->attributes.mode & 0777 : 0644;
 }
 
 static bool is_link(const struct cairn_change *change)
@@ -283,6 +347,8 @@ struct update {
     bool is_there;            /* something has the file's name, and `found` describes it */
     struct stat found;
     int old_fd;          /* of that, if it is a regular file that can be read; else -1 */
+    mode_t mode;         /* that the file must have */
+    bool inherits;       /* the key has no mode, so the old file gives the mode and the owner */
     struct stat written; /* of the draft, if it is a regular file */
 };
 
@@ -341,17 +407,18 @@ static bool write_draft(struct update *update)
         return read_target(change, target) && symlinkat(target, spot->dir_fd, DRAFT) == 0 &&
                utimensat(spot->dir_fd, DRAFT, times, AT_SYMLINK_NOFOLLOW) == 0;
     }
-    int fd =
-        openat(spot->dir_fd, DRAFT, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600);
+    int fd = openat(spot->dir_fd, DRAFT, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC,
+                    update->mode & 0600);
     if (fd < 0) {
         return false;
     }
     bool is_fine = update->large ? large_copy_write(update->large, fd)
                                  : local_file_write(fd, span_of(change->value, change->value_size));
-    is_fine = is_fine && fchmod(fd, mode_of(&change->meta)) == 0;
     if (is_fine) {
         futimens(fd, times); /* ignore failure: the file matters more than its timestamp */
-        is_fine = fstat(fd, &update->written) == 0;
+        mode_t mode =
+            update->inherits ? local_file_inherit(fd, &update->found) & update->mode : update->mode;
+        is_fine = fchmod(fd, mode) == 0 && fstat(fd, &update->written) == 0;
     }
     int error = errno;
     if (close(fd) != 0 && is_fine) {
@@ -378,8 +445,8 @@ static int update_file(struct mirror *mirror, const char *path, struct update *u
     if (!own(mirror, path, KIND_FILE)) {
         return fail(path, "recording it in the journal");
     }
-    bool stays = is_equal && (is_link(update->change) ||
-                              (update->found.st_mode & 0777) == mode_of(&update->change->meta));
+    bool stays =
+        is_equal && (is_link(update->change) || (update->found.st_mode & 0777) == update->mode);
     if (!stays && (!write_draft(update) || !owe_reload(mirror) ||
                    renameat(spot->dir_fd, DRAFT, spot->dir_fd, spot->name) != 0)) {
         int status = has_cluster_failed(update) ? -1 : fail(path, "writing it");
@@ -395,6 +462,19 @@ static int update_file(struct mirror *mirror, const char *path, struct update *u
     return !stays;
 }
 
+static void choose_mode(const struct mirror *mirror, struct update *update)
+{
+    const struct cairn_attributes *attributes = &update->change->meta.attributes;
+    mode_t mode = 0666 & ~mirror->modes.umask;
+    if (attributes->mask & CAIRN_ATTR_MODE) {
+        mode = attributes->mode;
+    } else if (update->is_there && S_ISREG(update->found.st_mode)) {
+        mode = update->found.st_mode;
+        update->inherits = true;
+    }
+    update->mode = mode & 0777 & ~update->spot->closed;
+}
+
 static int put_file(struct mirror *mirror, const char *path, const struct spot *spot,
                     const struct cairn_change *change, struct large_copy *large)
 {
@@ -408,6 +488,7 @@ static int put_file(struct mirror *mirror, const char *path, const struct spot *
         large_copy_use_old(large, update.old_fd,
                            mirror_bases_find(mirror->root, path, &update.found, &base));
     }
+    choose_mode(mirror, &update);
     int status = update_file(mirror, path, &update);
     if (update.old_fd >= 0) {
         close(update.old_fd);
@@ -416,24 +497,60 @@ static int put_file(struct mirror *mirror, const char *path, const struct spot *
     return status;
 }
 
-/* Creates the directory of a marker key. Such a key ends in '/', and its path in "/%E". */
-static int put_directory(struct mirror *mirror, struct mapping_path *path)
+/* Creates the directory of a marker key, and sets its mode. Such a key ends in '/', and its path in
+ * "%E", so entering that path opens the directory. */
+static int put_directory(struct mirror *mirror, const struct cairn_change *change)
 {
-    struct spot spot;
-    char *slash = strrchr(path->text, '/');
-    if (!slash) {
-        return 0; /* the mirror's root */
+    struct span key = span_of(change->key, change->key_size);
+    struct mapping_path path;
+    struct spot before, spot;
+    if (!map_key(mirror, key, &path)) {
+        return 0;
     }
-    /* Opening the parent of "DIR/%E" creates DIR. */
-    if (enter(mirror, path->text, true, &spot) != 0) {
-        return errno == ENOTDIR ? leave(path->text) : fail(path->text, "creating its directory");
+    char directory[MAPPING_PATH_MAX];
+    snprintf(directory, sizeof directory, "%.*s", (int)mapping_parent_size(path.text, path.size),
+             path.text);
+    bool has_existed = enter(mirror, path.text, false, &before) == 0;
+    if (has_existed) {
+        close(before.dir_fd);
+    }
+    if (privacy_is_directory_mode(key, &change->meta.attributes)) {
+        mirror_modes_set(&mirror->modes, directory, change->meta.attributes.mode);
+    }
+    if (enter(mirror, path.text, true, &spot) != 0) {
+        return errno == ENOTDIR ? leave(path.text) : fail(path.text, "creating its directory");
     }
     close(spot.dir_fd);
-    *slash = '\0';
-    if (get_kind(mirror, path->text)) { /* otherwise the mirror does not own it */
-        own(mirror, path->text, KIND_MARKED);
+    if (has_existed && before.closed != spot.closed && change->kind != CAIRN_CHANGE_PRESENT) {
+        mirror->needs_pass = true; /* a listing, in contrast, has yet to reach the files in it */
+    }
+    if (get_kind(mirror, directory)) { /* otherwise it is the root, or the mirror does not own it */
+        own(mirror, directory, KIND_MARKED);
     }
     return 0;
+}
+
+bool mirror_has_directory(struct mirror *mirror, struct span key)
+{
+    struct mapping_path path;
+    struct spot spot;
+    if (!map_key(mirror, key, &path) || enter(mirror, path.text, false, &spot) != 0) {
+        return false;
+    }
+    close(spot.dir_fd);
+    return true;
+}
+
+void mirror_set_above(struct mirror *mirror, mode_t closed)
+{
+    mode_t before = apply_root_mode(mirror);
+    mirror->closed_above = closed;
+    mirror->needs_pass |= apply_root_mode(mirror) != before && mirror->has_put;
+}
+
+bool mirror_needs_pass(const struct mirror *mirror)
+{
+    return mirror->needs_pass;
 }
 
 static bool is_up(const char *target)
@@ -480,11 +597,12 @@ int mirror_put(struct mirror *mirror, const struct cairn_change *change, struct 
     struct spot spot;
     bool is_marker = change->meta.attributes.mask & CAIRN_ATTR_FLAGS &&
                      change->meta.attributes.flags & CAIRN_FLAG_DIRECTORY;
+    mirror->has_put = true;
+    if (is_marker) {
+        return put_directory(mirror, change);
+    }
     if (!find_path(mirror, change->key, change->key_size, &path)) {
         return 0;
-    }
-    if (is_marker) {
-        return put_directory(mirror, &path);
     }
     if (!can_be_here(&path, change)) {
         return mirror_delete(mirror, change->key, change->key_size);
@@ -553,6 +671,9 @@ int mirror_delete(struct mirror *mirror, const void *key, size_t key_size)
 void mirror_begin(struct mirror *mirror)
 {
     mirror->listing++;
+    mirror->has_put = false;
+    mirror->needs_pass = false;
+    mirror_modes_clear(&mirror->modes); /* a listing has each marker before the keys below it */
 }
 
 static int compare_backwards(const void *a, const void *b)
@@ -603,6 +724,8 @@ static void read_journal(struct mirror *mirror, const char *text, size_t size)
             json_object_del(mirror->owned, at + 1);
         } else if (at[0] == '=') {
             snprintf(mirror->cluster, sizeof mirror->cluster, "%s", at + 1);
+        } else if (at[0] == '^') {
+            mirror->root_mode = (mode_t)strtoul(at + 1, NULL, 8);
         } else if (at[0] == '!' || at[0] == '.') {
             mirror->owes_reload = at[0] == '!';
         }
@@ -623,7 +746,7 @@ static void compact_journal(struct mirror *mirror)
     unlinkat(mirror->root, DRAFT, 0);
     mirror->journal = openat(mirror->root, DRAFT, JOURNAL_FLAGS | O_EXCL, 0600);
     bool is_fine = mirror->journal >= 0 && flock(mirror->journal, LOCK_EX | LOCK_NB) == 0 &&
-                   write_journal(mirror, '=', 0, mirror->cluster) &&
+                   write_journal(mirror, '=', 0, mirror->cluster) && write_root_mode(mirror) &&
                    write_journal(mirror, mirror->owes_reload ? '!' : '.', 0, "");
     json_object_foreach(mirror->owned, path, value)
     {
@@ -699,7 +822,9 @@ struct mirror *mirror_open(const char *directory, const char *prefix, struct mir
     mirror->mapping.prefix_size = strlen(prefix);
     memcpy(mirror->mapping.prefix, prefix, mirror->mapping.prefix_size);
     mirror->journal = -1;
-    if (mkdir(directory, 0777) != 0 && errno != EEXIST) {
+    mirror_modes_init(&mirror->modes);
+    bool is_created = mkdir(directory, 0777) == 0;
+    if (!is_created && errno != EEXIST) {
         mirror->root = -1;
     } else {
         mirror->root = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -709,6 +834,10 @@ struct mirror *mirror_open(const char *directory, const char *prefix, struct mir
                  errno == EWOULDBLOCK ? "another sync is using this directory" : strerror(errno));
         mirror_close(mirror);
         return NULL;
+    }
+    if (is_created) {
+        mirror->root_mode = read_root_mode(mirror);
+        write_root_mode(mirror);
     }
     return mirror;
 }
@@ -722,5 +851,6 @@ void mirror_close(struct mirror *mirror)
         close(mirror->root);
     }
     json_decref(mirror->owned);
+    mirror_modes_fini(&mirror->modes);
     free(mirror);
 }

@@ -12,6 +12,8 @@
 #ifndef TOOLS_MIRROR_H
 #define TOOLS_MIRROR_H
 
+#include <sys/types.h>
+
 #include "client/cairn.h"
 #include "tools/transfer/large_copy.h"
 
@@ -37,6 +39,14 @@ int mirror_delete(struct mirror *mirror, const void *key, size_t key_size);
  * files of all other keys. */
 void mirror_begin(struct mirror *mirror);
 int mirror_end(struct mirror *mirror);
+
+/* Whether the directory exists in which the key's file belongs. For a marker, that is its own. */
+bool mirror_has_directory(struct mirror *mirror, struct span key);
+/* Sets the closed bits (privacy.h) that result from the directories above the prefix. */
+void mirror_set_above(struct mirror *mirror, mode_t closed);
+/* Whether files need other modes, because the original of a directory that the mirror does not own
+ * has been opened or closed (mirror_modes.h). The next full pass sets them. */
+bool mirror_needs_pass(const struct mirror *mirror);
 
 /* Whether this or an earlier process has changed the directory since the last mirror_note_reload. */
 bool mirror_owes_reload(const struct mirror *mirror);

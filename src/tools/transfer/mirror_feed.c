@@ -6,6 +6,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "tools/cli/ctl.h"
+#include "tools/transfer/privacy.h"
 
 struct read_ahead {
     uint64_t version;
@@ -109,6 +110,54 @@ int mirror_feed_read(struct mirror_feed *feed, struct span key, uint64_t *versio
     return 0;
 }
 
+/* --- Directories */
+
+/* Returns whether the key exists. Sets feed->status if that is unknown. */
+static bool find_meta(struct mirror_feed *feed, struct span key, struct cairn_meta *meta)
+{
+    struct cairn_request get = { .verb = CAIRN_GET_META, .key = key.data, .key_size = key.size };
+    struct cairn_result found;
+    int status = cairn_call(feed->cairn, &get, &found);
+    *meta = found.meta;
+    cairn_result_free(&found);
+    feed->status = status == CAIRN_NOT_FOUND || status == CAIRN_DENIED ? 0 : status;
+    return status == 0;
+}
+
+/* Gives the mirror the markers of the directories above the key that it lacks. Returns 1, 0 if the
+ * key has been deleted since, or -1 after a failure. */
+static int put_parents(struct mirror_feed *feed, struct span key)
+{
+    bool has_all = true;
+    struct cairn_meta meta;
+    for (size_t size = feed->prefix_size + 1; size < key.size; size++) {
+        struct span marker = span_of(key.data, size);
+        if (key.data[size - 1] != '/' || mirror_has_directory(feed->mirror, marker)) {
+            continue;
+        }
+        if (find_meta(feed, marker, &meta) && privacy_is_directory_mode(marker, &meta.attributes)) {
+            struct cairn_change change = {
+                .kind = CAIRN_CHANGE_PUT, .key = marker.data, .key_size = marker.size, .meta = meta
+            };
+            if (mirror_put(feed->mirror, &change, NULL) < 0) {
+                return -1;
+            }
+            note_ahead(feed, marker, meta.version);
+        } else if (feed->status != 0) {
+            return -1;
+        } else {
+            has_all = false;
+        }
+    }
+    /* A private directory may have been removed or renamed since, together with the key. */
+    if (has_all || find_meta(feed, key, &meta)) {
+        return 1;
+    }
+    return feed->status != 0 ? -1 : 0;
+}
+
+/* --- Changes */
+
 int mirror_feed_change(struct mirror_feed *feed, const struct cairn_change *change, bool is_link,
                        uint64_t *version)
 {
@@ -121,7 +170,13 @@ int mirror_feed_change(struct mirror_feed *feed, const struct cairn_change *chan
     if (change->kind == CAIRN_CHANGE_DELETE) {
         return mirror_delete(feed->mirror, key.data, key.size);
     }
-    if (change->value) {
+    if (change->kind != CAIRN_CHANGE_PRESENT && !mirror_has_directory(feed->mirror, key)) {
+        int is_wanted = put_parents(feed, key);
+        if (is_wanted != 1) {
+            return is_wanted;
+        }
+    }
+    if (change->value || privacy_is_directory_mode(key, &change->meta.attributes)) {
         *version = change->meta.version;
         return mirror_put(feed->mirror, change, NULL);
     }

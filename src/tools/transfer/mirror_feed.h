@@ -2,7 +2,10 @@
  *
  * A change has no value if that is large, belongs to a hard link, or has been replaced. The feed then
  * reads the key's current value, which can be newer than the change. It skips the changes in between
- * when they arrive. So a file never goes back, and many appends to a large file cost one copy. */
+ * when they arrive. So a file never goes back, and many appends to a large file cost one copy.
+ *
+ * Changes of different keys arrive in any order, so a file can come before the marker that makes its
+ * directory private. The feed therefore reads the marker before the mirror creates a directory. */
 #ifndef TOOLS_MIRROR_FEED_H
 #define TOOLS_MIRROR_FEED_H
 
@@ -14,6 +17,7 @@
 struct mirror_feed {
     struct cairn *cairn;
     struct mirror *mirror;
+    size_t prefix_size;
     int status;           /* after a failure: the cluster's error, or 0 if it was a local one */
     uint64_t unreadable;  /* counts the values that are damaged on the nodes; each is reported */
     struct hashtab ahead; /* hash of a key → the version that was read before its change arrived */
