@@ -183,7 +183,7 @@ for my $format (qw(jsonl csv)) {
     truncate "$path.part", (-s "$path.part") - 5;    # as after a full disk or a crash
     my $part = content("$path.part");
     for my $other (['there/'], ['m'], ['many/', '--format', $format eq 'csv' ? 'jsonl' : 'csv']) {
-        like(join(' ', (try_cairn('export', '--resume', $path, @$other))[0, 2]), qr{^2 .*started as $format with the prefix "many/"}, "not with @$other");
+        like(join(' ', (try_cairn('export', '--resume', $path, @$other))[0, 2]), qr{^2 .*started as $format(?: --escape-formulas)? with the prefix "many/"}, "not with @$other");
     }
     ok(content("$path.part") eq $part, 'which leaves the part alone');
     my ($status, undef, $said) = try_cairn('export', '--resume', $path, 'many/');
@@ -197,7 +197,7 @@ my $import = start_held($cluster, '*/many.csv', (-s "$folder/many.csv") / 2, 'im
 $import->signal('INT');
 is($import->stop('CONT'), 1, 'an interrupted import fails');
 my ($line) = $import->output =~ /--from-line (\d+)/;
-ok($line && $line < $many, 'and says where to continue') or diag $import->output;
+ok($line && $line < 2 * $many, 'and says where to continue') or diag $import->output;    # two lines a row
 is((try_cairn('import', '--from-line', $line, "$folder/many.csv"))[0], 0, 'an import goes on');
 is((try_cairn('export', '-', 'many/'))[1] =~ tr/\n//, $many, 'all keys are there');
 
