@@ -55,7 +55,8 @@ cairn(qw(del prod/large));
 ok(cairn(qw(get staging/large)) eq $large, 'the copy of a large value outlives its original');
 
 is(copy('prod/', 'prod/old/'), "0 7\n", 'a copy into the prefix itself ends');
-is(copy('prod/old/', ''), "0 6\n", 'without a new prefix, the top directory is left out');
+cairn(qw(import -), { input => lines({ key => 'prod/old/', value => '', mode => '0755', directory => \1 }) });
+is(copy('prod/old/', ''), "0 6\n", 'without a new prefix, an open top directory is left out');
 is(cairn(qw(get file)), 'plain', 'and the other keys are at the top');
 
 my $definition = { options => { prefix => 'app/t/' } };
