@@ -6,8 +6,8 @@
 #include "base/reference.h"
 
 /* Returns how many bytes at the start of piece `index` of a new version are those of `old` at the
- * same offset. Both must have the same chunk size. It relies on the identity of the chunk, and never
- * on a checksum alone. */
+ * same offset. Both must have the same chunk size. It relies on the identity of the chunk, and
+ * never on a checksum alone. */
 uint32_t shared_piece_size(const struct reference *old, uint32_t index,
                            const struct reference_piece *piece);
 

@@ -123,8 +123,9 @@ static int map_key(struct import *import, const struct table_row *row, struct er
     return 0;
 }
 
-/* A private directory's marker must be stored before its files, but the puts of a batch arrive in any
- * order. The import need not wait if the last such directory contains this one and protects it. */
+/* A private directory's marker must be stored before its files, but the puts of a batch arrive in
+ * any order. The import need not wait if the last such directory contains this one and protects
+ * it. */
 static int flush_if_private(struct import *import, const struct cairn_request *put)
 {
     struct span key = span_of(put->key, put->key_size);

@@ -88,7 +88,8 @@ static void describe_settings(struct export *export)
     if (export->time != 0) {
         cairn_commit_format((struct cairn_commit){ .time = export->time }, point);
     }
-    /* Up to 0.7.0, plain "csv" meant a part without the column "escaped", which cannot be resumed. */
+    /* Up to 0.7.0, plain "csv" meant a part without the column "escaped", which cannot be
+     * resumed. */
     snprintf(export->settings, sizeof export->settings, "%s%s%s",
              export->format == TABLE_CSV ? "csv --escape-formulas" : "jsonl",
              point[0] ? " --at " : "", point);

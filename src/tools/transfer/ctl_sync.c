@@ -2,10 +2,11 @@
  * keys, then applies changes from a watch. After a recoverable error it compares all keys again.
  *
  * main calls ctl_sync through the command table. This file runs the watch and the --exec command,
- * mirror_feed.h reads what the changes lack, and mirror.h changes the files. Nothing is ever written
- * to the cluster, and the directory keeps its last state during an outage. Any error ends the
- * command before the first comparison has finished, or with --once. Later, temporary errors of the
- * cluster and errors of the directory are retried after 2 seconds. A damaged value is only left out.
+ * mirror_feed.h reads what the changes lack, and mirror.h changes the files. Nothing is ever
+ * written to the cluster, and the directory keeps its last state during an outage. Any error ends
+ * the command before the first comparison has finished, or with --once. Later, temporary errors of
+ * the cluster and errors of the directory are retried after 2 seconds. A damaged value is only left
+ * out.
  *
  * The command is owed from a change until it has succeeded, also across restarts. Files from one
  * cluster are not compared with another before that seems restored (sync_stranger.h). */

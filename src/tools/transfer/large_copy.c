@@ -74,8 +74,8 @@ static bool read_old(struct large_copy *copy, uint64_t offset, size_t size)
                             (ssize_t)size;
 }
 
-/* Reads the piece into copy->local. This also fails for a last piece that is shorter than its chunk,
- * because the checksum is the whole chunk's. */
+/* Reads the piece into copy->local. This also fails for a last piece that is shorter than its
+ * chunk, because the checksum is the whole chunk's. */
 static bool read_checked(struct large_copy *copy, const struct piece *piece)
 {
     return read_old(copy, piece->offset, piece->size) &&

@@ -36,8 +36,8 @@ int local_file_sync_directory(const char *directory, struct err *err);
 int local_file_sync_parent(const char *path, struct err *err);
 
 /* Gives a new file the owner and group of the one that it replaces, as far as the user and the file
- * system allow, and returns the mode that it should get. That is the old one, but if the group could
- * not be kept, the new group gets only the rights of others. */
+ * system allow, and returns the mode that it should get. That is the old one, but if the group
+ * could not be kept, the new group gets only the rights of others. */
 mode_t local_file_inherit(int fd, const struct stat *old);
 
 /* Writes all bytes. Returns false with errno. */

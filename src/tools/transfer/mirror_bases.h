@@ -1,10 +1,10 @@
 /* Records the base (large_copy.h) of each large file of a mirror, so that this process and later
  * ones fetch only the chunks that the file lacks.
  *
- * The records are files in the private directory ".cairn-sync-chunks%+", named by a hash of the path.
- * Each has the inode number, size and modification time of its file, and then the reference. It is
- * ignored if the file no longer matches. The change time is not compared, because the --exec command
- * may set owners or modes.
+ * The records are files in the private directory ".cairn-sync-chunks%+", named by a hash of the
+ * path. Each has the inode number, size and modification time of its file, and then the reference.
+ * It is ignored if the file no longer matches. The change time is not compared, because the --exec
+ * command may set owners or modes.
  *
  * A record only saves traffic, so it is not synced, and no function here reports a failure. */
 #ifndef TOOLS_MIRROR_BASES_H

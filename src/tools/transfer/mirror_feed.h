@@ -1,11 +1,13 @@
 /* Passes the changes of a watch to a mirror, and reads from the cluster what a change lacks.
  *
- * A change has no value if that is large, belongs to a hard link, or has been replaced. The feed then
- * reads the key's current value, which can be newer than the change. It skips the changes in between
- * when they arrive. So a file never goes back, and many appends to a large file cost one copy.
+ * A change has no value if that is large, belongs to a hard link, or has been replaced. The feed
+ * then reads the key's current value, which can be newer than the change. It skips the changes in
+ * between when they arrive. So a file never goes back, and many appends to a large file cost one
+ * copy.
  *
- * Changes of different keys arrive in any order, so a file can come before the marker that makes its
- * directory private. The feed therefore reads the marker before the mirror creates a directory. */
+ * Changes of different keys arrive in any order, so a file can come before the marker that makes
+ * its directory private. The feed therefore reads the marker before the mirror creates a
+ * directory. */
 #ifndef TOOLS_MIRROR_FEED_H
 #define TOOLS_MIRROR_FEED_H
 

@@ -1,8 +1,8 @@
 /* Decides whom a copy must keep out, so that it is as private as its original on a mount.
  *
  * The result is a set of *closed bits*, which the caller clears in the copy's mode. It holds all
- * three permission bits of the group, of the others, of both or of neither. Owners are not compared,
- * because a copy belongs to the user who makes it. */
+ * three permission bits of the group, of the others, of both or of neither. Owners are not
+ * compared, because a copy belongs to the user who makes it. */
 #ifndef TOOLS_PRIVACY_H
 #define TOOLS_PRIVACY_H
 
@@ -22,11 +22,11 @@ mode_t privacy_of_key(const struct cairn_attributes *attributes);
 bool privacy_is_directory_mode(struct span key, const struct cairn_attributes *attributes);
 
 /* Blocking. Reads the markers of the directories above a prefix, without the prefix's own, and sets
- * *closed to the bits of those who may not pass them all. A marker that the user may not read counts
- * as open. Returns 0 or a status. `timeout_ms` is as in struct cairn_request.
+ * *closed to the bits of those who may not pass them all. A marker that the user may not read
+ * counts as open. Returns 0 or a status. `timeout_ms` is as in struct cairn_request.
  *
- * *denied_size starts at 0, and is the size of the longest such marker. A later call does not ask for
- * those again, because the nodes record each refusal. */
+ * *denied_size starts at 0, and is the size of the longest such marker. A later call does not ask
+ * for those again, because the nodes record each refusal. */
 int privacy_read_above(struct cairn *cairn, struct span prefix, uint32_t timeout_ms,
                        size_t *denied_size, mode_t *closed);
 
