@@ -959,6 +959,9 @@ const struct ctl_command ctl_commands[] = {
             "cluster is unreachable, DIR keeps its last state. Files that other programs put into "
             "DIR are left alone. An empty PREFIX selects all keys. To upload a directory, use "
             "`cairn import`.\n\n"
+            "Files and directories are as private as their originals. A key without a mode keeps "
+            "the mode of its file, or else follows the umask. Of a large file, only the changed "
+            "chunks are fetched.\n\n"
             "A failed command is repeated until it succeeds, also by the next sync of DIR. If the "
             "files in DIR come from another cluster, they stay as they are while PREFIX is empty "
             "or a restore is unfinished.",
@@ -1200,14 +1203,15 @@ const struct ctl_command ctl_commands[] = {
               "jsonl)" },
             { "resume", 0, NULL, "continue an interrupted export that had the same arguments" },
             { "escape-formulas", 0, NULL,
-              "in CSV, put an apostrophe before cells that a spreadsheet would run as a "
-              "formula; `cairn import` removes it" },
+              "has no effect, because CSV is always escaped" },
             AT,
         },
         .details =
             "Writes a consistent snapshot of the keys that begin with PREFIX (default: all keys), "
             "with their versions, modes, owners and times. A key or value that is not UTF-8 "
-            "appears in Base64, as key_b64 or value_b64. Use - as FILE for standard output.",
+            "appears in Base64, as key_b64 or value_b64. In CSV, a cell that a spreadsheet would "
+            "run as a formula gets a leading apostrophe, which `cairn import` removes. Use - as "
+            "FILE for standard output.",
         .examples = { "cairn export config.csv config/" },
     },
     {
