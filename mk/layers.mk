@@ -117,7 +117,7 @@ SIBLINGS_tools/sql        := cli
 SIBLINGS_tools/standby    := backup cli restore/ctl_restore_users.h transfer watch
 SIBLINGS_tools/transfer   := cli history index watch
 SIBLINGS_tools/usage      := cli history
-SIBLINGS_tools/watch      := cli
+SIBLINGS_tools/watch      := cli transfer/large_copy.h
 
 # The wrapper's directories are layers, from the lowest to the highest. A line may name only the
 # directories of earlier lines, and no single header. Of the files at the top of pgext/,

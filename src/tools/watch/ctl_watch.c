@@ -17,6 +17,7 @@
 #include "client/watch/client_watch.h"
 #include "tools/cli/ctl.h"
 #include "tools/watch/ctl_follow.h"
+#include "tools/watch/value_file.h"
 
 enum {
     POLL_MS = 250,         /* how often to check for a signal */
@@ -29,6 +30,7 @@ struct watching {
     struct ctl *ctl;
     struct cairn_watch *watch;
     const char *command; /* --exec, or NULL to print the changes */
+    struct value_file large;
     uint64_t reported, limit;
     uint64_t failed;   /* changes for which the command has failed */
     uint64_t token_ms; /* when the last token was printed */
@@ -95,27 +97,14 @@ static void print_text(const struct watching *watching, const struct cairn_chang
     printf("%s\n", is_cut ? "…" : "");
 }
 
-/* Returns the reason why this change cannot be passed to the --exec command, or NULL if it can. */
-static const char *find_obstacle(const struct cairn_change *change)
+static void warn_not_run(const char *key, const char *reason)
 {
-    if (memchr(change->key, '\0', change->key_size)) {
-        return "CAIRN_KEY cannot hold its NUL byte (-o jsonl shows such keys)";
-    }
-    if (change->kind != CAIRN_CHANGE_DELETE && !change->value && change->meta.size > 0) {
-        return "its large value was replaced before it could be read; that change follows";
-    }
-    return NULL;
+    fprintf(stderr, "cairn: warning: the command is not run for key %s: %s\n", key, reason);
 }
 
-static void run_command(struct watching *watching, const struct cairn_change *change)
+/* Runs the command once, and returns its exit status. Returns 0 without a run if the value is gone. */
+static int run_once(struct watching *watching, const struct cairn_change *change, const char *key)
 {
-    const char *obstacle = find_obstacle(change);
-    char key[100];
-    ctl_escape(change->key, change->key_size, key, sizeof key);
-    if (obstacle) {
-        fprintf(stderr, "cairn: warning: the command is not run for key %s: %s\n", key, obstacle);
-        return;
-    }
     char version[24];
     snprintf(version, sizeof version, "%llu", (unsigned long long)change->meta.version);
     const struct follow_variable variables[] = {
@@ -125,7 +114,36 @@ static void run_command(struct watching *watching, const struct cairn_change *ch
         { "CAIRN_EXPIRED", "1", change->has_expired },
         { 0 },
     };
-    int status = follow_run(watching->command, variables, change->value, change->value_size);
+    if (!lacks_value(change)) {
+        return follow_run(watching->command, variables, change->value, change->value_size);
+    }
+    struct span reference;
+    struct err err;
+    reference.data = cairn_watch_reference(watching->watch, &reference.size);
+    int status = reference.data ? value_file_fetch(&watching->large, ctl_open(watching->ctl),
+                                                   change, reference, &err)
+                                : CAIRN_SNAPSHOT_LOST;
+    if (status == CAIRN_SNAPSHOT_LOST) {
+        warn_not_run(key,
+                     "its large value was replaced before it could be read; that change follows");
+        return 0;
+    }
+    if (status != 0) {
+        fprintf(stderr, "cairn: cannot give the command the value of key %s: %s\n", key, err.text);
+        return 127;
+    }
+    return follow_run_on_file(watching->command, variables, watching->large.fd);
+}
+
+static void run_command(struct watching *watching, const struct cairn_change *change)
+{
+    char key[100];
+    ctl_escape(change->key, change->key_size, key, sizeof key);
+    if (memchr(change->key, '\0', change->key_size)) {
+        warn_not_run(key, "CAIRN_KEY cannot hold its NUL byte (-o jsonl shows such keys)");
+        return;
+    }
+    int status = run_once(watching, change, key);
     for (unsigned pause_ms = 0; status != 0 && ctl_flag(watching->ctl, "retry");) {
         pause_ms = follow_announce_retry(status, pause_ms);
         follow_sleep(pause_ms);
@@ -134,7 +152,7 @@ static void run_command(struct watching *watching, const struct cairn_change *ch
                 CAIRN_CANCELLED, "interrupted; the command has not succeeded for key %s", key);
             return;
         }
-        status = follow_run(watching->command, variables, change->value, change->value_size);
+        status = run_once(watching, change, key);
     }
     if (status != 0) {
         fprintf(stderr, "cairn: the command exited with status %d for key %s\n", status, key);
@@ -225,9 +243,9 @@ static int watch_loop(struct watching *watching)
 int ctl_watch(struct ctl *ctl)
 {
     const char *key = ctl_option(ctl, "key"), *limit = ctl_option(ctl, "limit");
-    struct watching watching = { .ctl = ctl,
-                                 .command = ctl_option(ctl, "exec"),
-                                 .token_ms = follow_now_ms() };
+    struct watching watching = {
+        .ctl = ctl, .command = ctl_option(ctl, "exec"), .large.fd = -1, .token_ms = follow_now_ms()
+    };
     struct cairn_watch_options options = { .since = ctl_option(ctl, "since"),
                                            .initial = ctl_flag(ctl, "initial") };
     if ((key != NULL) == (ctl->argc == 1)) {
@@ -268,5 +286,6 @@ int ctl_watch(struct ctl *ctl)
         fprintf(stderr, "\nto resume from here: --since %s\n", token);
     }
     cairn_watch_close(watching.watch);
+    value_file_fini(&watching.large);
     return exit_code;
 }
