@@ -338,6 +338,7 @@ struct cursor *core_watch_cursor(struct core_watch *watch);
 const char *core_watch_token(struct core_watch *watch);
 /* The token that core_watch_token returned last, or the one that resumed the watch, or "". */
 const char *core_watch_last_token(const struct core_watch *watch);
+uint64_t core_watch_batch(const struct core_watch *watch);
 int core_watch_has_reached(struct core_watch *watch, const char *token);
 uint64_t core_watch_silence_ms(const struct core_watch *watch, uint64_t now_us);
 void core_watch_close(struct core_watch *watch);

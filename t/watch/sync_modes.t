@@ -15,7 +15,7 @@ use Cairn::Short qw(cairn slurp_or_empty);
 use Cairn::Standby;
 
 my $work    = tempdir(CLEANUP => 1);
-my $cluster = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 8)]);
+my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 8)]);
 umask 022;
 
 # Takes pairs of a key and its mode. A key that ends in a slash is a directory.
@@ -74,9 +74,10 @@ subtest 'directories' => sub {
 
 # Markers and files are in different partitions, so a watch that has fallen behind reports some files
 # first. The command stops itself when it writes the first one.
-subtest 'a new private directory' => sub {
-    for my $name (qw(a b c)) {
+subtest 'a new private directory, or one that has just become private' => sub {
+    for my $name (qw(a b c d e f)) {
         cairn('put', "new/$name/ready", '');
+        store(map { ("new/$name/$_/" => 755) } 1 .. 20) if $name ge 'd';
         my $sync = with_shim({ FILES => '*/.cairn-draft%+', STOP_AT => 1 },
             sub { Cairn::Standby->start($cluster, 'sync', "new/$name/", "$work/$name$name", '--exec', 'echo ready') });
         $sync->wait_for(qr/ready/);

@@ -212,6 +212,11 @@ const char *client_watch_last_token(const struct cairn_watch *watch)
     return core_watch_last_token(watch->watch);
 }
 
+uint64_t client_watch_batch(const struct cairn_watch *watch)
+{
+    return core_watch_batch(watch->watch);
+}
+
 bool client_watch_is_at_link(const struct cairn_watch *watch)
 {
     return watch->base.inode.state == INODE_RETURNED;

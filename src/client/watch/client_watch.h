@@ -8,6 +8,10 @@
  * writes to its file under this key. */
 bool client_watch_is_at_link(const struct cairn_watch *watch);
 
+/* Returns the number of the last change's *batch*. All changes of a batch had been committed when
+ * the first of them was returned. Batch 0 has only keys that were written before the watch began. */
+uint64_t client_watch_batch(const struct cairn_watch *watch);
+
 /* Lowers CAIRN_CHANGE_VALUE_BYTES_MAX for the values that the watch would have to fetch: those that
  * are stored in chunks, and those of hard links. */
 void client_watch_limit_values(struct cairn_watch *watch, size_t bytes_max);

@@ -101,6 +101,7 @@ struct source {
     size_t part_count;
     bool is_changed; /* more partitions were assigned since the request was sent */
     uint8_t *memory; /* the buffered page, or NULL */
+    bool is_new_page; /* none of its changes has been returned */
     struct span rest;
 };
 
@@ -125,6 +126,7 @@ struct core_watch {
     uint64_t epoch;            /* of the topology that `sources` reflects */
     size_t turn;               /* the source whose page is read next */
     struct watch_token since;  /* of a resumed watch; else zeroed */
+    uint64_t batch; /* see client_watch_batch */
     uint8_t *last; /* the page that holds the last returned change */
     uint8_t *lent; /* that page once consumed; the next call frees it (W3) */
     struct core_scan *scan;
@@ -711,6 +713,7 @@ static int source_take(struct core *core, struct source *source, const struct fr
         response->watched_rights ? response->watched_rights : watch->watched_rights;
     if (status == 0 && frame->payload.size > 0) {
         source->memory = core_take_payload(core, frame->payload, &source->rest);
+        source->is_new_page = true;
         status = source->memory ? 0 : ERR_NO_MEMORY;
     }
     if (status == 0) {
@@ -1040,6 +1043,7 @@ static int remember(struct core_watch *watch, const struct cairn_entry *entry)
     if (!hashtab_try_reserve(&watch->known, watch->cursor.core->gate)) {
         return ERR_NO_MEMORY;
     }
+    watch->batch++;
     hashtab_put(&watch->known, hash_of(key), (void *)(uintptr_t)entry->meta.version);
     return 0;
 }
@@ -1161,6 +1165,8 @@ static int try_pages(struct core_watch *watch, struct cairn_change *change)
         bool is_given = has_page && take_change(watch, source, change);
         if (is_given) {
             watch->last = source->memory;
+            watch->batch += source->is_new_page;
+            source->is_new_page = false;
         }
         if (has_page && source->rest.size == 0) { /* consumed, so the node can be asked again */
             drop_page(watch, source);
@@ -1235,6 +1241,11 @@ const char *core_watch_token(struct core_watch *watch)
     bool is_made = token.places && watch_token_make(core->gate, &token, &watch->token);
     mem_free(token.places);
     return is_made ? (const char *)watch->token.data : "";
+}
+
+uint64_t core_watch_batch(const struct core_watch *watch)
+{
+    return watch->batch;
 }
 
 const char *core_watch_last_token(const struct core_watch *watch)

@@ -14,7 +14,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <time.h>
 
 #include "base/mem.h"
 #include "client/file_access.h"
@@ -26,7 +25,6 @@
 #include "tools/watch/ctl_follow.h"
 #include "tools/transfer/mirror.h"
 #include "tools/transfer/mirror_links.h"
-#include "tools/transfer/privacy.h"
 #include "tools/transfer/sync_stranger.h"
 
 enum {
@@ -50,7 +48,6 @@ struct syncing {
     struct mirror_links *links; /* those that the present watch has reported */
     uint64_t links_checked_ms;
     uint64_t above_checked_ms; /* 0 until the present watch reports something */
-    size_t denied_size;        /* see privacy_read_above */
     const char *directory, *command;
     char *prefix;
     bool is_once, has_begun;    /* has_begun: the first comparison has finished */
@@ -63,13 +60,6 @@ struct syncing {
     char cluster[FILE_ACCESS_CLUSTER_BYTES]; /* the id; "" until the watch reports something */
     int exit_code;
 };
-
-static uint64_t now_ms(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
 
 static void run_command(struct syncing *syncing)
 {
@@ -95,7 +85,7 @@ static void run_command(struct syncing *syncing)
             CAIRN_FAILED, "the command exited with status %d; the next sync runs it again", status);
     } else {
         syncing->pause_ms = follow_announce_retry(status, syncing->pause_ms);
-        syncing->retry_ms = now_ms() + syncing->pause_ms;
+        syncing->retry_ms = follow_now_ms() + syncing->pause_ms;
     }
 }
 
@@ -105,8 +95,8 @@ static void run_command(struct syncing *syncing)
 static void settle(struct syncing *syncing, bool is_quiet)
 {
     bool is_due = syncing->changed > 0
-                      ? is_quiet || now_ms() - syncing->since_ms > SETTLE_MAX_MS
-                      : mirror_owes_reload(syncing->mirror) && now_ms() >= syncing->retry_ms;
+                      ? is_quiet || follow_now_ms() - syncing->since_ms > SETTLE_MAX_MS
+                      : mirror_owes_reload(syncing->mirror) && follow_now_ms() >= syncing->retry_ms;
     if (syncing->has_begun && is_due) {
         syncing->unloaded += syncing->changed;
         syncing->changed = 0;
@@ -150,7 +140,8 @@ static void check_grants(struct syncing *syncing)
     buf_fini(&list);
 }
 
-static int take(struct syncing *syncing, const struct cairn_change *change, bool is_link)
+static int take(struct syncing *syncing, const struct cairn_change *change,
+                const struct cairn_watch *watch)
 {
     if (change->kind == CAIRN_CHANGE_READY) {
         int status = mirror_end(syncing->mirror);
@@ -161,8 +152,9 @@ static int take(struct syncing *syncing, const struct cairn_change *change, bool
         return status;
     }
     uint64_t version;
-    int changed = mirror_feed_change(&syncing->feed, change, is_link, &version);
-    mirror_links_note(syncing->links, change, is_link && change->kind != CAIRN_CHANGE_DELETE,
+    int changed = mirror_feed_change(&syncing->feed, change, watch, &version);
+    mirror_links_note(syncing->links, change,
+                      client_watch_is_at_link(watch) && change->kind != CAIRN_CHANGE_DELETE,
                       version);
     return changed;
 }
@@ -171,7 +163,7 @@ static int take(struct syncing *syncing, const struct cairn_change *change, bool
 static bool count_changes(struct syncing *syncing, int changed)
 {
     if (changed > 0) {
-        syncing->since_ms = syncing->changed ? syncing->since_ms : now_ms();
+        syncing->since_ms = syncing->changed ? syncing->since_ms : follow_now_ms();
         syncing->changed += (uint64_t)changed;
     }
     return changed >= 0;
@@ -180,25 +172,18 @@ static bool count_changes(struct syncing *syncing, int changed)
 /* Returns as mirror_links_check does. */
 static int check_links(struct syncing *syncing)
 {
-    if (!syncing->has_begun || now_ms() - syncing->links_checked_ms < LINKS_MS) {
+    if (!syncing->has_begun || follow_now_ms() - syncing->links_checked_ms < LINKS_MS) {
         return 0;
     }
     int changed = mirror_links_check(syncing->links, &syncing->feed);
-    syncing->links_checked_ms = now_ms();
+    syncing->links_checked_ms = follow_now_ms();
     return changed;
 }
 
-/* Tells the mirror whom the directories above the prefix keep out. The watch does not cover them.
- * Returns 0 or a status. */
 static int check_above(struct syncing *syncing, uint32_t timeout_ms)
 {
-    mode_t closed;
-    int status = privacy_read_above(syncing->ctl->cairn, span_of_string(syncing->prefix),
-                                    timeout_ms, &syncing->denied_size, &closed);
-    if (status == 0) {
-        mirror_set_above(syncing->mirror, closed);
-    }
-    syncing->above_checked_ms = now_ms();
+    int status = mirror_feed_check_above(&syncing->feed, timeout_ms);
+    syncing->above_checked_ms = follow_now_ms();
     return status;
 }
 
@@ -222,7 +207,8 @@ static int follow(struct syncing *syncing, struct cairn_watch *watch)
         if (!count_changes(syncing, check_links(syncing))) {
             return LOCAL_ERROR;
         }
-        if (syncing->above_checked_ms != 0 && now_ms() - syncing->above_checked_ms >= ABOVE_MS) {
+        if (syncing->above_checked_ms != 0 &&
+            follow_now_ms() - syncing->above_checked_ms >= ABOVE_MS) {
             (void)check_above(syncing, ABOVE_TIMEOUT_MS); /* the watch reports an outage */
         }
         if (mirror_needs_pass(syncing->mirror)) {
@@ -244,7 +230,7 @@ static int follow(struct syncing *syncing, struct cairn_watch *watch)
         if (status != 0) {
             return status;
         }
-        if (!count_changes(syncing, take(syncing, &change, client_watch_is_at_link(watch)))) {
+        if (!count_changes(syncing, take(syncing, &change, watch))) {
             return syncing->feed.status != 0 ? syncing->feed.status : LOCAL_ERROR;
         }
         if (change.kind == CAIRN_CHANGE_READY && syncing->is_once) {
@@ -269,9 +255,8 @@ static bool run_once(struct syncing *syncing)
         mirror_begin(syncing->mirror);
         syncing->feed = (struct mirror_feed){ .cairn = syncing->ctl->cairn,
                                               .mirror = syncing->mirror,
-                                              .prefix_size = options.prefix_size };
+                                              .prefix = span_of_string(syncing->prefix) };
         syncing->above_checked_ms = 0;
-        syncing->denied_size = 0;
         syncing->links = mirror_links_new();
         status = follow(syncing, watch);
         mirror_links_free(syncing->links);
@@ -327,8 +312,9 @@ static bool lacks_keys(struct ctl *ctl, const char *prefix)
  * "../", and the target would be created. Returns 0 or the exit code. */
 static int check_direction(const struct syncing *syncing)
 {
-    static const char advice[] = "`cairn sync PREFIX DIR` only downloads; to upload a directory, run "
-                                 "`cairn import DIR --prefix PREFIX`";
+    static const char advice[] =
+        "`cairn sync PREFIX DIR` only downloads; to upload a directory, run "
+        "`cairn import DIR --prefix PREFIX`";
     struct ctl *ctl = syncing->ctl;
     const char *prefix = syncing->prefix;
     struct stat source, target;

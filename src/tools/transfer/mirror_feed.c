@@ -5,6 +5,7 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
+#include "client/watch/client_watch.h"
 #include "tools/cli/ctl.h"
 #include "tools/transfer/privacy.h"
 
@@ -22,6 +23,7 @@ void mirror_feed_fini(struct mirror_feed *feed)
         mem_free(ahead);
     }
     hashtab_fini(&feed->ahead);
+    hashtab_fini(&feed->checked);
 }
 
 /* --- Keys that the mirror has ahead of the watch */
@@ -49,6 +51,82 @@ static bool is_outdated(struct mirror_feed *feed, const struct cairn_change *cha
     }
     mem_free(hashtab_take(&feed->ahead, hash));
     return false;
+}
+
+/* --- Directories */
+
+/* Returns whether the key exists. Sets feed->status if that is unknown. */
+static bool find_meta(struct mirror_feed *feed, struct span key, struct cairn_meta *meta)
+{
+    struct cairn_request get = { .verb = CAIRN_GET_META, .key = key.data, .key_size = key.size };
+    struct cairn_result found;
+    int status = cairn_call(feed->cairn, &get, &found);
+    *meta = found.meta;
+    cairn_result_free(&found);
+    feed->status = status == CAIRN_NOT_FOUND || status == CAIRN_DENIED ? 0 : status;
+    return status == 0;
+}
+
+int mirror_feed_check_above(struct mirror_feed *feed, uint32_t timeout_ms)
+{
+    mode_t closed;
+    int status =
+        privacy_read_above(feed->cairn, feed->prefix, timeout_ms, &feed->denied_size, &closed);
+    if (status == 0) {
+        mirror_set_above(feed->mirror, closed);
+    }
+    return status;
+}
+
+/* Gives the mirror the directory's marker. Returns 1, 0 if there is none, or -1 after a failure. */
+static int put_marker(struct mirror_feed *feed, struct span marker)
+{
+    struct cairn_change change = { .kind = CAIRN_CHANGE_PUT,
+                                   .key = marker.data,
+                                   .key_size = marker.size };
+    if (!find_meta(feed, marker, &change.meta) ||
+        !privacy_is_directory_mode(marker, &change.meta.attributes)) {
+        return feed->status != 0 ? -1 : 0;
+    }
+    note_ahead(feed, marker, change.meta.version);
+    return mirror_put(feed->mirror, &change, NULL) < 0 ? -1 : 1;
+}
+
+/* Gives the mirror the present modes of all directories above the key. Returns 1, 0 if the key has
+ * been deleted since, or -1 after a failure. */
+static int put_parents(struct mirror_feed *feed, struct span key)
+{
+    bool has_all = true;
+    if (feed->checked.count == 0 && (feed->status = mirror_feed_check_above(feed, 0)) != 0) {
+        return -1;
+    }
+    for (size_t size = feed->prefix.size; size < key.size; size++) {
+        struct span marker = span_of(key.data, size);
+        if (size == 0 || key.data[size - 1] != '/') {
+            continue;
+        }
+        bool is_there = mirror_has_directory(feed->mirror, marker);
+        if (hashtab_put(&feed->checked, hash_bytes(key.data, size), feed) && is_there) {
+            continue;
+        }
+        int found = put_marker(feed, marker);
+        if (found < 0) {
+            return -1;
+        }
+        has_all = has_all && (found || is_there);
+    }
+    /* A private directory may have been removed or renamed since, together with the key. */
+    struct cairn_meta meta;
+    if (has_all || find_meta(feed, key, &meta)) {
+        return 1;
+    }
+    return feed->status != 0 ? -1 : 0;
+}
+
+static void forget_markers(struct mirror_feed *feed)
+{
+    hashtab_fini(&feed->checked);
+    feed->checked = (struct hashtab){ 0 };
 }
 
 /* --- Values */
@@ -82,7 +160,9 @@ static int read_once(struct mirror_feed *feed, struct span key, uint64_t *versio
     struct cairn_result found;
     feed->status = cairn_call(feed->cairn, &get, &found);
     *version = feed->status == 0 ? found.meta.version : 0;
-    int changed = feed->status == 0 ? put_found(feed, key, &found) : -1;
+    forget_markers(feed); /* the value can be newer than they are */
+    int is_wanted = feed->status == 0 ? put_parents(feed, key) : -1;
+    int changed = is_wanted == 1 ? put_found(feed, key, &found) : is_wanted;
     cairn_result_free(&found);
     return changed;
 }
@@ -110,58 +190,17 @@ int mirror_feed_read(struct mirror_feed *feed, struct span key, uint64_t *versio
     return 0;
 }
 
-/* --- Directories */
-
-/* Returns whether the key exists. Sets feed->status if that is unknown. */
-static bool find_meta(struct mirror_feed *feed, struct span key, struct cairn_meta *meta)
-{
-    struct cairn_request get = { .verb = CAIRN_GET_META, .key = key.data, .key_size = key.size };
-    struct cairn_result found;
-    int status = cairn_call(feed->cairn, &get, &found);
-    *meta = found.meta;
-    cairn_result_free(&found);
-    feed->status = status == CAIRN_NOT_FOUND || status == CAIRN_DENIED ? 0 : status;
-    return status == 0;
-}
-
-/* Gives the mirror the markers of the directories above the key that it lacks. Returns 1, 0 if the
- * key has been deleted since, or -1 after a failure. */
-static int put_parents(struct mirror_feed *feed, struct span key)
-{
-    bool has_all = true;
-    struct cairn_meta meta;
-    for (size_t size = feed->prefix_size + 1; size < key.size; size++) {
-        struct span marker = span_of(key.data, size);
-        if (key.data[size - 1] != '/' || mirror_has_directory(feed->mirror, marker)) {
-            continue;
-        }
-        if (find_meta(feed, marker, &meta) && privacy_is_directory_mode(marker, &meta.attributes)) {
-            struct cairn_change change = {
-                .kind = CAIRN_CHANGE_PUT, .key = marker.data, .key_size = marker.size, .meta = meta
-            };
-            if (mirror_put(feed->mirror, &change, NULL) < 0) {
-                return -1;
-            }
-            note_ahead(feed, marker, meta.version);
-        } else if (feed->status != 0) {
-            return -1;
-        } else {
-            has_all = false;
-        }
-    }
-    /* A private directory may have been removed or renamed since, together with the key. */
-    if (has_all || find_meta(feed, key, &meta)) {
-        return 1;
-    }
-    return feed->status != 0 ? -1 : 0;
-}
-
 /* --- Changes */
 
-int mirror_feed_change(struct mirror_feed *feed, const struct cairn_change *change, bool is_link,
-                       uint64_t *version)
+int mirror_feed_change(struct mirror_feed *feed, const struct cairn_change *change,
+                       const struct cairn_watch *watch, uint64_t *version)
 {
     struct span key = span_of(change->key, change->key_size);
+    bool is_link = client_watch_is_at_link(watch);
+    if (feed->batch != client_watch_batch(watch)) {
+        feed->batch = client_watch_batch(watch);
+        forget_markers(feed);
+    }
     feed->status = 0;
     *version = 0;
     if (is_outdated(feed, change, is_link)) {
@@ -170,15 +209,11 @@ int mirror_feed_change(struct mirror_feed *feed, const struct cairn_change *chan
     if (change->kind == CAIRN_CHANGE_DELETE) {
         return mirror_delete(feed->mirror, key.data, key.size);
     }
-    if (change->kind != CAIRN_CHANGE_PRESENT && !mirror_has_directory(feed->mirror, key)) {
-        int is_wanted = put_parents(feed, key);
-        if (is_wanted != 1) {
-            return is_wanted;
-        }
-    }
     if (change->value || privacy_is_directory_mode(key, &change->meta.attributes)) {
-        *version = change->meta.version;
-        return mirror_put(feed->mirror, change, NULL);
+        int is_wanted =
+            feed->batch > 0 ? put_parents(feed, key) : 1; /* else the listing had them */
+        *version = is_wanted == 1 ? change->meta.version : 0;
+        return is_wanted == 1 ? mirror_put(feed->mirror, change, NULL) : is_wanted;
     }
     int changed = mirror_feed_read(feed, key, version);
     if (!is_link && *version > change->meta.version) {
