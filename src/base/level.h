@@ -46,7 +46,7 @@ enum {
     LEVEL_0_5 = 16, /* release 0.5.0: owned SQL tables (format 2 of a definition) */
     LEVEL_0_6 = 17, /* release 0.6.0: VERB_CHUNK_HOLD, gathered primaries, reports of mounts */
     LEVEL_0_7 = 18, /* release 0.7.0: sums of grains (FORMAT_IDENTITY_SUMS) */
-    LEVEL_0_8 = 19, /* release 0.8.0 */
+    LEVEL_0_8 = 19, /* release 0.8.0: the times of removed users and nodes (base/issuance.h) */
     LEVEL_KNOWN = LEVEL_0_8 + FORMAT_STEP,
 };
 

@@ -8,6 +8,7 @@
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <time.h>
 
 static BIO *open_text(struct span pem)
@@ -72,13 +73,36 @@ static bool copy_text(const unsigned char *text, int size, char *out, size_t roo
     return fits;
 }
 
-uint64_t tls_certificate_expiry_s(X509 *certificate)
+/* Returns 0 for a time that is malformed or before 1970. */
+static uint64_t seconds_of(const ASN1_TIME *time)
 {
     struct tm date;
-    bool is_valid = ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &date);
+    time_t seconds = ASN1_TIME_to_tm(time, &date) ? timegm(&date) : 0;
 
     ERR_clear_error();
-    return is_valid ? (uint64_t)timegm(&date) : 0;
+    return seconds > 0 ? (uint64_t)seconds : 0;
+}
+
+uint64_t tls_certificate_expiry_s(X509 *certificate)
+{
+    return seconds_of(X509_get0_notAfter(certificate));
+}
+
+struct issuance tls_certificate_issuance(X509 *certificate)
+{
+    ASN1_IA5STRING *comment = X509_get_ext_d2i(certificate, NID_netscape_comment, NULL, NULL);
+    char text[64] = "";
+
+    if (comment) {
+        copy_text(ASN1_STRING_get0_data(comment), ASN1_STRING_length(comment), text, sizeof text);
+    }
+    ASN1_IA5STRING_free(comment);
+    ERR_clear_error();
+    bool is_exact = strncmp(text, TLS_COMMENT_FOLLOWS, strlen(TLS_COMMENT_FOLLOWS)) == 0;
+    if (is_exact || strncmp(text, TLS_COMMENT_ISSUED, strlen(TLS_COMMENT_ISSUED)) == 0) {
+        return (struct issuance){ strtoull(strchr(text, '=') + 1, NULL, 10), is_exact };
+    }
+    return (struct issuance){ .time_us = seconds_of(X509_get0_notBefore(certificate)) * 1000000 };
 }
 
 void tls_certificate_name(X509 *certificate, char *out, size_t room)

@@ -11,6 +11,13 @@
 
 #include "base/bytes.h"
 #include "base/fingerprint.h"
+#include "base/issuance.h"
+
+/* A certificate carries its issuance in the comment extension (nsComment), as one of these texts and
+ * a decimal number. Every TLS library accepts that extension, and CAs do not copy it from requests,
+ * as they do a subject. */
+#define TLS_COMMENT_FOLLOWS "cairn follows_us="
+#define TLS_COMMENT_ISSUED "cairn issued_us="
 
 enum {
     TLS_HOST_BYTES = 256,
@@ -37,6 +44,7 @@ void tls_certificate_list_hosts(struct x509_st *certificate, char out[TLS_NAMES_
 void tls_certificate_pack_hosts(struct x509_st *certificate, struct buf *out);
 /* The end of its validity, in seconds since 1970; 0 if that is malformed. */
 uint64_t tls_certificate_expiry_s(struct x509_st *certificate);
+struct issuance tls_certificate_issuance(struct x509_st *certificate);
 
 bool tls_certificate_is_authority(struct x509_st *certificate);
 /* Whether no extension forbids the use. A certificate without extensions permits both. */

@@ -3,6 +3,7 @@
 #include "wire/tls_issue.h"
 
 #include <arpa/inet.h>
+#include <inttypes.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
@@ -11,6 +12,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "wire/tls_certificate.h"
 
 enum { SERIAL_BITS = 127, NAME_BYTES = 64 /* X.520: ub-common-name */ };
 
@@ -82,6 +84,15 @@ static bool add_extensions(X509 *certificate, X509 *signer, enum tls_purpose pur
            (!names || add_extension(certificate, signer, NID_subject_alt_name, names));
 }
 
+static bool add_issuance(X509 *certificate, X509 *signer, struct issuance issuance)
+{
+    char text[64];
+
+    snprintf(text, sizeof text, "%s%" PRIu64,
+             issuance.is_exact ? TLS_COMMENT_FOLLOWS : TLS_COMMENT_ISSUED, issuance.time_us);
+    return add_extension(certificate, signer, NID_netscape_comment, text);
+}
+
 static bool set_serial(X509 *certificate)
 {
     BIGNUM *number = BN_new();
@@ -103,7 +114,8 @@ static bool fill(X509 *certificate, X509 *signer, EVP_PKEY *key,
            X509_NAME_add_entry_by_NID(subject, NID_commonName, MBSTRING_UTF8,
                                       (const unsigned char *)spec->name, -1, -1, 0) &&
            X509_set_issuer_name(certificate, X509_get_subject_name(signer)) &&
-           add_extensions(certificate, signer, spec->purpose, names);
+           add_extensions(certificate, signer, spec->purpose, names) &&
+           (spec->purpose == TLS_AUTHORITY || add_issuance(certificate, signer, spec->issuance));
 }
 
 /* Appends the contents of a memory BIO to `to`. */

@@ -9,6 +9,7 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
+#include "base/issuance.h"
 
 enum tls_purpose {
     TLS_AUTHORITY, /* a CA, which signs other certificates */
@@ -21,6 +22,7 @@ struct tls_certificate_spec {
     const char *name;  /* the common name */
     const char *hosts; /* "HOST[,HOST…]": a node's DNS names and IP addresses; may be NULL */
     uint64_t from_us, to_us; /* validity period, in µs since 1970 */
+    struct issuance issuance; /* not for a CA */
 };
 
 /* The signing CA, in PEM. If both are empty, the new certificate is self-signed. */

@@ -10,10 +10,10 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "client/transport/wall_clock.h"
 
 enum { FILE_BYTES = 64 << 10 };
 static const uint64_t second_us = 1000 * 1000;
@@ -96,13 +96,14 @@ static int write_pair(const struct certificate *certificate, const struct buf *c
 int certificate_make(const struct certificate *certificate, struct err *err)
 {
     bool is_authority = certificate->purpose == TLS_AUTHORITY;
-    uint64_t now_us = (uint64_t)time(NULL) * second_us;
+    uint64_t now_us = (uint64_t)wall_clock_now_us();
     struct tls_certificate_spec request = {
         .purpose = certificate->purpose,
         .name = certificate->name,
         .hosts = certificate->hosts,
         .from_us = now_us - CERTIFICATE_EARLY_S * second_us,
         .to_us = now_us + certificate->days * 86400 * second_us,
+        .issuance = { .time_us = now_us },
     };
     struct buf signer_cert = { 0 }, signer_key = { 0 }, cert = { 0 }, key = { 0 };
     int status = 0;

@@ -694,8 +694,8 @@ static char *store(const char *folder, const char *name, const struct buf *text)
 static void make_files(const char *folder)
 {
     uint64_t now_us = (uint64_t)time(NULL) * 1000000;
-    struct tls_certificate_spec wish = { TLS_AUTHORITY, "ca", NULL, now_us - 1000000,
-                                         now_us + 3600000000 };
+    struct tls_certificate_spec wish = { TLS_AUTHORITY,       "ca", NULL, now_us - 1000000,
+                                         now_us + 3600000000, { 0 } };
     struct tls_signer self = { 0 };
     struct buf ca = { 0 }, ca_key = { 0 }, cert = { 0 }, key = { 0 };
     struct err err;

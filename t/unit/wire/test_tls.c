@@ -34,7 +34,7 @@ struct fixture {
 static struct pair issue(enum tls_purpose purpose, const char *name, const char *hosts,
                          const struct pair *signer, uint64_t from_us, uint64_t to_us)
 {
-    struct tls_certificate_spec wish = { purpose, name, hosts, from_us, to_us };
+    struct tls_certificate_spec wish = { purpose, name, hosts, from_us, to_us, { 0 } };
     struct tls_signer by = { 0 };
     struct pair pair = { 0 };
     struct err err;
@@ -454,7 +454,9 @@ static void authorities_sign_only_what_can_be(void **state)
     struct tls_signer client = { buf_span(&fixture->client.cert), buf_span(&fixture->client.key) };
     struct tls_signer authority = { buf_span(&fixture->authority.cert),
                                     buf_span(&fixture->authority.key) };
-    struct tls_certificate_spec wish = { TLS_NODE, "n", "127.0.0.1", now_us, now_us + day_us };
+    struct tls_certificate_spec wish = {
+        TLS_NODE, "n", "127.0.0.1", now_us, now_us + day_us, { 0 }
+    };
     struct buf cert = { 0 }, key = { 0 };
     struct err err;
 
