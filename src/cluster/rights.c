@@ -121,6 +121,7 @@ static int take_user(const Cairn__Control__User *from, struct rights_user *out, 
     out->name = from->name;
     out->is_admin = from->is_admin;
     out->is_backup = from->is_backup;
+    out->follows_us = from->follows_us;
     out->has_token = from->token_hash.len != 0;
     if (out->has_token) {
         memcpy(out->token_hash, from->token_hash.data, RIGHTS_HASH_BYTES);
@@ -232,6 +233,12 @@ const struct rights_user *rights_find_token(const struct rights *rights,
         }
     }
     return NULL;
+}
+
+bool rights_own_certificate(const struct rights_user *user, struct issuance issuance)
+{
+    return issuance.is_exact ? issuance.time_us == user->follows_us
+                             : issuance.time_us >= user->follows_us;
 }
 
 /* Returns how many ranges begin at or before the key. */

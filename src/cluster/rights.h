@@ -18,6 +18,7 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
+#include "base/issuance.h"
 
 enum {
     RIGHTS_HASH_BYTES = 32,       /* of a token's hash */
@@ -47,6 +48,7 @@ struct rights_user {
     bool is_backup;
     bool has_token;
     uint8_t token_hash[RIGHTS_HASH_BYTES];
+    uint64_t follows_us; /* when the previous user of this name was removed; 0: never */
     struct rights_ranges of[RIGHTS_KINDS];
     /* What scans show: the read ranges without the internal directories, unless the user may read
      * all keys. Here `prefix` is only the first key of a range. The bytes are borrowed. */
@@ -81,6 +83,10 @@ void rights_free(struct rights *rights); /* NULL allowed */
 const struct rights_user *rights_find_name(const struct rights *rights, const char *name);
 const struct rights_user *rights_find_token(const struct rights *rights,
                                             const uint8_t hash[RIGHTS_HASH_BYTES]);
+
+/* Returns whether a certificate with the user's name was issued for this user, and not for another
+ * one of that name. */
+bool rights_own_certificate(const struct rights_user *user, struct issuance issuance);
 
 /* Returns whether the user may read or write (`kind`) the key. */
 bool rights_allow(const struct rights_user *user, enum rights_kind kind, struct span key);
