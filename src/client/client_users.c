@@ -1,5 +1,5 @@
 /* Blocking and event-driven requests about users: cairn_check and cairn_may_write of cairn.h, and
- * the functions of users.h, file_access.h and versions.h.
+ * the functions of users.h, on_behalf.h, file_access.h and versions.h.
  *
  * `cairn user`, backup and restore call the blocking functions, and the mount calls cairn_may_write
  * and those of file_access.h. Requests go to any node (core_ask_any), which decides whether the
@@ -13,8 +13,11 @@
 #include "client/file_access.h"
 #include "client/core_private.h"
 #include "client/files/side_records.h"
+#include "client/on_behalf.h"
+#include "client/restorer.h"
 #include "client/users.h"
 #include "client/versions.h"
+#include "cluster/removed_users.h"
 #include "cluster/rights.h"
 #include "proto/client.pb-c.h"
 #include "proto/control.pb-c.h"
@@ -74,6 +77,12 @@ int cairn_check(struct cairn *cairn, void (*done)(void *arg, int status), void *
         mem_free(check);
     }
     return status;
+}
+
+void on_behalf_of_certificate(struct cairn *cairn, struct issuance issuance)
+{
+    cairn->core->is_user_certified = true;
+    cairn->core->user_issuance = issuance;
 }
 
 bool cairn_may_write(struct cairn *cairn, const void *key, size_t key_size)
@@ -229,6 +238,99 @@ int users_read(struct cairn *cairn, bool is_self, struct buf *list, uint64_t *ve
     int status = ask_users(cairn, &request, &waiting);
     *version = waiting.version;
     return status == ERR_NOT_FOUND ? 0 : status;
+}
+
+/* The caller frees *out with rights_free. */
+static int unpack_rights(struct cairn *cairn, struct span packed, uint64_t version,
+                         struct rights **out)
+{
+    struct err err;
+    if (rights_unpack(packed, version, out, &err) != 0) {
+        core_set_error(cairn->core, ERR_CORRUPT, "the list of users is malformed");
+        return ERR_CORRUPT;
+    }
+    return 0;
+}
+
+static int read_rights(struct cairn *cairn, struct rights **out)
+{
+    struct buf packed = { 0 };
+    uint64_t version;
+    int status = users_read(cairn, false, &packed, &version);
+    status = status ? status : unpack_rights(cairn, buf_span(&packed), version, out);
+    buf_fini(&packed);
+    return status;
+}
+
+int users_exist(struct cairn *cairn, bool *out)
+{
+    struct rights *rights = NULL;
+    int status = read_rights(cairn, &rights);
+    *out = rights && rights->count > 0;
+    rights_free(rights);
+    return status;
+}
+
+int users_find_issuance(struct cairn *cairn, const char *name, struct issuance *out,
+                        bool *is_missing)
+{
+    struct rights *rights;
+    int status = read_rights(cairn, &rights);
+    if (status) {
+        return status;
+    }
+    *out = (struct issuance){ removed_users_last_us(rights, name), .is_exact = true };
+    *is_missing = rights->count > 0 && !rights_find_name(rights, name);
+    rights_free(rights);
+    return 0;
+}
+
+int users_check_removal(struct cairn *cairn, bool has_tls, const char *name)
+{
+    const struct topology *topology;
+    if (!has_tls || !removed_users_covers(name)) {
+        return 0;
+    }
+    int status = restorer_peek_topology(cairn, &topology);
+    if (status == 0 && topology->feature_level < LEVEL_0_8) {
+        status = ERR_UNSUPPORTED;
+        core_set_error(cairn->core, status,
+                       "below feature level 19, a later user of a removed name would inherit its "
+                       "certificates. Finish the upgrade to 0.8.0, or lock the user out with "
+                       "`cairn user revoke` and `cairn user token --no-token`");
+    }
+    return status;
+}
+
+static int try_adding_removals(struct cairn *cairn, const struct rights *saved)
+{
+    struct rights *present = NULL;
+    struct buf packed = { 0 };
+    int status = read_rights(cairn, &present);
+    if (status == 0 && removed_users_merge(present, saved, &packed)) {
+        status = users_replace(cairn, buf_span(&packed), &present->version);
+    }
+    buf_fini(&packed);
+    rights_free(present);
+    return status;
+}
+
+int users_add_removals(struct cairn *cairn, struct span saved)
+{
+    enum { TRIES = 20 }; /* other administrators may change the list at the same time */
+    struct rights *rights;
+    int status = unpack_rights(cairn, saved, 0, &rights);
+    if (status) {
+        return status;
+    }
+    for (int i = 0; i < TRIES && removed_users_are_recorded(rights); i++) {
+        status = try_adding_removals(cairn, rights);
+        if (status != ERR_EXISTS && status != ERR_CONDITION_FAILED) {
+            break;
+        }
+    }
+    rights_free(rights);
+    return status;
 }
 
 int users_replace(struct cairn *cairn, struct span list, uint64_t *version)

@@ -32,6 +32,7 @@
 #include "base/check.h"
 #include "base/file_id.h"
 #include "base/hashtab.h"
+#include "base/issuance.h"
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/name.h"
@@ -757,6 +758,8 @@ struct core {
     uint32_t pid;
     struct reference_keys *reference_keys; /* reference_keys.h; NULL until there is one */
     char *token, *user; /* shown with the hello; NULL: nothing is */
+    bool is_user_certified; /* the same, with user_issuance; see client/on_behalf.h */
+    struct issuance user_issuance;
     bool is_restorer;   /* the same; see client/restorer.h */
     const char *only_address; /* a seed link's, if all other addresses count as unreachable */
     uint64_t heard_epoch; /* of the newest topology that a node has mentioned */

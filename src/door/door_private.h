@@ -38,6 +38,7 @@ struct door_principal {
     struct list link; /* in door->principals */
     struct door *door;
     char *token, *user; /* NULL if not given */
+    struct issuance issuance; /* of the certificate that names `user`, if there is no token */
     struct cairn *cairn;
     struct writer {
         struct cairn *cairn; /* NULL until needed; writers[0] uses the principal's main handle */

@@ -7,7 +7,7 @@
  * certificate names. The nodes check every frame (request/access.h). Only pages served from local
  * state need an explicit check: see principal_check.
  *
- * If the cluster has no users, no request is refused for its credentials. Requests without usable
+ * If the cluster has no users, only an empty token is refused. Other requests without usable
  * credentials share the anonymous principal.
  *
  * The exception to both is a token that replaces a client certificate (--http-tokens). Such a
@@ -27,6 +27,7 @@
 #include "base/base64.h"
 #include "base/err.h"
 #include "base/limits.h"
+#include "client/on_behalf.h"
 #include "door/door_private.h"
 #include "door/http/http_text.h"
 #include "door/node_report.h"
@@ -44,6 +45,7 @@ static const char anonymous[] = "anonymous";
 
 struct credentials {
     char token[TOKEN_BYTES], user[USER_BYTES]; /* empty if not given */
+    struct issuance issuance;                  /* as in struct door_principal */
 };
 
 /* --- Credentials */
@@ -84,6 +86,7 @@ static void take_certificate(const struct exchange *exchange, struct credentials
     if (!is_known || !identity.is_node) {
         snprintf(out->user, sizeof out->user, "%s",
                  is_known && identity.name[0] ? identity.name : anonymous);
+        out->issuance = is_known ? identity.issuance : out->issuance;
     }
 }
 
@@ -110,6 +113,16 @@ static bool read_credentials(const struct exchange *exchange, struct credentials
            copy(rest, out->token, sizeof out->token);
 }
 
+/* Whether the header is there but has no token: it is empty, or "Bearer" or "Basic" alone. */
+static bool names_empty_token(const struct exchange *exchange)
+{
+    struct span field = exchange_field(exchange, "authorization");
+    struct span text = field.data ? http_text_trim(field) : field;
+
+    return field.data &&
+           (text.size == 0 || http_text_equal(text, "bearer") || http_text_equal(text, "basic"));
+}
+
 /* --- Principals */
 
 int principal_open_handle(const struct door_principal *principal, struct cairn **out,
@@ -131,6 +144,9 @@ int principal_open_handle(const struct door_principal *principal, struct cairn *
     }
     cairn_use_zone(*out, NULL); /* this host's zone is not the caller's */
     cairn_label(*out, NULL);    /* nor is this process's CAIRN_LABEL */
+    if (principal->user && !principal->token) {
+        on_behalf_of_certificate(*out, principal->issuance);
+    }
     if (!door->cairn && door->config.tls) {
         status = cairn_use_tls(*out, door->config.tls, error_text);
     }
@@ -169,6 +185,7 @@ static struct door_principal *principal_new(struct door *door,
     principal->door = door;
     principal->token = credentials->token[0] ? mem_strdup(credentials->token) : NULL;
     principal->user = credentials->user[0] ? mem_strdup(credentials->user) : NULL;
+    principal->issuance = credentials->issuance;
     list_init(&principal->waiting);
     list_init(&principal->callers);
     list_init(&principal->cluster.waiting);
@@ -226,7 +243,9 @@ static struct door_principal *find(struct door *door, const struct credentials *
     {
         struct door_principal *principal = container_of(at, struct door_principal, link);
         if (is_same(principal->token, credentials->token) &&
-            is_same(principal->user, credentials->user)) {
+            is_same(principal->user, credentials->user) &&
+            principal->issuance.time_us == credentials->issuance.time_us &&
+            principal->issuance.is_exact == credentials->issuance.is_exact) {
             return principal;
         }
     }
@@ -256,6 +275,11 @@ static bool take_label(struct exchange *exchange)
 bool principal_enter(struct exchange *exchange)
 {
     if (!take_label(exchange)) {
+        return false;
+    }
+    if (names_empty_token(exchange)) {
+        exchange_fail(exchange, ERR_UNAUTHENTICATED,
+                      "the Authorization header has an empty token; send a token, or no header");
         return false;
     }
     struct door *door = exchange->door;

@@ -18,6 +18,7 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
+#include "base/issuance.h"
 #include "base/list.h"
 #include "base/mem.h"
 
@@ -107,6 +108,7 @@ struct env_identity {
     bool is_node;    /* it is one: valid for the host of a member, and not revoked */
     bool is_revoked; /* only where the env lets such a connection open */
     uint64_t expiry_s; /* of the certificate, in seconds since 1970 */
+    struct issuance issuance;
     struct x509_st *certificate; /* for wire/tls_certificate.h; lasts as long as the connection */
 };
 

@@ -45,6 +45,16 @@ static int find_anonymous(const struct rights *rights, struct principal *princip
     return principal->user ? 0 : refuse(principal, ERR_UNAUTHENTICATED, text);
 }
 
+/* principal->user has the name in a certificate. Refuses that if it is another user's. */
+static int check_owner(struct principal *principal, struct issuance issuance)
+{
+    return rights_own_certificate(principal->user, issuance)
+               ? 0
+               : refuse(principal, ERR_UNAUTHENTICATED,
+                        "the certificate was issued for another user of this name, or before such "
+                        "a user was removed; get a new one with `cairn invite --client NAME`");
+}
+
 /* Finds the user by token, else by certificate. Without a token or a matching certificate, the
  * client is the anonymous user, if that user exists. */
 static int find_by_credentials(const struct access *access, struct principal *principal)
@@ -65,6 +75,9 @@ static int find_by_credentials(const struct access *access, struct principal *pr
                       : rights && principal->certificate[0] != 0
                           ? rights_find_name(rights, principal->certificate)
                           : NULL;
+    if (principal->user && !principal->is_node) {
+        return check_owner(principal, principal->issuance);
+    }
     return principal->user || !rights
                ? 0
                : find_anonymous(rights, principal,
@@ -99,9 +112,10 @@ static int find(const struct access *access, struct principal *principal)
                  * sent no credentials. */
         return find_anonymous(access->rights, principal, NULL);
     }
-    return principal->user
-               ? 0
-               : refuse(principal, ERR_UNAUTHENTICATED, "the requested user does not exist");
+    if (!principal->user) {
+        return refuse(principal, ERR_UNAUTHENTICATED, "the requested user does not exist");
+    }
+    return principal->is_wanted_certified ? check_owner(principal, principal->wanted_issuance) : 0;
 }
 
 int access_identify(const struct access *access, struct principal *principal, const char **text)

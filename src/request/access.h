@@ -37,12 +37,16 @@ struct principal {
     const char *from; /* the client's address, for the log; borrowed */
     /* the name in the certificate; "" if there is none or it is too long for a user name */
     char certificate[LIMIT_NAME_BYTES + 1];
+    struct issuance issuance; /* of that certificate */
     bool is_node;    /* the certificate is a node's */
     bool is_joining; /* it is `cairn join`, with a certificate that may become a node's */
     bool has_token;
     uint8_t token[RIGHTS_HASH_BYTES];
     /* the user to act as; "" for the user that the credentials identify */
     char wanted[LIMIT_NAME_BYTES + 2];
+    /* The HTTP gateway has read `wanted` in its client's certificate, which has this issuance. */
+    bool is_wanted_certified;
+    struct issuance wanted_issuance;
     /* The cached result of access_identify, valid while access->changes == seen. */
     uint64_t seen;
     const struct rights_user *user; /* NULL if identification failed */

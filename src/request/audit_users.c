@@ -45,13 +45,9 @@ static void audit_user(struct request *request, const struct rights_user *old,
     }
 }
 
-void audit_users(struct request *request, const struct rights *new, uint64_t version)
+void audit_users(struct request *request, const struct rights *new)
 {
     const struct rights *old = request_owner(request)->access.rights;
-    if ((old ? old->version : 0) != version) {
-        request_audit(request, "users_replace", "count=%zu", new->count);
-        return;
-    }
     for (size_t i = 0; old && i < old->count; i++) {
         if (!rights_find_name(new, old->users[i].name)) {
             request_audit(request, "user_remove", "name=%s", old->users[i].name);

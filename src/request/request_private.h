@@ -382,8 +382,8 @@ struct span users_without_secret(struct span packed);
 
 /* --- audit_users.c */
 
-/* Adds the audit events for replacing the list of users of this version by `new`. */
-void audit_users(struct request *request, const struct rights *new, uint64_t version);
+/* Adds the audit events for replacing the node's list of users by `new`. */
+void audit_users(struct request *request, const struct rights *new);
 
 /* --- request_route.c */
 

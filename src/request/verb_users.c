@@ -7,9 +7,13 @@
  * users_start for the calls in client/users.h. It validates the request and hands it to the
  * key-value verb (settings.h), which answers and frees it. Any user may read its own entry,
  * and a backup user the list; everything else needs an administrator. A malformed list, or one that
- * has users but no administrator, is refused with ERR_BAD_REQUEST. */
+ * has users but no administrator, is refused with ERR_BAD_REQUEST.
+ *
+ * The node adds the record of removed users (cluster/removed_users.h) and the secret that signs
+ * tickets to the list that it stores. */
 #include "base/check.h"
 #include "base/level.h"
+#include "cluster/removed_users.h"
 #include "request/verb_kv_private.h"
 #include "proto/control.pb-c.h"
 
@@ -60,30 +64,28 @@ static void answer_self(struct request *request)
     request_answer(request, 0, 0, &response.base, &piece, 1);
 }
 
-/* Validates a list that is to replace this version, and notes its changes for the audit trail.
- * Returns 0 or an error. */
-static int judge_list(struct request *request, struct span packed, uint64_t version,
-                      struct err *err)
+/* Validates a list that is to replace the node's. Returns 0 or an error. */
+static int judge_list(const struct request *request, const struct rights *rights, struct err *err)
 {
     uint32_t level = request->host->groups->topology->feature_level;
-    struct rights *rights;
-    int status = rights_unpack(packed, 0, &rights, err);
-    if (status != 0) {
-        return status;
-    }
     if (!rights_have_admin(rights)) {
-        status = err_set(err, ERR_BAD_REQUEST, "at least one user must be an administrator");
+        return err_set(err, ERR_BAD_REQUEST, "at least one user must be an administrator");
     }
-    for (size_t i = 0; status == 0 && level < LEVEL_0_3 && i < rights->count; i++) {
+    for (size_t i = 0; level < LEVEL_0_3 && i < rights->count; i++) {
         if (rights->users[i].is_backup) {
-            status = err_set(err, ERR_UNSUPPORTED, "backup users need Cairn 0.3.0 on all nodes");
+            return err_set(err, ERR_UNSUPPORTED, "backup users need Cairn 0.3.0 on all nodes");
         }
     }
-    if (status == 0) {
-        audit_users(request, rights, version);
+    /* A node of 0.7.0 may have stored the record of a restored list, without knowing it. */
+    const struct rights *known = request_owner(request)->access.rights;
+    if (level < LEVEL_0_8 && removed_users_are_recorded(rights) &&
+        !(known && removed_users_are_recorded(known))) {
+        return err_set(err, ERR_UNSUPPORTED,
+                       "the list of users records removed users, which needs feature level %d "
+                       "(Cairn 0.8.0 on all nodes)",
+                       LEVEL_0_8);
     }
-    rights_free(rights);
-    return status;
+    return 0;
 }
 
 /* --- The secret that signs tickets
@@ -120,46 +122,68 @@ struct span users_without_secret(struct span packed)
     return packed;
 }
 
-/* Replaces *packed by a copy in the request's memory that ends with the cluster's secret, or with a
- * new secret if there is none yet. Returns false if out of memory. */
-static bool add_secret(struct request *request, struct span *packed)
+/* Appends the cluster's secret, or a new one if there is none yet. */
+static void add_secret(struct request *request, struct buf *packed)
 {
     const struct rights *rights = request_owner(request)->access.rights;
-    if (packed->size == 0 || request->host->groups->topology->feature_level < LEVEL_0_2) {
-        return true;
-    }
-    uint8_t *bytes = request_try_alloc(request, packed->size + SECRET_FIELD_BYTES_MAX);
-    if (!bytes) {
-        return false;
-    }
-    uint8_t secret[RIGHTS_SECRET_BYTES];
+    uint8_t secret[RIGHTS_SECRET_BYTES], room[SECRET_FIELD_BYTES_MAX];
     if (rights && rights->ticket_secret) {
         memcpy(secret, rights->ticket_secret, sizeof secret);
     } else {
         env_random(request->host->env, secret, sizeof secret);
     }
-    memcpy(bytes, packed->data, packed->size);
-    *packed = span_of(bytes, packed->size + pack_secret(secret, bytes + packed->size).size);
-    return true;
+    buf_append_span(packed, pack_secret(secret, room));
 }
 
 /* --- Requests */
 
 static const char only_admin_text[] = "only an administrator may see or change users";
 
-/* Replaces the list if it still has this version. Version 0 requires that no list exists. */
-static void replace_users(struct request *request, struct span users, uint64_t version)
+/* Sets *out to the list as it is to be stored, in the request's memory. */
+static int complete_list(struct request *request, const struct rights *rights, struct span sent,
+                         struct span *out, struct err *err)
 {
-    struct err err;
-    if (!add_secret(request, &users)) {
-        request_fail(request, ERR_NO_MEMORY, NULL);
-        return;
+    uint32_t level = request->host->groups->topology->feature_level;
+    struct buf packed = { 0 };
+    if (level >= LEVEL_0_8) {
+        removed_users_pack(request_owner(request)->access.rights, rights,
+                           env_wall_us(request->host->env), &packed);
+    } else {
+        buf_append_span(&packed, sent);
     }
-    if (judge_list(request, users, version, &err)) {
+    if (rights->count > 0 && level >= LEVEL_0_2) {
+        add_secret(request, &packed);
+    }
+    int status = 0;
+    uint8_t *bytes = request_try_alloc(request, packed.size + 1);
+    if (packed.size > RIGHTS_BYTES_MAX) {
+        status = err_set(err, ERR_BAD_REQUEST, "the list of users is too long");
+    } else if (!bytes) {
+        status = err_set(err, ERR_NO_MEMORY, "out of memory");
+    } else {
+        *out =
+            span_of(packed.size > 0 ? memcpy(bytes, packed.data, packed.size) : bytes, packed.size);
+    }
+    buf_fini(&packed);
+    return status;
+}
+
+/* Replaces the list that this node knows, if that is still the stored one. */
+static void replace_users(struct request *request, struct span sent)
+{
+    const struct rights *known = request_owner(request)->access.rights;
+    struct rights *rights = NULL;
+    struct span users = { 0 };
+    struct err err;
+    if (rights_unpack(sent, 0, &rights, &err) || judge_list(request, rights, &err) ||
+        complete_list(request, rights, sent, &users, &err)) {
+        rights_free(rights);
         request_fail(request, err.code, err.text);
         return;
     }
-    setting_replace(request, SETTING_USERS, users, version);
+    audit_users(request, rights);
+    rights_free(rights);
+    setting_replace(request, SETTING_USERS, users, known ? known->version : 0);
 }
 
 void requests_add_ticket_secret(struct requests *requests)
@@ -183,16 +207,22 @@ void requests_add_ticket_secret(struct requests *requests)
         return;
     }
     cairn__control__users__pack(rights->message, packed);
-    replace_users(request, span_of(packed, size), rights->version);
+    replace_users(request, span_of(packed, size));
 }
 
-/* The client may have read a list that has not reached this node yet. The audit trail compares the
- * new list with that one, so the change waits briefly for it. */
+static void users_expire(struct request *request)
+{
+    request_fail(request, ERR_UNAVAILABLE, "this node has not received the latest users yet");
+}
+
+/* Only the list that the client has read shows which users it removes. That list may not have
+ * reached this node yet, so the change waits briefly for it. Version 0 means that no list exists. */
 static void change_users(struct request *request)
 {
     enum { PATIENCE_US = 500 * 1000 };
     const Cairn__V1__UsersRequest *message = request->users_change;
     const struct rights *known = request_owner(request)->access.rights;
+    uint64_t known_version = known ? known->version : 0;
     uint64_t now_us = env_now_us(request->host->env);
     const char *text = NULL;
     int status = request->origin ? request_judge_asker(request, &text) : ERR_CANCELLED;
@@ -200,12 +230,15 @@ static void change_users(struct request *request)
         request_fail(request, status, text);
     } else if (!request_is_by_admin(request)) {
         request_fail(request, ERR_DENIED, only_admin_text);
-    } else if ((known ? known->version : 0) < message->version &&
-               now_us - request->started_us < PATIENCE_US &&
+    } else if (known_version == message->version) {
+        replace_users(request, span_of(message->users.data, message->users.len));
+    } else if (known_version > message->version) {
+        request_fail(request, message->version == 0 ? ERR_EXISTS : ERR_CONDITION_FAILED, NULL);
+    } else if (now_us - request->started_us < PATIENCE_US &&
                now_us + PATIENCE_US < request->deadline_us) {
         request_park(request);
     } else {
-        replace_users(request, span_of(message->users.data, message->users.len), message->version);
+        users_expire(request);
     }
 }
 
@@ -236,11 +269,6 @@ static void users_start(struct request *request, const struct frame *frame)
         return;
     }
     setting_read(request, SETTING_USERS);
-}
-
-static void users_expire(struct request *request)
-{
-    request_fail(request, ERR_UNAVAILABLE, "this node has not received the latest users yet");
 }
 
 const struct request_verb verb_users = {

@@ -204,6 +204,7 @@ static void take_principal(struct client *client, const Cairn__V1__Hello *hello)
         (struct principal){ .from = conn_peer(client->conn), .has_token = hello->token[0] != 0 };
     if (conn_identity(client->conn, &identity)) {
         memcpy(principal->certificate, identity.name, sizeof principal->certificate);
+        principal->issuance = identity.issuance;
         principal->is_node = identity.is_node;
         client->may_become_node = identity.is_server && !identity.is_node;
         principal->is_joining = client->may_become_node && !principal->has_token &&
@@ -215,6 +216,11 @@ static void take_principal(struct client *client, const Cairn__V1__Hello *hello)
     }
     /* One that is too long is cut to what no user is called. */
     snprintf(principal->wanted, sizeof principal->wanted, "%s", hello->user);
+    if (hello->user_issuance) {
+        principal->is_wanted_certified = true;
+        principal->wanted_issuance =
+            (struct issuance){ hello->user_issuance->time_us, hello->user_issuance->is_exact };
+    }
 }
 
 /* The HTTP interface of a new member may connect before this node has heard of that member. The

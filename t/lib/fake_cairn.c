@@ -19,6 +19,7 @@
 #include "client/lock/lock_name.h"
 #include "client/mounts/reporter.h"
 #include "client/capacity.h"
+#include "client/on_behalf.h"
 #include "client/trouble.h"
 #include "client/write_guard.h"
 
@@ -675,6 +676,10 @@ int cairn_use_tls(struct cairn *cairn, const struct cairn_tls *tls, char *error_
 int cairn_identify(struct cairn *cairn, const struct cairn_identity *identity, char *error_text)
 {
     return 0;
+}
+
+void on_behalf_of_certificate(struct cairn *cairn, struct issuance issuance)
+{
 }
 
 bool cairn_may_write(struct cairn *cairn, const void *key, size_t key_size)

@@ -384,6 +384,9 @@ void link_on_connected(struct core *core, struct link *link)
     Cairn__V1__Hello hello = CAIRN__V1__HELLO__INIT;
     hello.protocol_min = PROTOCOL_MIN;
     hello.protocol_max = PROTOCOL_MAX;
+    Cairn__V1__Issuance issuance = CAIRN__V1__ISSUANCE__INIT;
+    issuance.time_us = core->user_issuance.time_us;
+    issuance.is_exact = core->user_issuance.is_exact;
     char name[LIMIT_NAME_BYTES + 1];
     snprintf(name, sizeof name, "%.*s" BULK_SUFFIX, (int)(sizeof name - sizeof BULK_SUFFIX),
              core->program);
@@ -393,6 +396,7 @@ void link_on_connected(struct core *core, struct link *link)
     if (link->witness != WITNESS_ASKED) {
         hello.token = core->token ? core->token : hello.token;
         hello.user = core->user ? core->user : hello.user;
+        hello.user_issuance = core->is_user_certified ? &issuance : NULL;
     } else if (fingerprints_are_known(&core->offer.certificate)) {
         hello.certificate = (ProtobufCBinaryData){ sizeof core->offer.certificate,
                                                    (uint8_t *)&core->offer.certificate };

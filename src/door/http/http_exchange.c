@@ -446,6 +446,10 @@ void exchange_end(struct exchange *exchange)
 const char *exchange_default_detail(int code)
 {
     switch (code) {
+    case ERR_UNAUTHENTICATED:
+        return "if you sent a token or a certificate, its user may have been removed, even if the "
+               "name is in use again; get a new one with `cairn user token` or `cairn invite "
+               "--client`";
     case ERR_VALUE_TOO_LARGE:
         return "this request can store a value of at most 8388608 bytes; PUT /v1/kv/KEY takes "
                "values up to --value-bytes. It can read at most 512 MiB, or less on a node with "

@@ -131,6 +131,7 @@ int restore_users(struct ctl *ctl, struct span saved, bool is_asked)
         status = try_once(ctl, list, is_asked);
     }
     cairn__control__users__free_unpacked(list, NULL);
+    status = status ? status : users_add_removals(ctl_open(ctl), saved);
     return status ? ctl_fail_last(ctl, status) : 0;
 }
 

@@ -105,9 +105,9 @@ int restore_all(struct restore *restore)
 static int restore_earlier_users(const struct restore *restore)
 {
     struct buf users = { 0 };
-    uint64_t version = 0;
-    int status = users_read(ctl_open(restore->ctl), false, &users, &version);
-    bool is_open = status == 0 && users.size == 0;
+    bool has_users;
+    int status = users_exist(ctl_open(restore->ctl), &has_users);
+    bool is_open = status == 0 && !has_users;
     uint32_t number = is_open ? losses_find_users(&restore->set, restore->last, &users) : 0;
     int exit_code = status && status != CAIRN_DENIED ? ctl_fail_last(restore->ctl, status) : 0;
     if (number != 0) {

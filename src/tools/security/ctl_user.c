@@ -19,6 +19,7 @@
 #include "base/mem.h"
 #include "client/transport/sockets.h"
 #include "client/users.h"
+#include "cluster/removed_users.h"
 #include "cluster/rights.h"
 #include "health/cluster_view.h"
 #include "proto/control.pb-c.h"
@@ -258,7 +259,7 @@ static bool was_replaced(struct ctl *ctl, struct list *list, const struct buf *w
 {
     struct buf now = { 0 };
     bool is_same = users_read(ctl_open(ctl), false, &now, &list->version) == 0 &&
-                   span_equal(buf_span(&now), buf_span(wanted));
+                   removed_users_is_same_list(buf_span(&now), buf_span(wanted));
     buf_fini(&now);
     return is_same;
 }
@@ -593,6 +594,10 @@ static int drop(struct ctl *ctl, struct list *list, void *ctx)
     for (int i = 0; i < ctl->argc; i++) {
         if (!list_find(list, ctl->argv[i])) {
             return fail_absent(ctl->argv[i]);
+        }
+        int status = users_check_removal(ctl_open(ctl), ctl->tls.ca != NULL, ctl->argv[i]);
+        if (status) {
+            return ctl_fail_last(ctl, status);
         }
         list_remove_user(list, ctl->argv[i]);
     }

@@ -299,6 +299,18 @@ my @formats = (
                 'the token');
         },
     },
+    {   name  => 'the record of removed users, from level 19',
+        write => sub {
+            must($cluster, qw(user add), "left-$_[0]", '--no-token');
+            must($cluster, qw(user remove), "left-$_[0]");
+        },
+        check => sub {
+            my ($p) = @_;
+            my $list = sub { read_bytes($cluster->folder(1) . '/users') };
+            my $is_right = sub { (index($list->(), "left-$p") >= 0) == ($level_in{$p} >= 19) };
+            ok(eval { wait_until('the saved list', $is_right) }, 'the name is stored only from level 19');
+        },
+    },
 
     # From level 15 a definition can have a char(n), and the value of an absent member.
     {   name  => 'SQL indexes of new kinds',
