@@ -25,6 +25,7 @@ static void topology_free(struct topology *topology)
 {
     for (size_t i = 0; i < topology->node_count; i++) {
         mem_free(topology->nodes[i].name);
+        mem_free(topology->nodes[i].former_name);
         mem_free(topology->nodes[i].address);
         mem_free(topology->nodes[i].host);
         mem_free(topology->nodes[i].zone);
@@ -70,6 +71,7 @@ static int unpack_nodes(const Cairn__Control__Topology *message, struct topology
         }
         node->id = from->id;
         node->name = mem_strdup(from->name);
+        node->former_name = from->former_name[0] ? mem_strdup(from->former_name) : NULL;
         node->address = mem_strdup(from->address);
         node->host = mem_strdup(from->host);
         node->zone = mem_strdup(from->zone);
@@ -80,6 +82,7 @@ static int unpack_nodes(const Cairn__Control__Topology *message, struct topology
         node->former_weight = from->former_weight;
         node->weight_option = from->weight_option;
         node->is_leaving = from->leaving;
+        node->leaving_us = from->leaving_us;
         node->is_replaced = from->replaced;
         topology->node_count++;
     }
@@ -105,6 +108,7 @@ static int unpack_revoked(const Cairn__Control__Topology *message, struct topolo
         memcpy(entry->fingerprint.bytes, from->fingerprint.data, FINGERPRINT_BYTES);
         snprintf(entry->name, sizeof entry->name, "%s", from->name);
         entry->is_removal = from->is_removal;
+        entry->removed_us = from->removed_us;
     }
     return 0;
 }
@@ -250,6 +254,7 @@ static void pack_nodes(const struct topology *topology, Cairn__Control__Topology
         cairn__control__node__init(to);
         to->id = node->id;
         to->name = node->name;
+        to->former_name = node->former_name ? node->former_name : to->former_name;
         to->address = node->address;
         to->host = node->host;
         to->zone = node->zone;
@@ -259,6 +264,7 @@ static void pack_nodes(const struct topology *topology, Cairn__Control__Topology
         }
         to->weight = node->weight;
         to->leaving = node->is_leaving;
+        to->leaving_us = node->is_leaving ? node->leaving_us : 0;
         to->replaced = node->is_replaced;
         to->former_weight = node->former_weight;
         to->weight_option = node->weight_option;
@@ -278,6 +284,7 @@ static void pack_revoked(const struct topology *topology, Cairn__Control__Topolo
         to->fingerprint = (ProtobufCBinaryData){ FINGERPRINT_BYTES, entry->fingerprint.bytes };
         to->name = entry->name;
         to->is_removal = entry->is_removal;
+        to->removed_us = entry->removed_us;
         message->revoked[i] = to;
     }
 }
@@ -425,4 +432,27 @@ bool topology_revokes(const struct topology *topology, const struct fingerprints
         }
     }
     return false;
+}
+
+const char *topology_first_name(const struct topology_node *node)
+{
+    return node->former_name ? node->former_name : node->name;
+}
+
+uint64_t topology_last_removal_us(const struct topology *topology, const char *name)
+{
+    uint64_t last_us = 0;
+    for (size_t i = 0; i < topology->node_count; i++) {
+        const struct topology_node *member = &topology->nodes[i];
+        if (member->leaving_us > last_us && strcmp(topology_first_name(member), name) == 0) {
+            last_us = member->leaving_us;
+        }
+    }
+    for (size_t i = 0; i < topology->revoked_count; i++) {
+        const struct topology_revocation *entry = &topology->revoked[i];
+        if (entry->removed_us > last_us && strcmp(entry->name, name) == 0) {
+            last_us = entry->removed_us;
+        }
+    }
+    return last_us;
 }

@@ -18,6 +18,7 @@ struct topology_revocation {
     struct fingerprint fingerprint;
     char name[LIMIT_NAME_BYTES + 1]; /* for people */
     bool is_removal;                 /* the certificate of a node that was removed */
+    uint64_t removed_us; /* it also revokes the node certificates for `name` from before; 0: none */
 };
 
 /* A node's --weight option, as greetings and the topology carry it. */
@@ -30,11 +31,13 @@ enum {
 struct topology_node {
     uint64_t id;
     char *name, *address, *host, *zone;
+    char *former_name; /* its name before its successor took that; NULL: it has had no other */
     struct fingerprints certificate; /* see node/membership/revocations.h */
     uint32_t weight; /* 0: it is to hold nothing */
     uint32_t former_weight; /* before it was drained; 0: it wasn't */
     uint32_t weight_option; /* with which the node last started: WEIGHT_OPTION_… */
     bool is_leaving; /* removed as soon as no group has it as a member */
+    uint64_t leaving_us; /* with is_leaving: when its removal was requested; 0: not recorded */
     bool is_replaced; /* it was away for long: others hold its share until it is back */
 };
 
@@ -109,5 +112,10 @@ const struct topology_node *topology_find_node(const struct topology *topology, 
 const struct topology_node *topology_find_name(const struct topology *topology, const char *name);
 /* Whether the certificate or its key is revoked. */
 bool topology_revokes(const struct topology *topology, const struct fingerprints *certificate);
+/* Returns the name for which the node's certificates were issued. */
+const char *topology_first_name(const struct topology_node *node);
+/* Returns the time of the latest removal of a node with this name, finished or not, or 0. A new
+ * certificate for that name carries it (base/issuance.h). */
+uint64_t topology_last_removal_us(const struct topology *topology, const char *name);
 
 #endif

@@ -161,6 +161,14 @@ static void refuse_texts(struct tls_files *files, uint64_t hash, const struct er
     files->refused_hash = hash;
 }
 
+static bool is_revoked(const struct tls_files *files, const struct tls *tls)
+{
+    struct x509_st *own = tls_own_certificate(tls);
+    struct env_identity identity;
+
+    return own && tls_trust_identify(files->trust, own, own, &identity) && identity.is_revoked;
+}
+
 /* Makes a context of the files that were read, if it can replace the one in use. */
 static int make_replacement(struct tls_files *files, struct tls **out, struct err *err)
 {
@@ -171,8 +179,7 @@ static int make_replacement(struct tls_files *files, struct tls **out, struct er
         return status;
     }
     status = tls_check_node(tls, files->tls, files->address, env_wall_us(files->env), err);
-    if (!status && tls_trust_is_revoked(files->trust, tls_fingerprints(tls)) &&
-        !tls_trust_is_revoked(files->trust, tls_fingerprints(files->tls))) {
+    if (!status && is_revoked(files, tls) && !is_revoked(files, files->tls)) {
         status = err_set(err, ERR_USAGE, "the certificate is revoked");
     }
     if (status) {

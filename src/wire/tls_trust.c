@@ -1,7 +1,14 @@
 /* Decides whether a verified certificate is a node's, a client's or revoked. See tls_trust.h. */
 #include "wire/tls_trust.h"
 
+#include "base/limits.h"
 #include "wire/tls_certificate.h"
+
+/* It has no padding, so that lists can be compared as bytes. */
+struct removed_node {
+    uint64_t removed_us;
+    char name[LIMIT_NAME_BYTES + 1];
+};
 
 void tls_trust_add_address(struct tls_trust *trust, const char *address)
 {
@@ -18,12 +25,21 @@ void tls_trust_add_revoked(struct tls_trust *trust, const struct fingerprint *fi
     buf_append(&trust->revoked, fingerprint, sizeof *fingerprint);
 }
 
+void tls_trust_add_removed(struct tls_trust *trust, const char *name, uint64_t removed_us)
+{
+    struct removed_node node = { .removed_us = removed_us };
+
+    memcpy(node.name, name, strnlen(name, LIMIT_NAME_BYTES));
+    buf_append(&trust->removed, &node, sizeof node);
+}
+
 void tls_trust_copy(const struct tls_trust *from, struct tls_trust *to)
 {
     tls_trust_fini(to);
     buf_append_span(&to->addresses, buf_span(&from->addresses));
     buf_append_span(&to->member_keys, buf_span(&from->member_keys));
     buf_append_span(&to->revoked, buf_span(&from->revoked));
+    buf_append_span(&to->removed, buf_span(&from->removed));
     to->is_upgrading = from->is_upgrading;
 }
 
@@ -32,6 +48,7 @@ bool tls_trust_equal(const struct tls_trust *one, const struct tls_trust *other)
     return span_equal(buf_span(&one->addresses), buf_span(&other->addresses)) &&
            span_equal(buf_span(&one->member_keys), buf_span(&other->member_keys)) &&
            span_equal(buf_span(&one->revoked), buf_span(&other->revoked)) &&
+           span_equal(buf_span(&one->removed), buf_span(&other->removed)) &&
            one->is_upgrading == other->is_upgrading;
 }
 
@@ -40,6 +57,7 @@ void tls_trust_fini(struct tls_trust *trust)
     buf_fini(&trust->addresses);
     buf_fini(&trust->member_keys);
     buf_fini(&trust->revoked);
+    buf_fini(&trust->removed);
     *trust = (struct tls_trust){ 0 };
 }
 
@@ -55,9 +73,17 @@ static bool is_listed(const struct buf *list, const struct fingerprints *fingerp
     return false;
 }
 
-bool tls_trust_is_revoked(const struct tls_trust *trust, const struct fingerprints *fingerprints)
+static bool is_for_removed_node(const struct tls_trust *trust, const struct env_identity *identity)
 {
-    return is_listed(&trust->revoked, fingerprints);
+    const struct removed_node *nodes = (const struct removed_node *)trust->removed.data;
+
+    for (size_t i = 0; i < trust->removed.size / sizeof *nodes; i++) {
+        if (identity->issuance.time_us < nodes[i].removed_us &&
+            strcmp(identity->name, nodes[i].name) == 0) {
+            return true;
+        }
+    }
+    return false;
 }
 
 static bool is_for_member(const struct tls_trust *trust, struct x509_st *certificate)
@@ -83,12 +109,14 @@ bool tls_trust_identify(const struct tls_trust *trust, struct x509_st *own,
     *out = (struct env_identity){ .certificate = certificate };
     tls_certificate_name(certificate, out->name, sizeof out->name);
     out->expiry_s = tls_certificate_expiry_s(certificate);
-    out->is_revoked = tls_trust_is_revoked(trust, &fingerprints);
+    out->issuance = tls_certificate_issuance(certificate);
+    bool has_member_key = is_listed(&trust->member_keys, &fingerprints);
     bool has_member_host = is_for_member(trust, certificate);
-    out->is_server =
-        tls_certificate_permits_server(certificate) &&
-        (!tls_certificate_is_plain(certificate) || tls_certificate_is_plain(own) ||
-         is_listed(&trust->member_keys, &fingerprints) || (trust->is_upgrading && has_member_host));
+    out->is_server = tls_certificate_permits_server(certificate) &&
+                     (!tls_certificate_is_plain(certificate) || tls_certificate_is_plain(own) ||
+                      has_member_key || (trust->is_upgrading && has_member_host));
+    out->is_revoked = is_listed(&trust->revoked, &fingerprints) ||
+                      (out->is_server && !has_member_key && is_for_removed_node(trust, out));
     out->is_node = out->is_server && !out->is_revoked && has_member_host;
     return true;
 }

@@ -7,6 +7,9 @@
  * of a member. A plain certificate (tls_certificate_is_plain) is a client's whatever its name,
  * except in a cluster whose nodes use plain ones: see tls_trust_identify.
  *
+ * A certificate is revoked if its key is. A server's is also revoked if it was issued for the name
+ * of a node before that node's removal, unless a member uses its key.
+ *
  * A certificate without an extended key usage permits the server use. It is plain if it also has no
  * host among its subject alternative names. Nodes that use plain certificates log a warning when
  * they start. While some node runs 0.1.0, a common name that is a member's host is enough. 0.1.0
@@ -33,18 +36,19 @@ struct tls_trust {
     struct buf addresses;   /* of the members, each with a NUL */
     struct buf member_keys; /* struct fingerprint each */
     struct buf revoked;     /* struct fingerprint each */
+    struct buf removed;     /* the names of removed nodes, with their times */
     bool is_upgrading;      /* not all nodes run 0.2.0 yet, so member_keys is not filled in */
 };
 
 void tls_trust_add_address(struct tls_trust *trust, const char *address);
 void tls_trust_add_member_key(struct tls_trust *trust, const struct fingerprint *key);
 void tls_trust_add_revoked(struct tls_trust *trust, const struct fingerprint *fingerprint);
+void tls_trust_add_removed(struct tls_trust *trust, const char *name, uint64_t removed_us);
 /* Replaces the content of `to`. */
 void tls_trust_copy(const struct tls_trust *from, struct tls_trust *to);
 bool tls_trust_equal(const struct tls_trust *one, const struct tls_trust *other);
 void tls_trust_fini(struct tls_trust *trust);
 
-bool tls_trust_is_revoked(const struct tls_trust *trust, const struct fingerprints *fingerprints);
 /* Identifies the holder of `certificate`, which the caller has verified. `own` is this side's
  * certificate. A plain certificate can be a node's only if `own` is plain too, if a member is
  * known to use its key, or while the cluster is upgrading: older nodes accept every plain

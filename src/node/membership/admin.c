@@ -180,7 +180,10 @@ static int drain(struct admin *admin, bool leaves)
         return ERR_USAGE;
     }
     set_weight(of, 0);
-    of->is_leaving = of->is_leaving || leaves;
+    if (leaves && !of->is_leaving) {
+        of->leaving_us = revocations_removal_us(admin->node, topology_first_name(of));
+        of->is_leaving = true;
+    }
     plan_note_nodes(admin->node->groups.topology, &admin->changed);
     int status = check_drained(admin);
     buf_printf(admin->text, "%s will be drained%s", of->name,

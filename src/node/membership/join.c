@@ -522,6 +522,7 @@ static void add_node(struct join *join, struct topology *changed, struct request
         if (strcmp(same->name, request->name) == 0) {
             snprintf(join->renamed[i], sizeof join->renamed[i], "%.40s.lost-%06lx", request->name,
                      same->id & 0xffffff);
+            same->former_name = changed->feature_level >= LEVEL_0_8 ? same->name : NULL;
             same->name = join->renamed[i];
         }
     }

@@ -3,6 +3,7 @@
 #include "node/membership/revocations.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/check.h"
 #include "node/node_private.h"
@@ -57,24 +58,36 @@ static void own_list(struct node *node, struct topology *changed)
     }
 }
 
-/* Adds a revocation, or returns false if the list is full. The name is only for display: characters
- * other than printable ASCII become '?'. */
-static bool add(struct node *node, struct topology *changed, const struct fingerprint *fingerprint,
-                const char *name, bool is_removal)
+/* Returns a revocation of that key. Characters of the name other than printable ASCII become '?'. */
+static struct topology_revocation entry_of(const struct fingerprint *key, struct span name)
 {
-    for (size_t i = 0; i < changed->revoked_count; i++) {
-        if (fingerprint_equal(&changed->revoked[i].fingerprint, fingerprint)) {
-            return true;
-        }
+    struct topology_revocation entry = { .fingerprint = *key };
+
+    for (size_t i = 0; i < name.size && i < sizeof entry.name - 1; i++) {
+        entry.name[i] = (char)(name.data[i] >= ' ' && name.data[i] <= '~' ? name.data[i] : '?');
     }
-    if (changed->revoked_count == TOPOLOGY_REVOKED_MAX) {
+    return entry;
+}
+
+/* Adds a revocation, or returns false if the list is full. That of a removed node replaces an
+ * ordinary one of the same key, because it covers more. */
+static bool add(struct node *node, struct topology *changed,
+                const struct topology_revocation *entry)
+{
+    size_t at = 0;
+
+    while (at < changed->revoked_count &&
+           !fingerprint_equal(&changed->revoked[at].fingerprint, &entry->fingerprint)) {
+        at++;
+    }
+    bool is_new = at == changed->revoked_count;
+    if (at == TOPOLOGY_REVOKED_MAX) {
         return false;
     }
-    own_list(node, changed);
-    struct topology_revocation *entry = &changed->revoked[changed->revoked_count++];
-    *entry = (struct topology_revocation){ .fingerprint = *fingerprint, .is_removal = is_removal };
-    for (size_t i = 0; name[i] && i < sizeof entry->name - 1; i++) {
-        entry->name[i] = (char)(name[i] >= ' ' && name[i] <= '~' ? name[i] : '?');
+    if (is_new || (entry->is_removal && !changed->revoked[at].is_removal)) {
+        own_list(node, changed);
+        changed->revoked[at] = *entry;
+        changed->revoked_count += is_new;
     }
     return true;
 }
@@ -85,15 +98,49 @@ static void revoke_removed(struct node *node, struct topology *changed,
                            const struct topology_node *removed)
 {
     struct fingerprints used = certificate_of(node, removed);
+    struct topology_revocation entry =
+        entry_of(&used.key, span_of_string(topology_first_name(removed)));
     char users[USERS_TEXT_BYTES];
 
+    entry.is_removal = true;
+    entry.removed_us = removed->leaving_us;
     if (fingerprints_are_known(&used) && name_users(node, changed, &used.key, users) == 0 &&
-        !add(node, changed, &used.key, removed->name, true)) {
+        !add(node, changed, &entry)) {
         LOG_ERROR(node->logger,
                   "the certificate of the removed node %s stays valid: the list of revocations is "
                   "full (%d entries)",
                   removed->name, TOPOLOGY_REVOKED_MAX);
     }
+}
+
+uint64_t revocations_removal_us(const struct node *node, const char *name)
+{
+    const struct topology *topology = node->groups.topology;
+
+    if (!node->config.tls || topology->feature_level < LEVEL_0_8) {
+        return 0;
+    }
+    uint64_t now_us = env_wall_us(node->env), last_us = topology_last_removal_us(topology, name);
+    return now_us > last_us ? now_us : last_us + 1;
+}
+
+/* Gives a time to the removals from below LEVEL_0_8. Returns whether there were any. */
+static bool date_removals(struct node *node, struct topology *changed)
+{
+    bool is_changed = false;
+
+    for (size_t i = 0; i < changed->revoked_count; i++) {
+        const struct topology_revocation *entry = &changed->revoked[i];
+        uint64_t removed_us = entry->is_removal && entry->removed_us == 0
+                                  ? revocations_removal_us(node, entry->name)
+                                  : 0;
+        if (removed_us != 0) {
+            own_list(node, changed);
+            changed->revoked[i].removed_us = removed_us;
+            is_changed = true;
+        }
+    }
+    return is_changed;
 }
 
 bool revocations_update(struct node *node, struct topology *changed)
@@ -114,6 +161,7 @@ bool revocations_update(struct node *node, struct topology *changed)
             revoke_removed(node, changed, &now->nodes[i]);
         }
     }
+    is_changed |= date_removals(node, changed);
     return is_changed || changed->revoked_count != now->revoked_count;
 }
 
@@ -130,6 +178,19 @@ static const char *parse_subject(const char *text, struct fingerprints *out)
                      fingerprint_parse(certificate, &out->certificate);
 
     return is_parsed && fingerprints_are_known(out) ? text + used : NULL;
+}
+
+/* A restore sends the entry of a removed node with a tab and its time after NAME. */
+static struct topology_revocation requested_entry(const struct topology *topology,
+                                                  const struct fingerprint *key, const char *name)
+{
+    const char *tab = strchr(name, '\t');
+    struct topology_revocation entry = entry_of(key, span_of(name, strcspn(name, "\t")));
+    uint64_t removed_us = tab ? strtoull(tab + 1, NULL, 10) : 0;
+
+    entry.is_removal = removed_us != 0;
+    entry.removed_us = topology->feature_level >= LEVEL_0_8 ? removed_us : 0;
+    return entry;
 }
 
 /* Whether an undo remains possible once `key` is revoked too. The control group must be able to
@@ -168,7 +229,8 @@ static int revoke_key(struct node *node, struct topology *changed, const struct 
                        "remove the node first (--force revokes it anyway)",
                        users);
     }
-    if (!add(node, changed, key, name, false)) {
+    struct topology_revocation entry = requested_entry(changed, key, name);
+    if (!add(node, changed, &entry)) {
         return err_set(err, ERR_FAILED,
                        "the list of revocations is full (%d entries): undo those of expired "
                        "certificates with `cairn cert revoke --undo`",

@@ -8,6 +8,11 @@
  * (LEVEL_0_2). `changed` is the next topology; it borrows its list from the node until the next
  * call.
  *
+ * From LEVEL_0_8 on, the entry of a removed node also has the time at which its removal was
+ * requested. It then revokes every node certificate for that name from before (base/issuance.h),
+ * such as an unused invitation, unless a member uses its key. Entries from lower levels get the time
+ * at which the cluster reaches that level. Only nodes check this; clients know only fingerprints.
+ *
  * If the list is full, a request to revoke fails. The removal of a node still succeeds, and logs
  * that its certificate stays valid.
  *
@@ -34,6 +39,10 @@ struct node;
 /* Records the members' certificates, and revokes those of nodes that `changed` removes, unless a
  * remaining member uses the same key. Returns whether it changed anything. */
 bool revocations_update(struct node *node, struct topology *changed);
+
+/* Returns the time to record for a removal of this name that is requested now. It is later than all
+ * recorded ones, even if the clock was set back. Returns 0 below LEVEL_0_8. */
+uint64_t revocations_removal_us(const struct node *node, const char *name);
 
 /* Serves CERT_REVOKE, CERT_UNREVOKE and CERT_LIST, and appends the answer to `text`. */
 int revocations_serve(struct node *node, const Cairn__V1__NodeRequest *request,

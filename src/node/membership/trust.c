@@ -90,7 +90,11 @@ void trust_follow_topology(struct trust *trust)
         add_member(node, &topology->nodes[i], &next);
     }
     for (size_t i = 0; i < topology->revoked_count; i++) {
-        tls_trust_add_revoked(&next, &topology->revoked[i].fingerprint);
+        const struct topology_revocation *entry = &topology->revoked[i];
+        tls_trust_add_revoked(&next, &entry->fingerprint);
+        if (entry->removed_us != 0) {
+            tls_trust_add_removed(&next, entry->name, entry->removed_us);
+        }
     }
     if (tls_env_set_trust(node->config.tls, &next) && node->config.on_trust) {
         node->config.on_trust(node->config.ctx, &next);

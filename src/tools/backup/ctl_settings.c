@@ -193,10 +193,13 @@ static int list_revocations(struct cairn *cairn, json_t *settings)
     for (size_t i = 0; status == 0 && i < topology->revoked_count; i++) {
         const struct topology_revocation *entry = &topology->revoked[i];
         char digits[FINGERPRINT_TEXT_BYTES];
-        json_array_append_new(settings,
-                              json_pack("{s:s, s:o}", "fingerprint",
-                                        fingerprint_format(&entry->fingerprint, digits), "name",
-                                        text_of(entry->name, strlen(entry->name))));
+        json_t *setting =
+            json_pack("{s:s, s:o}", "fingerprint", fingerprint_format(&entry->fingerprint, digits),
+                      "name", text_of(entry->name, strlen(entry->name)));
+        if (entry->removed_us != 0) {
+            json_object_set_new(setting, "removed_us", json_integer((json_int_t)entry->removed_us));
+        }
+        json_array_append_new(settings, setting);
     }
     return status;
 }
@@ -206,7 +209,10 @@ static int create_revocation(struct cairn *cairn, const json_t *setting)
     size_t size;
     char *digits = bytes_of(json_object_get(setting, "fingerprint"), &size);
     char *name = bytes_of(json_object_get(setting, "name"), &size);
-    char *subject = mem_printf("%s %s %s", digits, digits, name), *answer = NULL;
+    unsigned long long removed_us = number_of(setting, "removed_us");
+    char *subject = removed_us ? mem_printf("%s %s %s\t%llu", digits, digits, name, removed_us)
+                               : mem_printf("%s %s %s", digits, digits, name);
+    char *answer = NULL;
     int status = cairn_change_node(cairn, subject, CAIRN_CERT_REVOKE, &answer);
     free(answer);
     mem_free(subject);
