@@ -48,8 +48,15 @@ static int write_certificate(struct protect *protect, const char *user)
     struct setup_identity authority = { 0 }, client;
     int exit_code = find_authority(protect, &authority);
     exit_code = exit_code ? exit_code : setup_write(files, tls_paths.ca, authority.ca, 0644, NULL);
-    if (exit_code || authority.key) {
-        exit_code = exit_code ? exit_code : setup_issue(files, &authority, user, NULL, &client);
+    if (exit_code) {
+        return exit_code;
+    }
+    if (authority.key) {
+        struct issuance issuance;
+        bool is_missing;
+        int status = users_find_issuance(ctl_open(protect->ctl), user, &issuance, &is_missing);
+        exit_code = status ? ctl_fail_last(protect->ctl, status)
+                           : setup_issue_as(files, &authority, user, NULL, issuance, &client);
         return exit_code ? exit_code
                          : setup_write_identity(files, PROTECT_HOME, "client", &client,
                                                 &protect->service);
@@ -85,11 +92,7 @@ static int write_token(struct protect *protect, const char **token)
 
 int protect_find_users(struct ctl *ctl, bool *has_users)
 {
-    struct buf users = { 0 };
-    uint64_t version;
-    int status = users_read(ctl_open(ctl), false, &users, &version);
-    *has_users = users.size > 0;
-    buf_fini(&users);
+    int status = users_exist(ctl_open(ctl), has_users);
     return status ? ctl_fail_last(ctl, status) : 0;
 }
 
@@ -138,7 +141,7 @@ int protect_make_client(struct protect *protect, const char **settings)
         exit_code = exit_code ? exit_code : ctl_user_set_backup(protect->ctl, user, token);
     }
     exit_code = exit_code || !has_tls ? exit_code : write_certificate(protect, user);
-    /* The empty values override those of backup.env. */
+    /* The empty values override those of backup.env, and the units then unset them. */
     struct cairn_tls tls = has_tls ? tls_paths : (struct cairn_tls){ "", "", "" };
     *settings =
         setup_text(&protect->files,

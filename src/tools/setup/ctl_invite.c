@@ -2,13 +2,16 @@
  * (invitation.h), together with its key and all else that `cairn join` needs.
  *
  * The cluster is only read. It learns of the certificate when that is first used, so a copy is kept
- * in the directory `issued`, for `cairn cert revoke`. */
+ * in the directory `issued`, for `cairn cert revoke`. The certificate ends with the removal of its
+ * user or node (base/issuance.h). */
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "client/restorer.h"
 #include "client/users.h"
 #include "cluster/rights.h"
+#include "cluster/topology.h"
 #include "client/transport/client_file.h"
 #include "health/cluster_view.h"
 #include "tools/cli/printed_command.h"
@@ -32,6 +35,7 @@ struct invite {
     struct setup_identity authority;
     json_t *cluster;
     char address[ADDRESS_BYTES];
+    struct issuance issuance;
 };
 
 static int check_arguments(struct invite *invite)
@@ -102,23 +106,19 @@ static int load_cluster(struct invite *invite)
 
 static int check_user(struct invite *invite)
 {
-    struct buf packed = { 0 };
-    struct rights *rights = NULL;
-    struct err err;
-    uint64_t version;
-    int status = users_read(ctl_open(invite->ctl), false, &packed, &version);
-    int exit_code = status ? ctl_fail_last(invite->ctl, status) : 0;
-    if (status == 0 && rights_unpack(buf_span(&packed), version, &rights, &err) != 0) {
-        exit_code = ctl_fail(err.code, "cannot read the list of users: %s", err.text);
-    } else if (status == 0 && rights->count > 0 && !rights_find_name(rights, invite->name)) {
-        exit_code = ctl_fail(CAIRN_NOT_FOUND,
-                             "there is no user %s; add it first, as in `cairn user add %s --read "
-                             "%s/ --write %s/ --no-token`",
-                             invite->name, invite->name, invite->name, invite->name);
+    bool is_missing;
+    int status =
+        users_find_issuance(ctl_open(invite->ctl), invite->name, &invite->issuance, &is_missing);
+    if (status) {
+        return ctl_fail_last(invite->ctl, status);
     }
-    rights_free(rights);
-    buf_fini(&packed);
-    return exit_code;
+    if (is_missing) {
+        return ctl_fail(CAIRN_NOT_FOUND,
+                        "there is no user %s; add it first, as in `cairn user add %s --read "
+                        "%s/ --write %s/ --no-token`",
+                        invite->name, invite->name, invite->name, invite->name);
+    }
+    return 0;
 }
 
 /* A member may be invited again: that renews its certificate. */
@@ -147,7 +147,14 @@ static int check_node(struct invite *invite)
 {
     const json_t *same = setup_find_member(invite->cluster, invite->name);
     const json_t *members = json_object_get(invite->cluster, "members");
+    const struct topology *topology;
     struct err err;
+    int status = restorer_peek_topology(ctl_open(invite->ctl), &topology);
+    if (status) {
+        return ctl_fail_last(invite->ctl, status);
+    }
+    invite->issuance =
+        (struct issuance){ topology_last_removal_us(topology, invite->name), .is_exact = true };
     if (same) {
         return check_member(invite, same);
     }
@@ -237,7 +244,8 @@ static int issue(struct invite *invite)
     char digits[FINGERPRINT_TEXT_BYTES];
     struct setup_identity identity;
     bool serves_https = false;
-    int exit_code = setup_issue(files, &invite->authority, invite->name, address, &identity);
+    int exit_code = setup_issue_as(files, &invite->authority, invite->name, address,
+                                   invite->issuance, &identity);
     exit_code = exit_code ? exit_code : keep_copy(invite, identity.cert, digits);
     if (exit_code == 0 && invite->ctl->client_file) {
         exit_code = setup_update_endpoints(files, invite->ctl->client_file, endpoints);

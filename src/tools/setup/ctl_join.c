@@ -144,7 +144,9 @@ static int fail_connection(const struct join *join, struct cairn *cairn, int sta
                                       "new one from `cairn invite`");
     }
     if (status == CAIRN_UNAUTHENTICATED) {
-        return ctl_fail(status, "the cluster has no user %s any more; add it with `cairn user add`",
+        return ctl_fail(status,
+                        "the cluster has no user %s any more, or that user was removed and added "
+                        "again; use `cairn user add`, and get a new token from `cairn invite`",
                         join->token.name);
     }
     return ctl_fail(status,

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "client/transport/client_file.h"
+#include "client/transport/wall_clock.h"
 #include "health/cluster_view.h"
 #include "tools/security/certificate.h"
 #include "wire/tls_certificate.h"
@@ -25,6 +26,14 @@ static const char https_comment[] =
 int setup_issue(struct setup_files *files, const struct setup_identity *authority, const char *name,
                 const char *address, struct setup_identity *out)
 {
+    struct issuance now = { .time_us = (uint64_t)wall_clock_now_us() };
+    return setup_issue_as(files, authority, name, address, now, out);
+}
+
+int setup_issue_as(struct setup_files *files, const struct setup_identity *authority,
+                   const char *name, const char *address, struct issuance issuance,
+                   struct setup_identity *out)
+{
     char host[TLS_HOST_BYTES];
     int64_t now_s = time(NULL);
     int64_t days = authority ? CERTIFICATE_DAYS : CERTIFICATE_AUTHORITY_DAYS;
@@ -37,7 +46,8 @@ int setup_issue(struct setup_files *files, const struct setup_identity *authorit
                                          .name = name,
                                          .hosts = address ? host : NULL,
                                          .from_us = (uint64_t)out->from_s * 1000000,
-                                         .to_us = (uint64_t)out->until_s * 1000000 };
+                                         .to_us = (uint64_t)out->until_s * 1000000,
+                                         .issuance = issuance };
     struct tls_signer signer = { 0 };
     if (authority) {
         signer =

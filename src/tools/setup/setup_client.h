@@ -19,6 +19,10 @@ struct setup_identity {
 /* `authority` is NULL to create a CA. `address` is NULL unless the certificate is a node's. */
 int setup_issue(struct setup_files *files, const struct setup_identity *authority, const char *name,
                 const char *address, struct setup_identity *out);
+/* The same, for a caller that has asked the cluster which holder of the name it is for. */
+int setup_issue_as(struct setup_files *files, const struct setup_identity *authority,
+                   const char *name, const char *address, struct issuance issuance,
+                   struct setup_identity *out);
 /* Writes ca.crt if it is missing, and BASE.crt and BASE.key. Only `owner` can read the key. */
 int setup_write_identity(struct setup_files *files, const char *directory, const char *base,
                          const struct setup_identity *identity, const struct account *owner);
