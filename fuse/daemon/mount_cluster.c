@@ -7,6 +7,7 @@
 
 #include "base/mem.h"
 #include "client/transport/client_file.h"
+#include "client/transport/empty_credential.h"
 #include "client/transport/token_file.h"
 
 /* Returns the option, else the variable, else NULL. */
@@ -43,9 +44,32 @@ static int read_named(const struct mount_options *options, struct client_file *f
     return status;
 }
 
+/* Refuses an empty variable, unless an option overrides it. */
+static int check_variables(const struct mount_options *options, struct err *err)
+{
+    const struct {
+        const char *option, *variable;
+    } settings[] = {
+        { options->tls_ca, "CAIRN_TLS_CA" },          { options->tls_cert, "CAIRN_TLS_CERT" },
+        { options->tls_key, "CAIRN_TLS_KEY" },        { options->credentials, "CAIRN_TOKEN" },
+        { options->credentials, "CAIRN_TOKEN_FILE" }, { options->credentials, "CAIRN_USER" },
+    };
+    for (size_t i = 0; i < sizeof settings / sizeof *settings; i++) {
+        const char *variable = settings[i].variable;
+        if (settings[i].option[0] == 0 &&
+            empty_credential_refuse(variable, getenv(variable), err)) {
+            return err->code;
+        }
+    }
+    return 0;
+}
+
 int mount_cluster_complete(struct mount_options *options, char why_ignored[MOUNT_OPTIONS_TEXT_MAX],
                            struct err *err)
 {
+    if (options->client_file[0] == 0 && check_variables(options, err) != 0) {
+        return err->code;
+    }
     struct client_file file;
     int status = options->client_file[0] != 0
                      ? read_named(options, &file, err)

@@ -300,8 +300,8 @@ static bool hand_on(const char *option, struct mount_options *out, char *error)
     return true;
 }
 
-/* True when the option names a TLS file, the token's file or the client file. */
-static bool take_file(const char *option, struct mount_options *out)
+/* Returns the path if the option names a TLS file, the token's file or the client file, else NULL. */
+static const char *take_file(const char *option, struct mount_options *out)
 {
     const struct {
         const char *name;
@@ -315,10 +315,10 @@ static bool take_file(const char *option, struct mount_options *out)
         size_t size = strlen(files[i].name);
         if (strncmp(option, files[i].name, size) == 0) {
             snprintf(files[i].to, MOUNT_OPTIONS_TEXT_MAX, "%s", option + size);
-            return true;
+            return files[i].to;
         }
     }
-    return false;
+    return NULL;
 }
 
 static bool parse_notify(const char *directory, struct mount_options *out, char *error)
@@ -466,8 +466,9 @@ static bool parse_option(char *option, struct mount_options *out, char *error)
         out->counts_links = true;
         return true;
     }
-    if (take_file(option, out)) {
-        return true;
+    const char *path = take_file(option, out);
+    if (path != NULL) {
+        return path[0] != 0 || fail(error, "%s needs a file", option);
     }
     const char *reason = refusal(option);
     if (reason != NULL) {

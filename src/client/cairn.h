@@ -216,8 +216,8 @@ struct cairn_tls {
  * copied. Changed files are reloaded for new connections, so certificates can be renewed while the
  * program runs.
  *
- * Returns 0, or CAIRN_USAGE or CAIRN_FAILED if a file is unreadable or invalid. error_text is as
- * for cairn_open. */
+ * Returns 0, or CAIRN_USAGE or CAIRN_FAILED if a path is "" or a file is unreadable or invalid.
+ * error_text is as for cairn_open. */
 int cairn_use_tls(struct cairn *cairn, const struct cairn_tls *tls, char *error_text);
 
 /* Credentials for cairn_identify, for a cluster that has users. */
@@ -236,8 +236,8 @@ struct cairn_identity {
  * user is the one that the client certificate names. The strings are copied. The cluster is not
  * contacted; cairn_check tests the credentials.
  *
- * Returns 0, or CAIRN_USAGE or CAIRN_FAILED for a malformed token or an unusable token file.
- * error_text is as for cairn_open. */
+ * Returns 0, or CAIRN_USAGE or CAIRN_FAILED for a field that is "", a malformed token or an
+ * unusable token file. error_text is as for cairn_open. */
 int cairn_identify(struct cairn *cairn, const struct cairn_identity *identity, char *error_text);
 
 /* Where a cluster is, and the credentials to use there. */
@@ -249,14 +249,14 @@ struct cairn_cluster {
 
 /* Finds the cluster as the command line does. Each setting comes from the first of these:
  *
- * 1. `given`, which may be NULL. A field that is NULL is not given, and "" means none.
+ * 1. `given`, which may be NULL. A field that is NULL is not given.
  * 2. CAIRN_ENDPOINTS, CAIRN_TLS_CA, CAIRN_TLS_CERT, CAIRN_TLS_KEY, CAIRN_TOKEN, CAIRN_TOKEN_FILE
  *    and CAIRN_USER in the environment.
  * 3. .cairn/env in the working directory or a parent, unless endpoints or a client file are named.
  * 4. The client file (docs/reference/cluster.md), if it lists all endpoints found so far.
  *
- * Returns 0, or CAIRN_USAGE for an unusable client file. error_text is as for cairn_open. *out owns
- * its strings; free them with cairn_cluster_free. */
+ * Returns 0, or CAIRN_USAGE for an unusable client file or a credential that is "". error_text is
+ * as for cairn_open. *out owns its strings; free them with cairn_cluster_free. */
 int cairn_cluster_find(const struct cairn_cluster *given, struct cairn_cluster *out, char *error_text);
 void cairn_cluster_free(struct cairn_cluster *cluster);
 

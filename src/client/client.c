@@ -14,6 +14,7 @@
 #include "client/client_private.h"
 #include "client/core.h"
 #include "client/transport/sockets.h"
+#include "client/transport/empty_credential.h"
 #include "client/transport/token_file.h"
 #include "client/trouble.h"
 
@@ -142,19 +143,20 @@ int cairn_identify(struct cairn *cairn, const struct cairn_identity *identity, c
     struct buf file = { 0 };
     const char *token = identity->token;
     int status = 0;
-    if (identity->token_file && identity->token_file[0]) {
+    if (empty_credential_refuse("token", token, &err) ||
+        empty_credential_refuse("token-file", identity->token_file, &err) ||
+        empty_credential_refuse("user", identity->user, &err)) {
+        status = err.code;
+    } else if (identity->token_file) {
         status = token_file_read(identity->token_file, &file, &err);
         token = (const char *)file.data;
-    } else if (token && token[0]) {
+    } else if (token) {
         status = token_judge(token, &err);
     }
-    bool has_token = token && token[0];
     if (!status) {
-        bool has_user = identity->user && identity->user[0];
-        status =
-            core_identify(cairn->core, has_token ? token : NULL, has_user ? identity->user : NULL);
+        status = core_identify(cairn->core, token, identity->user);
     }
-    if (!status && has_token) {
+    if (!status && token) {
         sockets_keep_secret(cairn->sockets);
     }
     buf_fini(&file);

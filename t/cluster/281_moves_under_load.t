@@ -103,7 +103,7 @@ for my $command ([qw(node drain n3)], [qw(node remove n3)], [qw(topology pause)]
     like($err, qr/only an administrator/, 'and is told');
 }
 {
-    local $ENV{CAIRN_TOKEN} = '';
+    delete local $ENV{CAIRN_TOKEN};
     is(($cluster->cairn(qw(node drain n3)))[0], 1, 'nor may who is nobody');
 }
 $cluster->join_node(5);
@@ -113,7 +113,7 @@ is(($cluster->cairn(@there, 'get', 'account/1'))[0], 0, 'a node that has joined 
 {
     local $ENV{CAIRN_TOKEN} = $other;
     is(($cluster->cairn(@there, 'put', 'account/1', 'x'))[0], 1, 'and who may not write');
-    local $ENV{CAIRN_TOKEN} = '';
+    delete local $ENV{CAIRN_TOKEN};
     is(($cluster->cairn(@there, 'get', 'account/1'))[0], 1, 'nobody is let in there');
 }
 change(qw(node drain n3));

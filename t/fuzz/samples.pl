@@ -183,7 +183,7 @@ sample 'config/client', <<'END';
 export CAIRN_ENDPOINTS=a:1,b:2 # a comment
 CAIRN_TLS_CA="my ca"
 CAIRN_TLS_CERT='/cert'
-CAIRN_TLS_KEY=
+CAIRN_TLS_KEY=key
 CAIRN_TOKEN_FILE=token
 END
 sample 'config/quoted_quotes', qq(standalone = yes\ndata = "'d'"\nzone = 'a" #b'\n);

@@ -58,6 +58,13 @@ class Access(unittest.TestCase):
         with common.connect(NODE, timeout=2) as plain:
             self.assertRaisesRegex(cairn.Error, "cairn invite --client", plain.get, "shop/a")
 
+    def test_empty_credentials(self):
+        for name in "token", "token_file", "user", "tls_ca", "tls_cert", "tls_key":
+            self.assertRaisesRegex(cairn.UsageError, "is set but empty", cairn.connect, NODE,
+                                   **{name: ""})
+        with mock.patch.dict(os.environ, CAIRN_TOKEN=""):
+            self.assertRaisesRegex(cairn.UsageError, "CAIRN_TOKEN", connect, "admin")
+
     def test_client_file_is_read_once(self):
         file = PKI / "client.env"
         file.touch(0o600)

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "client/transport/empty_credential.h"
 
 enum { FILE_BYTES_MAX = 32 << 10 };
 
@@ -59,10 +60,10 @@ static const char *take_line(struct client_file *file, char *line)
         if (!value) {
             return "a value with spaces needs a pair of quotes";
         }
-        bool is_relative = fields[i].to != &file->endpoints && value[0] != '/';
+        bool is_relative = fields[i].to != &file->endpoints && value[0] && value[0] != '/';
         int directory_size = is_relative ? (int)(strrchr(file->path, '/') + 1 - file->path) : 0;
         mem_free(*fields[i].to);
-        *fields[i].to = value[0] ? mem_printf("%.*s%s", directory_size, file->path, value) : NULL;
+        *fields[i].to = mem_printf("%.*s%s", directory_size, file->path, value);
         return NULL;
     }
     return "expected CAIRN_ENDPOINTS=, CAIRN_TLS_CA=, CAIRN_TLS_CERT=, CAIRN_TLS_KEY= or "
@@ -84,7 +85,9 @@ static int parse(struct client_file *file, char *text, struct err *err)
             return err_set(err, ERR_USAGE, "line %d: %s", number, fault);
         }
     }
-    return file->endpoints ? 0 : err_set(err, ERR_USAGE, "it does not set CAIRN_ENDPOINTS");
+    return file->endpoints && file->endpoints[0]
+               ? 0
+               : err_set(err, ERR_USAGE, "it does not set CAIRN_ENDPOINTS");
 }
 
 static bool is_trusted_owner(const struct stat *file)
@@ -117,7 +120,24 @@ static int load(int fd, char *text, struct err *err)
                : err_set(err, ERR_USAGE, "it is not text; save it as UTF-8");
 }
 
-int client_file_read(const char *path, struct client_file *out, struct err *err)
+/* Empties *file, and returns the error with the file's name. */
+static int refuse(struct client_file *file, const char *path, struct err *err)
+{
+    err_prefix(err, "cannot use the client file %.100s", path);
+    client_file_fini(file);
+    return err->code;
+}
+
+static int check_credentials(struct client_file *file, struct err *err)
+{
+    bool is_refused = empty_credential_refuse("CAIRN_TLS_CA", file->ca, err) ||
+                      empty_credential_refuse("CAIRN_TLS_CERT", file->cert, err) ||
+                      empty_credential_refuse("CAIRN_TLS_KEY", file->key, err) ||
+                      empty_credential_refuse("CAIRN_TOKEN_FILE", file->token_file, err);
+    return is_refused ? refuse(file, file->path, err) : 0;
+}
+
+static int read_unchecked(const char *path, struct client_file *out, struct err *err)
 {
     char *directory = path[0] == '/' ? NULL : getcwd(NULL, 0);
     *out = (struct client_file){ .path =
@@ -133,11 +153,13 @@ int client_file_read(const char *path, struct client_file *out, struct err *err)
         close(fd);
     }
     mem_free(text);
-    if (status) {
-        err_prefix(err, "cannot use the client file %.100s", path);
-        client_file_fini(out);
-    }
-    return status;
+    return status ? refuse(out, path, err) : 0;
+}
+
+int client_file_read(const char *path, struct client_file *out, struct err *err)
+{
+    int status = read_unchecked(path, out, err);
+    return status ? status : check_credentials(out, err);
 }
 
 /* Another user's file is not a mistake: `sudo -E` keeps HOME, and the system's file is often for
@@ -155,7 +177,7 @@ static char *find_path(void)
 {
     static const char system_file[] = CLIENT_FILE_SYSTEM_DIRECTORY "/" CLIENT_FILE_NAME;
     const char *named = secure_getenv(CLIENT_FILE_VARIABLE);
-    if (named && named[0]) {
+    if (named) {
         return strcmp(named, no_file) == 0 ? NULL : mem_strdup(named);
     }
     char buffer[CLIENT_FILE_HOME_BYTES];
@@ -202,9 +224,12 @@ static char *explain_ignoring(const struct client_file *file, const char *endpoi
 
 int client_file_find(const char *endpoints, struct client_file *out, struct err *err)
 {
-    char *path = find_path();
     *out = (struct client_file){ 0 };
-    int status = path ? client_file_read(path, out, err) : 0;
+    if (empty_credential_refuse(CLIENT_FILE_VARIABLE, secure_getenv(CLIENT_FILE_VARIABLE), err)) {
+        return err->code;
+    }
+    char *path = find_path();
+    int status = path ? read_unchecked(path, out, err) : 0;
     mem_free(path);
     if (endpoints && out->path && !client_file_lists(out, endpoints)) {
         char *why = explain_ignoring(out, endpoints);
@@ -213,7 +238,7 @@ int client_file_find(const char *endpoints, struct client_file *out, struct err 
     } else if (endpoints && status) {
         out->why_ignored = mem_strdup(err->text);
     }
-    return endpoints ? 0 : status;
+    return status && !endpoints ? status : check_credentials(out, err);
 }
 
 bool client_file_is_named(void)

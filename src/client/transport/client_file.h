@@ -33,8 +33,9 @@ int client_file_read(const char *path, struct client_file *out, struct err *err)
 /* Finds the caller's file: the one that CAIRN_CLIENT_FILE names, else the one in the home
  * directory, else the system's. The variable's value /dev/null selects none.
  *
- * With `endpoints` NULL, it returns ERR_USAGE if that file cannot be used. Otherwise it never
- * fails, and sets only `why_ignored` if the file is unusable or lacks one of those endpoints. */
+ * With `endpoints` NULL, it returns ERR_USAGE if that file cannot be used. Otherwise it sets
+ * only `why_ignored` if the file is unusable or lacks one of those endpoints. It always returns
+ * ERR_USAGE if the variable is empty, or a credential in a file that applies. */
 int client_file_find(const char *endpoints, struct client_file *out, struct err *err);
 
 /* Whether CAIRN_CLIENT_FILE names a file. */

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "client/transport/empty_credential.h"
 #include "wire/tls.h"
 #include "wire/tls_certificate.h"
 
@@ -146,7 +147,12 @@ int credentials_open(const struct cairn_tls *files, struct credentials **out, st
 {
     const char *const paths[FILES] = { files->ca, files->cert, files->key };
 
-    if (!files->ca || !files->ca[0]) {
+    for (size_t i = 0; i < FILES; i++) {
+        if (empty_credential_refuse(options[i], paths[i], err)) {
+            return err->code;
+        }
+    }
+    if (!files->ca) {
         return err_set(
             err, ERR_USAGE,
             "TLS requires tls-ca, the certificate of the CA that signed the nodes' certificates");
@@ -154,7 +160,7 @@ int credentials_open(const struct cairn_tls *files, struct credentials **out, st
     struct credentials *credentials = MEM_NEW(struct credentials);
     credentials->owners = 1;
     for (size_t i = 0; i < FILES; i++) {
-        credentials->paths[i] = paths[i] && paths[i][0] ? absolute(paths[i]) : NULL;
+        credentials->paths[i] = paths[i] ? absolute(paths[i]) : NULL;
     }
     int status = !credentials->paths[1] != !credentials->paths[2]
                      ? err_set(err, ERR_USAGE, "tls-cert and tls-key must be given together")

@@ -14,6 +14,7 @@
 
 #include "base/mem.h"
 #include "client/transport/client_file.h"
+#include "client/transport/empty_credential.h"
 
 const char *const discovery_variables[SETTING_COUNT] = {
     [SETTING_ENDPOINTS] = "CAIRN_ENDPOINTS",
@@ -23,6 +24,13 @@ const char *const discovery_variables[SETTING_COUNT] = {
     [SETTING_TOKEN_FILE] = "CAIRN_TOKEN_FILE",
     [SETTING_TOKEN] = "CAIRN_TOKEN",
     [SETTING_USER] = "CAIRN_USER",
+};
+
+/* The name of each credential in messages about an option or an argument. */
+static const char *const option_names[SETTING_COUNT] = {
+    [SETTING_TLS_CA] = "tls-ca",   [SETTING_TLS_CERT] = "tls-cert",
+    [SETTING_TLS_KEY] = "tls-key", [SETTING_TOKEN_FILE] = "token-file",
+    [SETTING_TOKEN] = "token",     [SETTING_USER] = "user",
 };
 
 static bool is_file(int option)
@@ -44,14 +52,14 @@ static char *line_value(char *line, const char *name)
     char *value = line + size + 1;
     char quote = *value == '"' || *value == '\'' ? *value++ : 0;
     value[quote ? strcspn(value, (char[]){ quote, '\n', 0 }) : strcspn(value, " \t\r\n;#")] = '\0';
-    return *value ? value : NULL;
+    return value;
 }
 
 static void take_line(char *line, char *found[SETTING_COUNT])
 {
     for (int i = 0; i < SETTING_COUNT; i++) {
         char *value = line_value(line, discovery_variables[i]);
-        if (value) {
+        if (value && (value[0] || i != SETTING_ENDPOINTS)) {
             free(found[i]);
             found[i] = mem_strdup(value);
             return;
@@ -137,6 +145,17 @@ static int take_client_file(struct discovery *out, const char *const options[SET
     return 0;
 }
 
+static int refuse_empty(const char *const options[SETTING_COUNT], char *found[SETTING_COUNT],
+                        struct err *err)
+{
+    int status = 0;
+    for (int i = SETTING_TLS_CA; i < SETTING_COUNT && status == 0; i++) {
+        const char *name = options[i] ? option_names[i] : discovery_variables[i];
+        status = empty_credential_refuse(name, found[i], err);
+    }
+    return status;
+}
+
 int discovery_run(const char *const options[SETTING_COUNT], struct discovery *out, struct err *err)
 {
     *out = (struct discovery){ 0 };
@@ -149,24 +168,28 @@ int discovery_run(const char *const options[SETTING_COUNT], struct discovery *ou
     }
     for (int i = 0; i < SETTING_COUNT; i++) {
         const char *variable = secure_getenv(discovery_variables[i]);
-        const char *given = options[i] ? options[i] : variable && variable[0] ? variable : NULL;
+        bool is_set = variable && (variable[0] || i != SETTING_ENDPOINTS);
+        const char *given = options[i] ? options[i] : is_set ? variable : NULL;
         if (given) {
             free(found[i]);
-            found[i] = !is_file(i) ? mem_strdup(given) : given[0] ? absolute(given) : NULL;
+            found[i] = is_file(i) && given[0] ? absolute(given) : mem_strdup(given);
         }
     }
-    int status = take_client_file(out, options, found, err);
+    if (options[SETTING_TOKEN_FILE] && !options[SETTING_TOKEN]) { /* it overrides every variable */
+        free(found[SETTING_TOKEN]);
+        found[SETTING_TOKEN] = NULL;
+    }
+    int status = refuse_empty(options, found, err);
+    status = status ? status : take_client_file(out, options, found, err);
     out->has_endpoints = found[SETTING_ENDPOINTS] != NULL;
     out->cluster.endpoints =
         found[SETTING_ENDPOINTS] ? found[SETTING_ENDPOINTS] : mem_strdup("127.0.0.1:7400");
     out->cluster.tls = (struct cairn_tls){ found[SETTING_TLS_CA], found[SETTING_TLS_CERT],
                                            found[SETTING_TLS_KEY] };
-    if (options[SETTING_TOKEN_FILE]) { /* an option overrides every variable */
-        free(found[SETTING_TOKEN]);
-        found[SETTING_TOKEN] = NULL;
-    } else if (found[SETTING_TOKEN]) {
-        free(found[SETTING_TOKEN_FILE]);
-        found[SETTING_TOKEN_FILE] = NULL;
+    if (status == 0 && found[SETTING_TOKEN]) { /* of two tokens, an option's file wins */
+        int unused = options[SETTING_TOKEN_FILE] ? SETTING_TOKEN : SETTING_TOKEN_FILE;
+        free(found[unused]);
+        found[unused] = NULL;
     }
     out->cluster.identity = (struct cairn_identity){ .token = found[SETTING_TOKEN],
                                                      .token_file = found[SETTING_TOKEN_FILE],

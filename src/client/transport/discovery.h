@@ -27,8 +27,8 @@ struct discovery {
     char *why_ignored;            /* why the caller's client file does not apply; owned, or NULL */
 };
 
-/* An option is NULL if it is not given. Returns 0, or ERR_USAGE if the client file is unusable.
- * It fills in *out in both cases. */
+/* An option is NULL if it is not given. Returns 0, or ERR_USAGE if a credential is empty or the
+ * client file is unusable. It fills in *out in both cases. */
 int discovery_run(const char *const options[SETTING_COUNT], struct discovery *out, struct err *err);
 
 #endif

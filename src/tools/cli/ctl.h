@@ -68,7 +68,7 @@ struct ctl {
     struct cairn_tls tls;  /* the same; ca NULL: plain text */
     struct cairn_identity identity; /* the same: who asks */
     char *client_file;         /* path of the client file that applies; owned; NULL: none */
-    char *client_file_error;   /* why it is unusable, for commands that need a cluster; owned */
+    char *client_file_error;   /* why it or a credential is unusable; for the first handle; owned */
     unsigned from_client_file; /* bits 1 << SETTING_ENDPOINTS and so on: the settings taken from it */
     uint32_t timeout_ms;
     enum cairn_consistency consistency; /* of reads */
