@@ -20,7 +20,9 @@
 #include "client/mounts/reporter.h"
 #include "client/capacity.h"
 #include "client/on_behalf.h"
+#include "client/scan/scan_memory.h"
 #include "client/trouble.h"
+#include "client/watch/client_watch.h"
 #include "client/write_guard.h"
 
 #include <errno.h>
@@ -1572,6 +1574,11 @@ uint32_t cairn_lock_left_ms(const struct cairn_lock *lock)
     abort();
 }
 
+size_t scan_memory_bytes(const struct cairn_scan *scan)
+{
+    return 0;
+}
+
 /* --- Watches: there are none here */
 
 int cairn_watch_open(struct cairn *cairn, const struct cairn_watch_options *options,
@@ -1602,6 +1609,28 @@ uint64_t cairn_watch_silence_ms(const struct cairn_watch *watch)
 
 void cairn_watch_close(struct cairn_watch *watch)
 {
+}
+
+void client_watch_limit_values(struct cairn_watch *watch, size_t bytes_max)
+{
+}
+
+void client_watch_limit_pages(struct cairn_watch *watch, size_t bytes)
+{
+}
+
+void client_watch_begin_at(struct cairn_watch *watch, uint64_t version)
+{
+}
+
+const char *client_watch_last_token(const struct cairn_watch *watch)
+{
+    return "";
+}
+
+bool client_watch_is_at_link(const struct cairn_watch *watch)
+{
+    return false;
 }
 
 /* --- Large values: this cluster knows none. A content is what is in memory, and storing more than CAIRN_VALUE_BYTES_MAX is refused. */
