@@ -71,9 +71,11 @@ const struct ctl_option ctl_globals[] = {
 /* Options that several commands share. */
 #define RIGHTS                                                                                     \
     { "read", 0, "PREFIX",                                                                         \
-      "permission to read keys that begin with PREFIX ('' for all keys); may be repeated" },       \
+      "permission to read the keys in the directory PREFIX ('' for all keys); may be repeated" },  \
     { "write", 0, "PREFIX",                                                                        \
-      "permission to write keys that begin with PREFIX ('' for all keys); may be repeated" },      \
+      "permission to write the keys in the directory PREFIX ('' for all keys); may be repeated" }, \
+    { "raw-prefix", 0, NULL,                                                                       \
+      "each PREFIX covers all keys that begin with it: app/db covers that key, and app/db2 too" }, \
     { "backup", 0, NULL,                                                                           \
       "permission to run `cairn backup`: to read all keys and users, but to write nothing" },      \
     { "admin", 0, NULL,                                                                            \
@@ -1175,8 +1177,10 @@ const struct ctl_command ctl_commands[] = {
         },
         .details =
             "The cluster may have any number of nodes and partitions. With PREFIX, only the keys "
-            "that begin with it are restored. Users are restored if the cluster has none and no "
-            "PREFIX is given, or with --users. A restore of all keys into another cluster also "
+            "that begin with it are restored. Users are restored before any key: with --users, or "
+            "if the cluster has none and is empty or no PREFIX is given. The command refuses to "
+            "leave keys more open than they were in the backup's cluster. A restore of all keys "
+            "into another cluster also "
             "restores the history rules, schedules and quotas. The indexes within PREFIX come "
             "with their keys, except in a --merge into the cluster that was backed up. Fencing "
             "tokens are restored, but "
@@ -1784,13 +1788,16 @@ const struct ctl_command ctl_commands[] = {
             SAVE,
             { "no-token", 0, NULL,
               "create no token; the user authenticates with a client certificate for NAME" },
+            { "keep-open", 0, NULL,
+              "with the first user: also add the user anonymous, so that clients without "
+              "credentials can still read and write every key" },
         },
         .details =
             "The token is shown only once, because the cluster stores only its hash. A new user "
             "has only the permissions that the options grant.\n\n"
-            "The first user must be an administrator. Adding it also creates the user "
-            "\"anonymous\" for clients without credentials. That user can read and write every "
-            "key until you run `cairn user remove anonymous`.",
+            "The first user must be an administrator. From then on the cluster refuses clients "
+            "without credentials, unless you add a user named \"anonymous\" for them. The command "
+            "names the connected clients that lose access.",
         .examples = {
             "cairn user add root --admin --save root.token",
             "cairn --token-file root.token user add alice --read config/ --write alice/",
@@ -1826,7 +1833,11 @@ const struct ctl_command ctl_commands[] = {
             RIGHTS,
         },
         .details =
-            "The change takes effect on all nodes within a second, including on open connections.",
+            "The change takes effect on all nodes within a second, including on open "
+            "connections.\n\n"
+            "A PREFIX that ends with one of / : . - _ covers all keys that begin with it. Any "
+            "other must name an existing directory, so team1 means team1/ and does not cover "
+            "team10/. To grant a key or the start of a name, add --raw-prefix.",
         .examples = { "cairn --token-file root.token user grant alice --read logs/ --write logs/" },
     },
     {
@@ -1842,7 +1853,8 @@ const struct ctl_command ctl_commands[] = {
             RIGHTS,
         },
         .details =
-            "Each PREFIX must be exactly as it was granted; `cairn user show NAME` lists them.",
+            "Each PREFIX must be one of the grants that `cairn user show NAME` lists. If the user "
+            "has no grant team1, that name stands for team1/.",
         .examples = { "cairn --token-file root.token user revoke alice --write logs/" },
     },
     {
@@ -1871,7 +1883,9 @@ const struct ctl_command ctl_commands[] = {
         .options = {
             { "yes", 0, NULL, "confirm removing the last user, which turns off access control" },
         },
-        .examples = { "cairn --token-file root.token user remove anonymous" },
+        .details = "Removing anonymous succeeds in any cluster with users, even if it has no such "
+                   "user.",
+        .examples = { "cairn --token-file root.token user remove alice" },
     },
     {
         .name = "dev",

@@ -26,12 +26,15 @@
 #include "tools/cli/printed_command.h"
 #include "tools/cli/shell_word.h"
 #include "tools/security/ctl_user.h"
+#include "tools/security/user_change.h"
+#include "tools/security/user_first.h"
+#include "tools/security/user_grants.h"
 #include "wire/message.h"
 #include "wire/secret.h"
 
 enum {
     PAUSE_US = 50 * 1000,
-    PROPAGATION_US = 3000 * 1000, /* longest wait for all nodes to apply a change */
+    PROPAGATION_MS = 3000, /* longest wait for all nodes to apply a change */
 };
 
 typedef Cairn__Control__User User;
@@ -123,10 +126,26 @@ static size_t find_prefix(const ProtobufCBinaryData *prefixes, size_t count, con
     return count;
 }
 
+/* Replaces *text by its directory, if it ends in a name (user_grants.h). Returns 0 or an exit
+ * code. */
+static int choose_directory(struct ctl *ctl, struct list *list, const char *option, bool is_grant,
+                            const char **text)
+{
+    if (ctl_flag(ctl, "raw-prefix") || !user_grants_ends_in_name(span_of_string(*text))) {
+        return 0;
+    }
+    int exit_code = is_grant ? user_grants_check_directory(ctl, option, *text) : 0;
+    size_t size = strlen(*text) + sizeof "/";
+    char *directory = arena_alloc(&list->arena, size);
+    snprintf(directory, size, "%s/", *text);
+    *text = directory;
+    return exit_code;
+}
+
 /* Adds the prefixes given with `option` to the array, or removes them if `is_grant` is false.
  * Returns 0 or an exit code. */
-static int edit_prefixes(const struct ctl *ctl, struct list *list, const char *option,
-                         bool is_grant, ProtobufCBinaryData **prefixes, size_t *count)
+static int edit_prefixes(struct ctl *ctl, struct list *list, const char *option, bool is_grant,
+                         ProtobufCBinaryData **prefixes, size_t *count)
 {
     size_t at = 0, most = *count + ctl->given_count;
     ProtobufCBinaryData *items = arena_alloc(&list->arena, (most + 1) * sizeof *items);
@@ -134,9 +153,16 @@ static int edit_prefixes(const struct ctl *ctl, struct list *list, const char *o
         memcpy(items, *prefixes, *count * sizeof *items);
     }
     for (const char *text; (text = ctl_next_value(ctl, option, &at));) {
-        size_t found = find_prefix(items, *count, text);
+        const char *prefix = text; /* a grant that the user has keeps its meaning */
+        int exit_code = find_prefix(items, *count, text) == *count
+                            ? choose_directory(ctl, list, option, is_grant, &prefix)
+                            : 0;
+        if (exit_code) {
+            return exit_code;
+        }
+        size_t found = find_prefix(items, *count, prefix);
         if (is_grant && found == *count) {
-            items[(*count)++] = prefix_of(text);
+            items[(*count)++] = prefix_of(prefix);
         } else if (!is_grant && found == *count) {
             char shown[100];
             return ctl_fail(CAIRN_NOT_FOUND,
@@ -206,43 +232,13 @@ static int fail_absent(const char *name)
 
 /* --- Changing the list */
 
-/* Whether the node has at least this version of the list. An unreachable node counts as up to date,
- * because it gets the list when it returns. */
-static bool has_applied(json_t *cluster, const json_t *member, uint64_t version)
-{
-    const json_t *node = cluster_node(cluster, cluster_text(member, "name"));
-    return !node ||
-           (uint64_t)cluster_number(json_object_get(node, "counters"), "users_version") >= version;
-}
-
-/* Waits until all nodes have applied the change, so that the next command sees it on any node.
- * Warns about nodes that are still behind after the time limit. */
+/* Waits until all nodes have applied the change, so that the next command sees it on any node. The
+ * change may have locked out this command, so only a node that is late gets a warning. */
 static void wait_until_applied(struct ctl *ctl, uint64_t version)
 {
-    uint64_t until_us = sockets_now_us() + PROPAGATION_US;
-    bool is_applied = false;
-    char *text;
-    while (!is_applied && cairn_status_json(ctl_open(ctl), NULL, &text) == 0) {
-        json_t *cluster = json_loads(text, 0, NULL), *member;
-        size_t i;
-        free(text);
-        is_applied = true;
-        json_array_foreach(json_object_get(cluster, "members"), i, member)
-        {
-            bool has = has_applied(cluster, member, version);
-            is_applied = is_applied && has;
-            if (!has && sockets_now_us() >= until_us) {
-                fprintf(stderr, "cairn: warning: node %s has not applied the change yet\n",
-                        cluster_text(member, "name"));
-            }
-        }
-        json_decref(cluster);
-        if (sockets_now_us() >= until_us) {
-            return;
-        }
-        if (!is_applied) {
-            usleep(PAUSE_US);
-        }
+    struct err err;
+    if (user_change_await(ctl, version, PROPAGATION_MS, &err) == ERR_TIMEOUT) {
+        ctl_warn("%s", err.text);
     }
 }
 
@@ -434,13 +430,18 @@ static int add(struct ctl *ctl, struct list *list, void *ctx)
     if (addition->is_first && !ctl_flag(ctl, "admin")) {
         return ctl_usage("the first user must be an administrator: cairn user add NAME --admin");
     }
+    if (!addition->is_first && ctl_flag(ctl, "keep-open")) {
+        return ctl_usage(
+            "--keep-open is only for the first user; to open a cluster that has users, "
+            "run `cairn user add anonymous` with the grants that clients need");
+    }
     User *user = list_add(list, name);
     if (addition->token) {
         set_hash(list, user, addition->token);
     }
     int exit_code = edit_rights(ctl, list, user, true);
-    if (!exit_code && addition->is_first && strcmp(name, rights_anonymous) != 0) {
-        /* Give anonymous clients full access, so that running clients keep working. */
+    if (!exit_code && ctl_flag(ctl, "keep-open") && strcmp(name, rights_anonymous) != 0) {
+        /* In the same write, because running clients would be refused until a second one. */
         User *others = list_add(list, rights_anonymous);
         others->reads = others->writes = arena_alloc(&list->arena, sizeof *others->reads);
         others->reads[0] = prefix_of("");
@@ -470,18 +471,29 @@ int ctl_user_add(struct ctl *ctl)
     if (!exit_code && has_token) {
         exit_code = token_begin(ctl, &token, true);
     }
+    struct buf clients = { 0 };
+    if (!exit_code && ctl_flag(ctl, "admin")) {
+        user_first_prepare(ctl, has_token ? token.text : NULL, &clients);
+    }
     exit_code = exit_code ? exit_code : change_list(ctl, add, &addition);
     if (exit_code) {
+        buf_fini(&clients);
         token_drop(&token);
         return exit_code;
     }
     warn_of_internal_grants(ctl);
-    if (addition.is_first) {
+    /* The token comes first, because it may now be the only way into the cluster. */
+    exit_code = has_token ? token_output(ctl, &token, name) : 0;
+    fflush(stdout);
+    if (addition.is_first && ctl_flag(ctl, "keep-open")) {
         fprintf(stderr,
                 "cairn: clients without credentials can still read and write everything, as user "
                 "anonymous; to prevent that, run `cairn user remove anonymous`\n");
+    } else if (addition.is_first) {
+        user_first_report(ctl, buf_span(&clients));
     }
-    return has_token ? token_output(ctl, &token, name) : 0;
+    buf_fini(&clients);
+    return exit_code;
 }
 
 struct backup_user {
@@ -591,8 +603,12 @@ int ctl_user_token(struct ctl *ctl)
 
 static int drop(struct ctl *ctl, struct list *list, void *ctx)
 {
+    bool had_users = list->users->n_users > 0;
     for (int i = 0; i < ctl->argc; i++) {
-        if (!list_find(list, ctl->argv[i])) {
+        /* Scripts remove the user anonymous, which the first `user add` created before 0.8.0. In a
+         * cluster without users, success would hide that it stays open. */
+        bool may_lack = had_users && strcmp(ctl->argv[i], rights_anonymous) == 0;
+        if (!may_lack && !list_find(list, ctl->argv[i])) {
             return fail_absent(ctl->argv[i]);
         }
         int status = users_check_removal(ctl_open(ctl), ctl->tls.ca != NULL, ctl->argv[i]);

@@ -1,0 +1,16 @@
+/* The first user closes a cluster to all clients without credentials. These two calls surround
+ * that change in `cairn user add`, and report the connected clients that lose access. They never
+ * fail the command. */
+#ifndef TOOLS_USER_FIRST_H
+#define TOOLS_USER_FIRST_H
+
+#include "base/bytes.h"
+#include "tools/cli/ctl.h"
+
+/* If the cluster has no users, appends its clients to `clients`, and makes the command present the
+ * new user's `token` (NULL: it has none), so that it can still see the result of the change. */
+void user_first_prepare(struct ctl *ctl, const char *token, struct buf *clients);
+/* Call it when the user has been added as the first one. */
+void user_first_report(struct ctl *ctl, struct span clients);
+
+#endif

@@ -1,0 +1,52 @@
+#!/usr/bin/perl
+# Shows that the first user closes a cluster on all nodes, that the command names the clients that
+# lose access, and that `cairn health` notes an `anonymous` that may write everything.
+#
+# Tier: short
+use strict;
+use warnings;
+use Test::More;
+use Cairn::Cluster qw(wait_until);
+use Cairn::Standby qw(must);
+
+my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 4)]);
+my @root    = ('--token-file', $cluster->folder . '/root');
+
+sub said { return join ' ', $cluster->cairn(qw(--timeout 30s), @_) }
+
+$cluster->wait_back;
+must($cluster, qw(put pay/ann 100));
+like(said(qw(user remove anonymous)), qr/\A3 /, 'removing anonymous does not pretend to close a cluster without users');
+
+my $watcher = Cairn::Standby->start($cluster, qw(watch --initial pay/));
+$watcher->wait_for(qr{pay/ann});
+my $said = said(qw(user add root --admin --save), $root[1]);
+like($said, qr/\A0 .*lost access: cairn at 127\.0\.0\.1:\d+ \(client n\d:\d+\)/s, 'the first user names a connected client');
+like(said('--endpoints', $cluster->address($_), qw(get pay/ann)), qr/\A1 .*ERR_UNAUTHENTICATED/s, "n$_ is closed at once")
+    for $cluster->nodes;
+isnt($watcher->stop, 0, 'also to that client');
+is(must($cluster, @root, qw(user list)), "root\n  administrator\n", 'there is no other user');
+like(said(@root, qw(user remove anonymous)), qr/\A0 /, 'a script can still remove anonymous');
+like(said(@root, qw(user remove nobody)), qr/\A3 /, 'but no other missing user');
+like(said(@root, qw(user add late --admin --keep-open)), qr/\A2 .*only for the first user/, 'a later user cannot keep it open');
+
+my $note = qr/^note: clients without credentials may write every key/m;
+must($cluster, @root, qw(user add anonymous --read), '', qw(--write inbox/));
+is(must($cluster, qw(get pay/ann)), 100, 'anonymous can be added by hand');
+unlike(said(@root, 'health'), $note, 'health accepts limited grants');
+must($cluster, @root, qw(user grant anonymous --write), '');
+like(said(@$_, 'health'), $note, 'and notes one on all keys') for \@root, [];
+ok(wait_until('health', sub { said(@root, 'health') =~ /\A0 ok/ }), 'which is no trouble');
+
+must($cluster, @root, qw(user remove root anonymous --yes));
+unlink $root[1];
+$watcher = Cairn::Standby->start($cluster, qw(watch --initial pay/));
+$watcher->wait_for(qr{pay/ann});
+unlike(said(qw(user add root --admin --keep-open --save), $root[1]), qr/\A[^0]|lost access/, '--keep-open locks nobody out');
+must($cluster, qw(put pay/bob 90));
+ok(wait_until('the change', sub { $watcher->output =~ m{pay/bob} }), 'and a running client goes on');
+
+my $quiet = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 4)]);
+unlike(join(' ', $quiet->cairn(qw(user add root --admin))), qr/\A[^0]|lost access/, 'the command does not name itself');
+
+done_testing;
