@@ -23,7 +23,7 @@ sub health { return decode_json(($_[0]->cairn(qw(health -o json)))[1]) }
 sub soon   { return eval { wait_until('a check', $_[0]) } // 0 }
 sub files  { return join ' ', grep { !/\.part$/ } glob "$directory/*" }
 
-must($source, qw(user add admin --admin --save), "$folder/admin.token");
+must($source, qw(user add admin --admin --keep-open --save), "$folder/admin.token");
 $ENV{CAIRN_TOKEN_FILE} = "$folder/admin.token";
 must($source, qw(user add saver --backup --save), "$folder/saver.token");
 must($source, qw(history keep), '', qw(--for 1h --exclude *.o));

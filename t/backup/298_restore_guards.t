@@ -106,7 +106,7 @@ SKIP: {
 my $locked = standalone();
 my @root = ('--token-file', "$folder/root");
 succeeds($locked, 'put', 'a', 1);
-succeeds($locked, 'user', 'add', 'root', '--admin', '--save', "$folder/root");
+succeeds($locked, 'user', 'add', 'root', '--admin', '--keep-open', '--save', "$folder/root");
 succeeds($locked, 'user', 'add', 'eve', '--read', '', '--save', "$folder/eve", @root);
 succeeds($locked, 'backup', "$folder/users", @root);
 succeeds($locked, 'user', 'remove', 'eve', 'anonymous', @root);

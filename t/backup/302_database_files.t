@@ -17,7 +17,7 @@ plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
 my $cluster = start_cluster(nodes => 1);
 my $folder  = tempdir(CLEANUP => 1);
-cairn(qw(user add root --admin --save), "$folder/root");
+cairn(qw(user add root --admin --keep-open --save), "$folder/root");
 $ENV{CAIRN_TOKEN_FILE} = "$folder/root";
 cairn(qw(user add ann --read p/ --write p/ --save), "$folder/ann");
 cairn(qw(history keep p/ --for 1h));

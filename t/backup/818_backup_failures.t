@@ -119,10 +119,10 @@ forget();
 
 # --- A service
 
-must($cluster, qw(user add admin --admin --save), "$top/admin");
+must($cluster, qw(user add admin --admin --keep-open --save), "$top/admin");
 local $ENV{CAIRN_TOKEN_FILE} = "$top/admin";
 must($cluster, qw(user add saver --backup --save), "$top/saver");
-must($cluster, qw(user add guest --read k --save), "$top/guest");
+must($cluster, qw(user add guest --raw-prefix --read k --save), "$top/guest");
 
 sub start_service {
     my $service = Cairn::Follow->start($cluster, $directory, qw(--every 1s --token-file), "$top/saver");

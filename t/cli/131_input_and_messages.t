@@ -228,9 +228,9 @@ $bench->stop('INT');
 cmp_ok(decode_json(($bench->output =~ /^(\{.*\})/ms)[0])->{ops}, '>', 0, 'Ctrl-C reports what was measured');
 
 # --- Token files. This comes last: the cluster has users from here on.
-cairn('user', 'add', 'root', '--admin', '--save', "$folder/token");
+cairn('user', 'add', 'root', '--admin', '--keep-open', '--save', "$folder/token");
 my ($token) = (run_command(['cat', "$folder/token"]))[1] =~ /(\S+)/;
-like((cairn('--token-file', "$folder/token", 'user', 'add', 'many', map { ('--read', $_ . 'x' x 500) } 1 .. 1100))[1],
+like((cairn('--token-file', "$folder/token", 'user', 'add', 'many', '--raw-prefix', map { ('--read', $_ . 'x' x 500) } 1 .. 1100))[1],
     qr/list of users .* at most 512 KiB/, 'the limit of the list of users is named');
 cairn('--token-file', "$folder/token", qw(user add reader --read public/ --save), "$folder/reader");
 for my $command (['ls', '.'], ['scan', '.'], ['del', '--prefix', '.']) {

@@ -81,9 +81,9 @@ subtest 'SQL' => sub {
     is($said->('SET ROLE bob', "SELECT cairn_log('app', author => 'ann')"), '0 ', 'authors are named only to roles that may use the server');
 };
 
-cairn(qw(user add root --admin --save), "$folder/root");
+cairn(qw(user add root --admin --keep-open --save), "$folder/root");
 $ENV{CAIRN_TOKEN_FILE} = "$folder/root";
-warns($to_app, qw(user add bob --no-token --read app/*));
+warns($to_app, qw(user add bob --no-token --raw-prefix --read app/*));
 warns($to_app, qw(user grant bob --read none/ --write /app/));
 is_quiet(qw(user revoke bob --read app/*));
 warns(qr/bob was not an administrator/, qw(user revoke bob --admin));

@@ -50,9 +50,9 @@ sub compare {
 sub restrict {
     my ($cluster) = @_;
     my $tokens = tempdir(CLEANUP => 1);
-    $cluster->cairn('user', 'add', 'root', '--admin', '--save', "$tokens/root");
+    $cluster->cairn('user', 'add', 'root', '--admin', '--keep-open', '--save', "$tokens/root");
     $cluster->cairn('--token-file', "$tokens/root", 'user', 'add', 'bob', '--save', "$tokens/bob",
-        map { ('--read', $_) } qw(d/s07/f1 d/s07/f2 d/s50/ d/z/f1 d/z/f2));
+        '--raw-prefix', map { ('--read', $_) } qw(d/s07/f1 d/s07/f2 d/s50/ d/z/f1 d/z/f2));
     return ('--token-file', "$tokens/bob");
 }
 

@@ -18,7 +18,7 @@ is(must($cluster, qw(del --prefix a/ --prefix a/)), "1\n", 'the same value may b
 is(must($cluster, qw(ls --limit 9 --limit 1)), "b/\n", 'the last value of another option counts');
 
 my $token = $cluster->folder . '/token';
-must($cluster, qw(user add root --admin --save), $token);
+must($cluster, qw(user add root --admin --keep-open --save), $token);
 $ENV{CAIRN_TOKEN_FILE} = $token;
 must($cluster, qw(user add ann --write d/ --read d/seen/ --read b/ --write b/));
 like(fails($cluster, qw(--user ann del --prefix), $_), qr{may remain under "d/".*ERR_DENIED}, "unlisted keys under $_")

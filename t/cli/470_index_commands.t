@@ -79,7 +79,7 @@ subtest 'every node keeps the list' => sub {
 };
 
 subtest 'users' => sub {
-    $cluster->cairn(qw(user add root --admin --save), "$folder/root");
+    $cluster->cairn(qw(user add root --admin --keep-open --save), "$folder/root");
     my $become = sub { @as = ('--token-file', "$folder/$_[0]") };
     $become->('root');
     outcome(qw(user add), $_, '--save', "$folder/$_", qw(--read a/ --write a/ --read t/)) for qw(ann bob);

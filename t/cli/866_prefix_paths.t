@@ -34,7 +34,7 @@ like(typed("cairn quota set $root/team --bytes 1KiB"), qr{ app/team/\n\z}, 'quot
 like(sh('head -c 2K /dev/zero | cairn put app/team/big'), qr/ERR_QUOTA/, 'which applies');
 like(typed('cd team; cairn du .'), qr{ app/team/\n\z}, 'du');
 like(typed('cairn index create ./team n; cairn index list app/'), qr{app/team/}, 'index create');
-sh("cairn user add root --admin --save $scratch/root");
+sh("cairn user add root --admin --keep-open --save $scratch/root");
 $ENV{CAIRN_TOKEN_FILE} = "$scratch/root";
 sh('cairn user add ann --no-token --read x/');
 

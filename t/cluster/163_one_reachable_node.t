@@ -141,7 +141,7 @@ subtest 'a mount' => sub {
 
 subtest 'a relay applies the grants' => sub {
     my @root = ('--token-file', "$folder/root");
-    cairn(qw(user add root --admin --save), "$folder/root");
+    cairn(qw(user add root --admin --keep-open --save), "$folder/root");
     cairn(@root, qw(user add bob --read b/open/ --save), "$folder/bob");
     my $file = cairn_watch('--token-file', "$folder/bob", 'b/');
     my @open = map { "b/open/$_" } 1 .. 100;

@@ -81,7 +81,7 @@ sub refused {
     $cluster->join_node(3);
     wait_until('n3 to have room', sub { !fails($cluster, qw(topology replicas 3 --dry-run)) }, 60);
 
-    chomp(my $token = must($cluster, qw(user add root --admin)));
+    chomp(my $token = must($cluster, qw(user add root --admin --keep-open)));
     local $ENV{CAIRN_TOKEN} = $token;
     chomp(my $other = must($cluster, qw(user add alice --read large/)));
     {

@@ -50,9 +50,9 @@ for my $n (1 .. 60) {    # a lock gives a file an empty list of attributes
 $mount->destroy;
 must($cluster, qw(index create), $_, qw(e --unique)) for qw(b large);    # over keys that will break
 must($cluster, 'backup', "$work/old");
-my ($token) = must($cluster, qw(user add root --admin)) =~ /(\S+)\n\z/;
+my ($token) = must($cluster, qw(user add root --admin --keep-open)) =~ /(\S+)\n\z/;
 local $ENV{CAIRN_TOKEN} = $token;
-my ($reader) = must($cluster, qw(user add reader --read a)) =~ /(\S+)\n\z/;
+my ($reader) = must($cluster, qw(user add reader --raw-prefix --read a)) =~ /(\S+)\n\z/;
 
 $cluster->kill9($_) for $cluster->nodes;
 my @recover = (bin('cairnd'), 'recover', '--accept-loss', map { $cluster->folder($_) } @left);

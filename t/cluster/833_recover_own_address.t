@@ -15,7 +15,7 @@ my $cluster = Cairn::Cluster->new(
     standalone => 1,
     network    => Cairn::Network->new(1),
     args       => [qw(--partitions 16 --insecure)]);
-must($cluster, qw(user add root --admin));
+must($cluster, qw(user add root --admin --keep-open));
 $cluster->stop(1);
 is((run_command([ bin('cairnd'), 'recover', '--accept-loss', $cluster->folder(1) ]))[0],
     0, 'recovered');

@@ -362,7 +362,7 @@ $install->follow('Set up by hand',
     'cert ca'     => prints('openssl verify -CAfile ca.crt -verify_hostname $(hostname) $(hostname).crt', qr/OK/, @NAMES),
     'bootstrap'   => prints('sudo ls /var/lib/cairn/$(hostname)', qr/^log$/m),
     'client.env'  => is_healthy(3),
-    'user remove' => prints('cairn user list', qr/\Aadmin \(no token\)\n +administrator\n\z/));
+    'user add'    => prints('cairn user list', qr/\Aadmin \(no token\)\n +administrator\n\z/));
 $install->follow('Installing', 'apt' => $is_stopped);
 as_reader('sudo cairn init --http --set partitions=1', 'db4');
 like(as_root('db4', <<'SH'), qr/^cairn_build_info.*invite serve HTTPS/ms, 'with --http, the service serves HTTPS by its name');

@@ -214,7 +214,7 @@ subtest 'signals' => sub {
 };
 
 subtest 'settings that a boot lacks' => sub {
-    must(": >/etc/fstab; cd /etc/cairn; cairn user add root --admin --save 'my token'");
+    must(": >/etc/fstab; cd /etc/cairn; cairn user add root --admin --keep-open --save 'my token'");
     must(qq(cd /etc/cairn; cp client.env other.env; echo 'CAIRN_TOKEN_FILE="my token"' >>other.env));
     my $user = 'CAIRN_CLIENT_FILE=/etc/cairn/other.env cairn user';
     must("$user revoke anonymous --read ''");

@@ -59,7 +59,7 @@ subtest 'a slow network' => sub {
 
 subtest 'a share of two connections' => sub {
     my $cluster = Cairn::Cluster->new(nodes => 1, standalone => 1, args => [qw(--shares connections=2)]);
-    $cluster->cairn(qw(user add root --admin --save), "$directory/root");
+    $cluster->cairn(qw(user add root --admin --keep-open --save), "$directory/root");
     local $ENV{CAIRN_TOKEN_FILE} = "$directory/root";
     $cluster->cairn(qw(user add ann --read a/ --write a/ --save), "$directory/ann");
     my %ann = (source => $cluster->endpoints . '/a', options => "timeout=30s,credentials=$directory/ann");

@@ -18,7 +18,7 @@ $cluster->program(1, released_build('0.5.0') . '/bin/cairnd');
 $cluster->start(1);
 $cluster->wait_ready;
 my $folder = $cluster->folder;
-cairn(qw(user add team --admin --save), "$folder/team");
+cairn(qw(user add team --admin --keep-open --save), "$folder/team");
 $ENV{CAIRN_TOKEN_FILE} = "$folder/team";
 cairn(qw(user add guest --read app/ --write app/ --save), "$folder/guest");
 cairn(qw(history keep app/ --for 1d));

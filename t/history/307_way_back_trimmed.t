@@ -66,8 +66,8 @@ is((attempt('undo', $id))[0], 4, 'a conflict');
 is(scalar @{ json(qw(snapshot list)) }, $count, 'leaves no snapshot');
 
 # A snapshot needs the right to write the whole prefix.
-cairn(qw(user add root --admin --save), "$folder/root");
-cairn(qw(user add bob --read roomy/ --write roomy/k --save), "$folder/bob", '--token-file', "$folder/root");
+cairn(qw(user add root --admin --keep-open --save), "$folder/root");
+cairn(qw(user add bob --raw-prefix --read roomy/ --write roomy/k --save), "$folder/bob", '--token-file', "$folder/root");
 $ENV{CAIRN_TOKEN_FILE} = "$folder/bob";
 like(typed('/', "cairn undo roomy/ --to $id"), qr/warning: .*only until history is trimmed.*^to undo this: cairn undo --cluster \w{8} \w+-\d+\n\z/ms,
     'a script that is refused the snapshot gets a warning, and the ids');

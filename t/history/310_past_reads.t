@@ -22,7 +22,7 @@ check('gets, scans, logs and diffs', $cluster->endpoints, 'basic');
 check('hard links, extended attributes and large values', $cluster->endpoints, 'files');
 
 my %token = map { $_ => $cluster->folder . "/$_.token" } qw(root ann);
-$cluster->cairn('user', 'add', 'root', '--admin', '--save', $token{root});
+$cluster->cairn('user', 'add', 'root', '--admin', '--keep-open', '--save', $token{root});
 $cluster->cairn('--token-file', $token{root}, qw(user add ann --read u/ann/ --write u/ann/ --save), $token{ann});
 check('present grants apply to the past', $cluster->endpoints, 'users', @token{qw(root ann)});
 unlike($cluster->log_text($_), qr/read failed|scan failed/, "node $_ logs no refusal as an error") for $cluster->nodes;

@@ -82,7 +82,7 @@ subtest 'concurrent creations' => sub {
 subtest 'rights' => sub {
     my $folder = $cluster->folder;
     my ($root, $ann, $bob) = map { [ '--token-file', "$folder/$_" ] } qw(root ann bob);
-    must($cluster, 'user', 'add', 'root', '--admin', '--save', "$folder/root");
+    must($cluster, 'user', 'add', 'root', '--admin', '--keep-open', '--save', "$folder/root");
     must($cluster, @$root, 'user', 'add', 'ann', '--read', 'ann/', '--write', 'ann/', '--save', "$folder/ann");
     must($cluster, @$root, 'user', 'add', 'bob', '--read', 'ann/shared/', '--save', "$folder/bob");
     wait_until('bob to be known everywhere', sub {

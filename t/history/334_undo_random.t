@@ -24,7 +24,7 @@ srand $seed;
 note "SEED=$seed";
 my $cluster = start_cluster();
 my $folder = tempdir(CLEANUP => 1);
-cairn(qw(user add root --admin --save), "$folder/root");
+cairn(qw(user add root --admin --keep-open --save), "$folder/root");
 $ENV{CAIRN_TOKEN_FILE} = "$folder/root";
 cairn(qw(user add), $_, qw(--read p/ --write p/ --read q/ --write q/ --save), "$folder/$_") for qw(ann bob);
 my ($prefix, @undoer) = $seed % 2 ? ('') : ('p/', qw(--user ann));

@@ -29,7 +29,7 @@ srand $seed;
 note "SEED=$seed";
 my $cluster = start_cluster(nodes => 1);
 my $folder = tempdir(CLEANUP => 1);
-cairn(qw(user add root --admin --save), "$folder/root");
+cairn(qw(user add root --admin --keep-open --save), "$folder/root");
 $ENV{CAIRN_TOKEN_FILE} = "$folder/root";
 cairn(qw(user add ann --read t/ --write t/ --save), "$folder/ann");
 my @undoer = $seed % 2 ? ('--token-file', "$folder/ann") : ();

@@ -23,7 +23,7 @@ plan skip_all => 'needs git' if (run_command([qw(which git)]))[0] ne '0';
 my $directories = ($ENV{UNDO_FILES} // 200) / 20;
 my $cluster = start_cluster(nodes => 1);
 my $folder = tempdir(CLEANUP => 1);
-cairn(qw(user add root --admin --save), "$folder/root");
+cairn(qw(user add root --admin --keep-open --save), "$folder/root");
 $ENV{CAIRN_TOKEN_FILE} = "$folder/root";
 cairn(qw(user add), $_, qw(--read w/ --write w/ --save), "$folder/$_") for qw(script bob);
 cairn(qw(history keep w/ --for 1h));

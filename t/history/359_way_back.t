@@ -61,8 +61,8 @@ is(cairn(qw(get up/a --at), $names[ $_ - 1 ]), "round $_", "that of run $_ is am
 
 # A snapshot needs the right to write the whole prefix.
 cairn('backup', "$folder/backup");
-cairn(qw(user add root --admin --save), "$folder/root");
-cairn(qw(user add bob --read up/ --write up/b --save), "$folder/bob", '--token-file', "$folder/root");
+cairn(qw(user add root --admin --keep-open --save), "$folder/root");
+cairn(qw(user add bob --raw-prefix --read up/ --write up/b --save), "$folder/bob", '--token-file', "$folder/root");
 local $ENV{CAIRN_TOKEN_FILE} = "$folder/bob";
 my @exact = (qw(restore --exact), "$folder/backup", 'up/');
 

@@ -17,7 +17,7 @@ plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
 my $cluster = start_cluster(nodes => 1);
 my $tokens  = tempdir(CLEANUP => 1);
-cairn(qw(user add root --admin --save), "$tokens/root");
+cairn(qw(user add root --admin --keep-open --save), "$tokens/root");
 $ENV{CAIRN_TOKEN_FILE} = "$tokens/root";
 cairn(qw(user add ann --read small/ --write small/ --read other/ --write other/ --save), "$tokens/ann");
 cairn(qw(history keep small/ --for 1h --bytes 256KiB));

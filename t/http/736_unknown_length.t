@@ -24,7 +24,7 @@ wait_until('the node', sub { $cluster->log_text(1) =~ / ready nodes=/ }, 60);
 
 sub cairn { return must($cluster, files('root'), @_); }
 
-cairn(qw(user add root --admin --no-token));
+cairn(qw(user add root --admin --keep-open --no-token));
 cairn(qw(user add ann --read ann/ --write ann/ --save), "$pki/token");
 chomp(my $token = do { local @ARGV = "$pki/token"; <> });
 my @curl = (qw(curl -s --noproxy * --max-time 300 --cacert), "$pki/ca.crt", '-u', "ann:$token");

@@ -38,7 +38,7 @@ sub row {
     return substr($text, 0, $size - 2) . '"}';
 }
 
-try_cairn(qw(user add root --admin --save), "$folder/root");
+try_cairn(qw(user add root --admin --keep-open --save), "$folder/root");
 as(qw(root user add ann --read ann/ --write ann/ --save), "$folder/ann");
 as(qw(root history keep ann/past/ --for 1d));
 my $mount = Cairn::Mount->new(source => $cluster->endpoints . '/ann', options => "credentials=$folder/ann");

@@ -47,7 +47,7 @@ sub records { local $user = 'root'; return split /\n/, cairn('scan', $_[0]) }
 sub lists { return scalar grep { $user eq 'root' || /user\.of/ } records('.cairn-xattrs/') }
 sub is_clean { return is_deeply([ lists(), map { records($_) } qw(f/ .cairn-links/) ], [0], $_[0]) }
 
-must($cluster->cairn(qw(user add root --admin --save), "$folder/root"));
+must($cluster->cairn(qw(user add root --admin --keep-open --save), "$folder/root"));
 cairn(qw(user add ann --read f/ --write f/ --read m/ --write m/ --save), "$folder/ann");
 cairn(qw(user add reader --read f/ --write own/ --save), "$folder/reader");
 cairn(qw(user add writer --write f/ --save), "$folder/writer");

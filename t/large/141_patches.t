@@ -107,10 +107,10 @@ subtest 'grants and hard links' => sub {
     put('own/file', 'abcdef');
     put('other',    'abcdef');
     my $root = $cluster->folder . '/root.token';
-    must($cluster, qw(user add root --admin --save), $root);
+    must($cluster, qw(user add root --admin --keep-open --save), $root);
     my @root = ('--token-file', $root);
     my $ann  = $cluster->folder . '/ann.token';
-    must($cluster, @root, qw(user add ann --read other --read own/ --write own/ --save), $ann);
+    must($cluster, @root, qw(user add ann --raw-prefix --read other --read own/ --write own/ --save), $ann);
     my ($token) = (run_command([ 'cat', $ann ]))[1] =~ /(\S+)/;
     like(patch('other', '0=x', "token=$token"), qr/^ERR_DENIED/, 'a reader cannot patch');
     patched('a writer can, through a link', qw(own/file link=own/link 1=XY times=2),

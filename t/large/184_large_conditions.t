@@ -32,7 +32,7 @@ is((txn("if log value ${long}y\ndelete log\nelse several/0\n"))[0], 0, 'it commi
 isnt((try_cairn('get', 'log'))[0], 0, 'and has deleted the key');
 
 my %token = map { $_ => [ '--token-file', $cluster->folder . "/$_.token" ] } qw(root writer reader);
-try_cairn('user', 'add', 'root', '--admin', '--save', $token{root}[1]);
+try_cairn('user', 'add', 'root', '--admin', '--keep-open', '--save', $token{root}[1]);
 try_cairn(@{ $token{root} }, qw(user add writer --write several/ --save), $token{writer}[1]);
 try_cairn(@{ $token{root} }, qw(user add reader --read several/ --write own/ --save), $token{reader}[1]);
 for my $guess ($short, 'u' x 10) {

@@ -24,7 +24,7 @@ sub stored { return [ map { md5_hex((as('root', 'get', $_))[1]) } @_ ] }
 sub sums { return [ map { md5_hex($_) } @_ ] }
 sub uploads { return grep {/upload-/} split /\n/, (as(qw(root ls -R .cairn-locks/)))[1] }
 
-$cluster->cairn(qw(user add root --admin --save), "$folder/root");
+$cluster->cairn(qw(user add root --admin --keep-open --save), "$folder/root");
 as(qw(root user add), $_, '--read', "$_/", '--write', "$_/", '--save', "$folder/$_") for qw(ann bob);
 my $token = read_bytes("$folder/ann") =~ s/\s+//r;
 $postgres->value(<<END) eq '' or die;

@@ -17,7 +17,7 @@ my $large = 'x' x (9 << 20);
 $cluster->cairn('put', 'shared/large', { input => $large });
 $cluster->cairn(qw(put full/small), 'x' x 5000);
 $cluster->cairn(qw(quota set full/ --bytes 1KiB));
-$cluster->cairn(qw(user add root --admin --save), $root);
+$cluster->cairn(qw(user add root --admin --keep-open --save), $root);
 admin(qw(user add ann --read shared/ --read own/ --write own/ --write full/ --save), $ann);
 my $puts = join '', map {"put full/$_ x\n"} 1 .. 50;
 my $tries = 0;

@@ -16,7 +16,7 @@ my $cluster      = Cairn::Cluster->new(standalone => 1);
 my $scratch      = $cluster->folder;
 my $session      = '.cairn-locks/mount-00000000000000aa/';
 
-must($cluster, qw(user add root --admin --save), "$scratch/root");
+must($cluster, qw(user add root --admin --keep-open --save), "$scratch/root");
 local $ENV{CAIRN_TOKEN_FILE} = "$scratch/root";
 must($cluster, qw(user add rival --write files/ --save), "$scratch/rival");
 

@@ -28,7 +28,7 @@ sub holds {
     is_deeply({ map { substr($_, length $prefix) => $state->{$_}{value} } keys %$state }, $expected, $name);
 }
 
-cairn(qw(user add admin --admin --save), "$top/admin.token");
+cairn(qw(user add admin --admin --keep-open --save), "$top/admin.token");
 local $ENV{CAIRN_TOKEN_FILE} = "$top/admin.token";
 $shell->run("export CAIRN_TOKEN_FILE=$top/admin.token");
 

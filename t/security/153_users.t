@@ -44,7 +44,7 @@ subtest 'the first user' => sub {
     my ($exit, undef, $err) = as(undef, 'user', 'add', 'alice', '--read', 'users/alice/');
     is($exit, 2, 'one without all rights');
     like($err, qr/must be an administrator: cairn user add NAME --admin/, 'is refused, and says how to go on');
-    ($exit, my $out, $err) = as(undef, 'user', 'add', 'root', '--admin');
+    ($exit, my $out, $err) = as(undef, 'user', 'add', 'root', '--admin', '--keep-open');
     is($exit, 0, 'an administrator');
     like($out, qr/^cairn_[0-9a-f]{64}\n$/, 'has a token');
     like($err, qr/still read and write everything.*user remove anonymous/, 'and others go on');
@@ -154,7 +154,7 @@ subtest 'a directory with several grants in its last subdirectory' => sub {
 };
 
 subtest 'changes hold at once' => sub {
-    is(exit_of('root', 'user', 'grant', 'alice', '--read', 'top'), 0, 'a right more');
+    is(exit_of('root', 'user', 'grant', 'alice', '--raw-prefix', '--read', 'top'), 0, 'a right more');
     is(exit_of('alice', '--endpoints', $cluster->address($_), 'get', 'top'), 0, "n$_ knows") for $cluster->nodes;
     is(exit_of('root', 'user', 'revoke', 'alice', '--read', 'top'), 0, 'and taken back');
     is(exit_of('alice', '--endpoints', $cluster->address($_), 'get', 'top'), 1, "n$_ knows") for $cluster->nodes;
@@ -279,7 +279,7 @@ subtest 'certificates' => sub {
     $tls->start(2, $files->('node'), '--http', "127.0.0.1:$safe", '--http-tls');
     my $with = sub { my ($who, @words) = @_; return (run_command([bin('cairn'), '--endpoints', $tls->endpoints, $files->($who), @words]))[0] };
     wait_until('the cluster to answer', sub { $with->('dave', '--timeout', '2s', 'put', 'carol/1', 'x') eq '0' }, 60);
-    is($with->('boss', 'user', 'add', 'boss', '--admin', '--no-token'), 0, 'an administrator without a token');
+    is($with->('boss', 'user', 'add', 'boss', '--admin', '--keep-open', '--no-token'), 0, 'an administrator without a token');
     is($with->('boss', 'user', 'add', 'carol', '--no-token', '--read', 'carol/'), 0, 'and a user');
     is($with->('dave', 'get', 'carol/1'), 0, 'a name that nobody has is anonymous');
     is($with->('boss', 'user', 'remove', 'anonymous'), 0, 'who goes');

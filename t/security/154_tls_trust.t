@@ -273,7 +273,7 @@ subtest 'a reload keeps the certificate that works' => sub {
     }
     spew("$pki/shared.$_", slurp_or_empty("$pki/web.$_")) for qw(crt key);
     sign('newcomer');
-    root(qw(user add newcomer --read secret --no-token));
+    root(qw(user add newcomer --raw-prefix --read secret --no-token));
     ok(wait_until('HTTP to serve', sub { http_status('newcomer') == 200 }),
         'HTTP opens new connections to the cluster');
 };

@@ -77,7 +77,7 @@ is(status('/metrics', certificate('root')), 200, 'a certificate opens the other 
 is(grpc('/cairn.v1.Node/Info', certificate('root')), 0, 'and gRPC');
 is(status('/healthz', certificate('other/root')), 'none', 'one from another CA fails the handshake');
 
-is(($cluster->cairn(files('root'), 'user', 'add', 'root', '--admin', '--save', "$pki/token"))[0], 0, 'a user');
+is(($cluster->cairn(files('root'), 'user', 'add', 'root', '--admin', '--keep-open', '--save', "$pki/token"))[0], 0, 'a user');
 chomp(my $token = do { open my $file, '<', "$pki/token" or die $!; <$file> });
 my @bearer = ('-H', "Authorization: Bearer $token");
 is(status('/v1/kv', @bearer, certificate('root')), 200, 'whose token is valid');

@@ -13,7 +13,7 @@ use Cairn::HistoryAdmin qw(fails must);
 
 my $cluster = Cairn::Cluster->new(standalone => 1, shims => 1, timeout => '30s', args => [qw(--partitions 4)]);
 my $dir     = $cluster->folder;
-must($cluster, qw(user add root --admin --save), "$dir/root");
+must($cluster, qw(user add root --admin --keep-open --save), "$dir/root");
 $ENV{CAIRN_TOKEN_FILE} = "$dir/root";
 
 mkfifo("$dir/fifo", 0600) && chmod 0644, "$dir/fifo" or die "fifo: $!";

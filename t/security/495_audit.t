@@ -41,7 +41,7 @@ sub logs {
 
 sub token { open my $file, '<', "$folder/$_[0]" or die "$!"; return <$file> =~ s/\n//r; }
 
-is((cairn(qw(user add root --admin --save), "$folder/root"))[0], 0, 'the first user');
+is((cairn(qw(user add root --admin --keep-open --save), "$folder/root"))[0], 0, 'the first user');
 is(scalar(grep { $_ eq 'action=user_add user=(none) name=root admin=yes backup=no' } @{ events() }), 1, 'is added by nobody');
 @credentials = ('--token-file', "$folder/root");
 wait_until('all nodes to know root', sub { 3 == grep { (cairn(qw(user show)))[1] =~ /^root/ } 1 .. 3 });
@@ -50,7 +50,7 @@ my $forged = qq{a" user=x\ninfo event=audit \xff\\};
 logs([qw(user remove anonymous)], 'user_remove user=root name=anonymous');
 logs([ qw(user add ann --read ann/ --save), "$folder/ann" ],
     'user_add user=root name=ann admin=no backup=no', 'grant user=root name=ann read="ann/"');
-logs([ qw(user grant ann --write), $forged ], 'grant user=root name=ann write="a\x22 user=x\x0ainfo event=audit \xff\x5c"');
+logs([ qw(user grant ann --raw-prefix --write), $forged ], 'grant user=root name=ann write="a\x22 user=x\x0ainfo event=audit \xff\x5c"');
 logs([qw(user revoke ann --read ann/)], 'revoke user=root name=ann read="ann/"');
 logs([ qw(user token ann --save), "$folder/ann2" ], 'token_replace user=root name=ann');
 logs([qw(user grant ann --admin)], 'user_change user=root name=ann admin=yes backup=no');

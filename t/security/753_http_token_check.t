@@ -24,7 +24,7 @@ wait_until('the node', sub { $cluster->log_text(1) =~ / ready nodes=/ }, 60);
 sub cairn { return must($cluster, files('root'), @_); }
 
 cairn(qw(put stays here));
-cairn(qw(user add root --admin --save), "$pki/token");
+cairn(qw(user add root --admin --keep-open --save), "$pki/token");
 cairn(qw(user add), "u$_", '--read', '', '--write', '', '--no-token') for reverse 0 .. 19;
 chomp(my $token = do { local @ARGV = "$pki/token"; <> });
 

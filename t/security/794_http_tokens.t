@@ -72,7 +72,7 @@ is_refused('any token, without users', bearer('x' x 40));
 is_refused('a malformed header, without users', '-H', 'Authorization: Basic');
 like(curl('/v1/kv', bearer('x' x 40)), qr/the cluster has no users/, 'with the cause');
 
-my $root  = add_user('root', '--admin');
+my $root  = add_user(qw(root --admin --keep-open));
 my $alice = add_user('alice', qw(--read a/ --write a/));
 is_refused('no token, although anonymous may do everything');
 is_refused('a cut token', bearer(substr $alice, 0, -1));

@@ -82,9 +82,9 @@ is($run->('fill wide/ 1 6000000', ('read wide/') x $fitting, 'commit'), 'ok', "$
 like($run->(('read wide/') x ($fitting + 1), 'commit'), qr/^a limit.*64 MiB of values per partition/, 'one more is not');
 
 subtest 'grants' => sub {
-    my $root = cairn(qw(user add root --admin));
+    my $root = cairn(qw(user add root --admin --keep-open));
     local $ENV{CAIRN_TOKEN} = $root;
-    my $alice = client($cluster, cairn(qw(user add alice --read t/1 --write own/)));
+    my $alice = client($cluster, cairn(qw(user add alice --raw-prefix --read t/1 --write own/)));
     wait_until('the user', sub { $alice->('read t/1') eq 'ok' });
     is($alice->('commit own/1'), 'ok', 'a grant on the whole range is enough');
     like($alice->('read t/', "$_ own/2"), qr/^permission denied/, "$_: one on part of it is not")

@@ -18,7 +18,7 @@ my $cluster = Cairn::Cluster->new(args => [qw(--partitions 16)], start => 0);
 $cluster->program(3, "$released/cairnd");
 $cluster->start($_) for $cluster->nodes;
 $cluster->wait_ready;
-must($cluster, qw(user add root --admin --save), "$folder/root");
+must($cluster, qw(user add root --admin --keep-open --save), "$folder/root");
 local $ENV{CAIRN_TOKEN_FILE} = "$folder/root";
 wait_until("n$_ to know the user", sub { !fails($cluster, '--endpoints', $cluster->address($_), qw(snapshot list)) }) for 1 .. 3;
 

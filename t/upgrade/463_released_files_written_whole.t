@@ -85,9 +85,9 @@ for my $version (releases()) {
 is($mount->unmount, 0, 'unmounted');
 
 my %token = map { $_ => [ '--token-file', $node->folder . "/$_.token" ] } qw(root writer reader);
-$node->cairn(qw(user add root --admin --save), $token{root}[1]);
-$node->cairn(@{ $token{root} }, qw(user add writer --write row --write own --save), $token{writer}[1]);
-$node->cairn(@{ $token{root} }, qw(user add reader --read row --write own --save), $token{reader}[1]);
+$node->cairn(qw(user add root --admin --keep-open --save), $token{root}[1]);
+$node->cairn(@{ $token{root} }, qw(user add writer --raw-prefix --write row --write own --save), $token{writer}[1]);
+$node->cairn(@{ $token{root} }, qw(user add reader --raw-prefix --read row --write own --save), $token{reader}[1]);
 my $guess = "if row value $text\nput own 1\n";
 is((first_txn($node, $guess, @{ $token{reader} }))[0], 0, 'a condition of 0.1.0 holds with the right to read');
 like((first_txn($node, $guess, @{ $token{writer} }))[2], qr/denied/i, 'and is denied without it');

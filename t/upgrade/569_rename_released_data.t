@@ -60,7 +60,7 @@ sub start_rename {
 
 $cluster->program($_, "$released/cairnd"), $cluster->start($_) for $cluster->nodes;
 $cluster->wait_ready;
-$cluster->cairn(qw(user add root --admin --save), $token{root});
+$cluster->cairn(qw(user add root --admin --keep-open --save), $token{root});
 as(qw(root user add ann --read ann/ --write ann/ --save), $token{ann});
 my $old = mount_with("$released/cairn-fuse");
 mkdir $old->path('a') or die "mkdir: $!";

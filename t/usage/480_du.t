@@ -116,7 +116,7 @@ subtest 'replaced values' => sub {
 subtest 'grants' => sub {
     my $folder = tempdir(CLEANUP => 1);
     my $whole  = du(qw(--depth 2));
-    must($cluster, qw(user add root --admin --save), "$folder/root");
+    must($cluster, qw(user add root --admin --keep-open --save), "$folder/root");
     must($cluster, qw(user add ann --read t/a/ --read t/b/ --read ln/b/ --write kept/ --save), "$folder/ann", '--token-file', "$folder/root");
     my @ann = ('--token-file', "$folder/ann");
     wait_until('the user', sub { ($cluster->cairn('du', @ann))[0] eq '0' });

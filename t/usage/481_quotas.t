@@ -224,7 +224,7 @@ subtest 'making room' => sub {
 };
 
 subtest 'users' => sub {
-    must($cluster, qw(user add root --admin --save), "$folder/root");
+    must($cluster, qw(user add root --admin --keep-open --save), "$folder/root");
     my ($root, $ann) = map { [ '--token-file', "$folder/$_" ] } qw(root ann);
     must($cluster, qw(user add ann --read k/in/ --write k/in/ --save), "$folder/ann", @$root);
     wait_until('the user', sub { said(qw(quota list), @$ann) =~ /^0/ });

@@ -169,9 +169,9 @@ subtest 'users' => sub {
     start(standalone => 1);
     my ($root, $bob, $deep) = map { [ '--token-file', $cluster->folder . "/$_" ] } qw(root bob deep);
     my $long = 'd' x 500;
-    must($cluster, qw(user add root --admin --save), $root->[1]);
+    must($cluster, qw(user add root --admin --keep-open --save), $root->[1]);
     must($cluster, qw(user add bob --write bob/ --save), $bob->[1], @$root);
-    must($cluster, qw(user add deep --write), $long, '--save', $deep->[1], @$root);
+    must($cluster, qw(user add deep --raw-prefix --write), $long, '--save', $deep->[1], @$root);
     like(said('put', '.cairn-locks/upload-' . '0' x 32 . '/alice/x/', @$bob, $large), qr/ERR_DENIED/, 'Bob cannot charge Alice');
     like(said('txn', @$bob, { input => "put alice/x $large->{input}\n" }), qr/[ "]alice\/x\b.*ERR_DENIED/, 'his transaction is denied');
     is(decode_json(must($cluster, qw(du -d 0 -o json), @$root))->[0]{total_bytes}, 0, 'before it uploads anything');

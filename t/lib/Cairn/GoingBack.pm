@@ -572,7 +572,7 @@ sub try_from {
     $scratch = $cluster->folder;
     start_node($_, $phases[0]) for $cluster->nodes;
     $cluster->wait_back;
-    must($cluster, qw(user add root --admin --save), "$scratch/root.token");
+    must($cluster, qw(user add root --admin --keep-open --save), "$scratch/root.token");
     local $ENV{CAIRN_TOKEN_FILE} = "$scratch/root.token";
     for my $n ($cluster->nodes) {
         wait_until("n$n to know root",

@@ -55,7 +55,7 @@ sub behaviour_tests {
     {
         local @ENV{qw(CAIRN_TLS_CA CAIRN_TLS_CERT CAIRN_TLS_KEY)} = map {"$pki/$_"} qw(ca.crt admin.crt admin.key);
         $secure = Cairn::Cluster->new(nodes => 1, timeout => '60s', args => [ qw(--partitions 1), files('n1') ]);
-        for ([qw(admin --admin)], [ qw(shop --read shop/ --write shop/ --write inbox/ --save), "$pki/shop.token" ]) {
+        for ([qw(admin --admin --keep-open)], [ qw(shop --read shop/ --write shop/ --write inbox/ --save), "$pki/shop.token" ]) {
             my ($exit, undef, $err) = $secure->cairn(qw(user add), @$_);
             $exit eq '0' or die "cairn user add @$_: $err";
         }

@@ -21,7 +21,7 @@ sub new {
     my $self    = bless { cluster => $cluster, http => [ free_ports(scalar @{ [ $cluster->nodes ] }) ] }, $class;
     $cluster->start($_, '--http', "127.0.0.1:$self->{http}[$_ - 1]") for $cluster->nodes;
     $cluster->wait_ready;
-    $self->must(undef, qw(user add root --admin --save), $self->token_file('root'));
+    $self->must(undef, qw(user add root --admin --keep-open --save), $self->token_file('root'));
     wait_until('all nodes to know root', sub { $self->is_known('root') });
     $self->must('root', 'user', 'add', $_, '--read', "$_/", '--write', "$_/", '--save', $self->token_file($_))
         for qw(alice bob);

@@ -145,7 +145,7 @@ class World:
         os.environ.pop("CAIRN_TOKEN", None)
         self.source.start()
         token = self.root / "token"
-        self.source.edit("user", "add", "root", "--admin", "--save", str(token))
+        self.source.edit("user", "add", "root", "--admin", "--keep-open", "--save", str(token))
         os.environ["CAIRN_TOKEN"] = token.read_text().strip()
         self.source.connect()
         self.target.first_users = self.source.ask("dump")[0]

@@ -19,7 +19,7 @@ plan skip_all => 'no /dev/fuse here' unless can_mount();
 delete @ENV{ grep { /^CAIRN_(TOKEN|USER)/ } keys %ENV };
 my $tokens  = tempdir(CLEANUP => 1);
 my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 16)]);
-for my $user ([qw(root --admin)], [qw(app --read a/ --write a/)]) {
+for my $user ([qw(root --admin --keep-open)], [qw(app --read a/ --write a/)]) {
     my ($exit, $out, $error) = $cluster->cairn(qw(user add), @$user, '--save', "$tokens/$user->[0]");
     $ENV{CAIRN_TOKEN_FILE} = "$tokens/root";
     $exit eq '0' or die "user add: $error";

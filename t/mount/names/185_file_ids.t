@@ -55,7 +55,7 @@ $copy->destroy;
 
 my %token = map { $_ => $cluster->folder . "/$_.token" } qw(root weak strong);
 my @add = ('--token-file', $token{root}, 'user', 'add');
-$cluster->cairn('user', 'add', 'root', '--admin', '--save', $token{root});
+$cluster->cairn('user', 'add', 'root', '--admin', '--keep-open', '--save', $token{root});
 $cluster->cairn(@add, qw(weak --read pub/ --write pub/ --save), $token{weak});
 $cluster->cairn(@add, qw(strong --read pub/ --write pub/ --read secret/ --write secret/ --save), $token{strong});
 check('notes respect grants', 'file_ids', $cluster->endpoints, 'users', @token{qw(weak strong)});

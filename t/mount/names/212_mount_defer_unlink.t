@@ -191,7 +191,7 @@ like($mount->log_text, qr{a removed file may still exist path=abandoned/f}, 'and
 # --- A missing grant
 fill('granted', 'f');
 my $token = $cluster->folder . '/ann';
-for ([qw(root --admin --save), "$token.root"], [qw(ann --read granted/ --save), $token]) {
+for ([qw(root --admin --keep-open --save), "$token.root"], [qw(ann --read granted/ --save), $token]) {
     ($cluster->cairn(qw(user add), @$_))[0] eq '0' or die "cannot add the user $_->[0]";
     $ENV{CAIRN_TOKEN_FILE} = "$token.root";
 }

@@ -54,7 +54,7 @@ for ([ public => 0755 ], [ private => 0750 ]) {
     is(write_bytes($all->path("$name/f"), $name), 1, "with a cluster, the mount writes $name/f");
 }
 $all->unmount;
-cairn(qw(user add root --admin --save), "$local/root");
+cairn(qw(user add root --admin --keep-open --save), "$local/root");
 cairn("--token-file=$local/root", qw(user add gone --read public/ --save), "$local/gone");
 cairn("--token-file=$local/root", qw(user remove gone));
 $cluster->stop(1);

@@ -302,7 +302,7 @@ subtest 'users' => sub {
     my %tokens = map { $_ => "$postgres->{folder}/$_.token" } qw(root web);
     my @as_root = ('--token-file', $tokens{root}, 'user');
     $cluster->cairn(qw(user add root --admin --save), $tokens{root});
-    $cluster->cairn(@as_root, qw(add web --read logs/web/ --read logs/hard --save), $tokens{web});
+    $cluster->cairn(@as_root, qw(add web --raw-prefix --read logs/web/ --read logs/hard --save), $tokens{web});
     $cluster->cairn(@as_root, qw(remove anonymous));
     my ($token) = read_bytes($tokens{web}) =~ /(\S+)/;
     define_table('logs', 'path text, value text', "prefix 'logs/', format 'lines'");

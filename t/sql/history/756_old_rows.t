@@ -138,7 +138,7 @@ subtest 'a dropped table' => sub {
 subtest 'users' => sub {
     my %as = map { $_ => [ '--token-file', "$folder/$_" ] } qw(root ann reader);
     my $old = cairn(qw(get shop/.sql-tables/same));
-    cairn(qw(user add root --admin --save), "$folder/root");
+    cairn(qw(user add root --admin --keep-open --save), "$folder/root");
     cairn(qw(user add ann --read shop/same/ --write shop/same/ --save), "$folder/ann", @{ $as{root} });
     cairn(qw(snapshot create later), @{ $as{root} });
     cairn(qw(put shop/same/1/1 {}), @{ $as{ann} });

@@ -259,7 +259,7 @@ subtest "another Cairn user's index" => sub {
         $session->ask("CREATE USER MAPPING FOR PUBLIC SERVER cairn OPTIONS (token '" . $token =~ s/\n//r . "')");
     };
     new_table();
-    $cluster->cairn(qw(user add root --admin --save), $root);
+    $cluster->cairn(qw(user add root --admin --keep-open --save), $root);
     $become->($near, 'ann');
     $become->($far, 'bob');
     $near->ask($on_email);

@@ -39,7 +39,7 @@ sub are_ready {
     return 1024 == grep { $_->{state} eq 'ready' } @{ json_of($at, qw(index list)) };
 }
 
-must($cluster, qw(user add root --admin --save), "$scratch/root.token");
+must($cluster, qw(user add root --admin --keep-open --save), "$scratch/root.token");
 local $ENV{CAIRN_TOKEN_FILE} = "$scratch/root.token";
 must($cluster, qw(user add bob --read app/ --write app/ --save), "$scratch/bob.token");
 like(create(1, 513, '--token-file', "$scratch/bob.token"), qr/\A.*bob already has 512 indexes.*\n\z/,

@@ -422,8 +422,8 @@ subtest 'rights and options' => sub {
     $there->ask('ALTER SERVER cairn OPTIONS (DROP row_locks)');
 
     my $folder = $cluster->folder;
-    $cluster->cairn(qw(user add root --admin --save), "$folder/root");
-    my (undef, $token) = $cluster->cairn('--token-file', "$folder/root", qw(user add part --write u/ --read u/9));
+    $cluster->cairn(qw(user add root --admin --keep-open --save), "$folder/root");
+    my (undef, $token) = $cluster->cairn('--token-file', "$folder/root", qw(user add part --raw-prefix --write u/ --read u/9));
     chomp $token;
     $there->ask("CREATE USER MAPPING FOR PUBLIC SERVER cairn OPTIONS (token '$token')");
     like($there->ask("INSERT INTO u VALUES (95, 'ann', 0)"), qr/42501.*right to read all keys/s, 'so is a Cairn user who may read only some rows');

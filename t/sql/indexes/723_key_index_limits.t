@@ -14,7 +14,7 @@ use Test::More;
 my $cluster = Cairn::Cluster->new(standalone => 1, timeout => '60s', args => [qw(--partitions 1)]);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
 my $root = $cluster->folder . '/root';
-cairn(qw(user add root --admin --save), $root);
+cairn(qw(user add root --admin --keep-open --save), $root);
 local $ENV{CAIRN_TOKEN_FILE} = $root;
 
 sql("ALTER SERVER cairn OPTIONS (timeout '60s')", "CREATE SERVER app FOREIGN DATA WRAPPER cairn_fdw

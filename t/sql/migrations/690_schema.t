@@ -262,7 +262,7 @@ subtest 'a claim with LIMIT 1 takes one job' => sub {
 };
 
 subtest 'an importer with rights only on the rows' => sub {
-    local $ENV{CAIRN_TOKEN} = ($cluster->cairn(qw(user add admin --admin)))[1] =~ s/\s+//r;
+    local $ENV{CAIRN_TOKEN} = ($cluster->cairn(qw(user add admin --admin --keep-open)))[1] =~ s/\s+//r;
     my ($token) = ($cluster->cairn(qw(user add reader --read shop/o/)))[1] =~ /(\S+)/;
     like(messages('BEGIN', "CREATE USER MAPPING FOR CURRENT_USER SERVER cairn OPTIONS (token '$token')", 'CREATE SCHEMA r',
         'IMPORT FOREIGN SCHEMA "shop/o" FROM SERVER cairn INTO r'),

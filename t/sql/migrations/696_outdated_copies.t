@@ -372,9 +372,9 @@ subtest 'failover and restarts' => sub {
 
 subtest 'a user with a grant on some of the rows' => sub {
     new_table();
-    local $ENV{CAIRN_TOKEN} = ($cluster->cairn(qw(user add admin --admin)))[1] =~ s/\s+//r;
+    local $ENV{CAIRN_TOKEN} = ($cluster->cairn(qw(user add admin --admin --keep-open)))[1] =~ s/\s+//r;
     my $rows = named('d/@/1');
-    my ($token) = ($cluster->cairn(qw(user add clerk --read), $rows, '--write',
+    my ($token) = ($cluster->cairn(qw(user add clerk --raw-prefix --read), $rows, '--write',
         $rows))[1] =~ /(\S+)/;
     my $mapping = "CREATE USER MAPPING FOR CURRENT_USER SERVER cairn OPTIONS (token '%s')";
     must_a(sprintf $mapping, $ENV{CAIRN_TOKEN});

@@ -111,7 +111,7 @@ subtest 'a restored cluster' => sub {
     must_b("ALTER FOREIGN TABLE @ OPTIONS (DROP published)");
     like(ask_b('INSERT INTO @ VALUES (2, 7)'), $OUTDATED, 'refuses a table that was made by hand');
 
-    local $ENV{CAIRN_TOKEN} = must($restored, qw(user add admin --admin)) =~ s/\s+//r;
+    local $ENV{CAIRN_TOKEN} = must($restored, qw(user add admin --admin --keep-open)) =~ s/\s+//r;
     my $rows = named('d/@/');
     my ($token) = must($restored, qw(user add clerk --read), $rows, '--write', $rows) =~ /(\S+)/;
     must_b("CREATE USER MAPPING FOR CURRENT_USER SERVER cairn OPTIONS (token '$token')");

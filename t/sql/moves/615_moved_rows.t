@@ -101,7 +101,7 @@ SKIP: {
 
 # A user who has rights on only some rows can neither leave nor read the note of a whole table.
 my $root = $cluster->folder . '/root';
-$cluster->cairn(qw(user add root --admin --save), $root);
+$cluster->cairn(qw(user add root --admin --keep-open --save), $root);
 my (undef, $token) = $cluster->cairn('--token-file', $root, qw(user add part --write part/1/ --read part/1/));
 chomp $token;
 $_->("CREATE USER MAPPING FOR PUBLIC SERVER cairn OPTIONS (token '$token')",

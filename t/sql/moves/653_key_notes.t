@@ -74,9 +74,9 @@ must_b('ALTER SERVER cairn OPTIONS (DROP isolation)');
 
 # B may read only the keys that its statement names.
 my $root = $cluster->folder . '/root';
-$cluster->cairn(qw(user add root --admin --save), $root);
+$cluster->cairn(qw(user add root --admin --keep-open --save), $root);
 $NAME = 'v0';
-my @rights = map { ('--read', "d/v1/$_", '--read', "d/v2/$_") } 1, 8, 9;
+my @rights = ('--raw-prefix', map { ('--read', "d/v1/$_", '--read', "d/v2/$_") } 1, 8, 9);
 for ([\&must_a, qw(whole --write d/ --read d/)], [\&must_b, 'part', @rights]) {
     my ($must, @user) = @$_;
     my (undef, $token) = $cluster->cairn('--token-file', $root, qw(user add), @user);

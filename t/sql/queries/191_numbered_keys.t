@@ -160,9 +160,9 @@ subtest 'validation' => sub {
 
 subtest 'grants' => sub {
     my $folder = $cluster->folder;
-    $cluster->cairn(qw(user add root --admin --save), "$folder/root");
+    $cluster->cairn(qw(user add root --admin --keep-open --save), "$folder/root");
     my (undef, $token) = $cluster->cairn('--token-file', "$folder/root",
-        qw(user add alice --read t/11 --read t/19));
+        qw(user add alice --raw-prefix --read t/11 --read t/19));
     chomp $token;
     sql("CREATE SERVER limited FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '@{[ $cluster->endpoints ]}')",
         "CREATE USER MAPPING FOR CURRENT_USER SERVER limited OPTIONS (token '$token')", table('seen', '', 'limited'));

@@ -147,7 +147,7 @@ subtest 'a user with grants' => sub {
     $cluster->cairn(qw(put u/a/1 plain));
     my $links = join '', map {qq({"key":"$_","value":"x","link":"00000000000000aa"}\n)} qw(u/a/2 u/b/1);
     is(($cluster->cairn('import', '-', { input => $links }))[0], 0, 'a hard link across its grant');
-    $cluster->cairn(qw(user add root --admin --save), "$folder/root");
+    $cluster->cairn(qw(user add root --admin --keep-open --save), "$folder/root");
     my (undef, $token) = $cluster->cairn('--token-file', "$folder/root", qw(user add alice --read u/a/));
     chomp $token;
     is($postgres->value(<<SQL), '', 'a server for that user');

@@ -191,8 +191,8 @@ END
 
 subtest 'a user with rights to parts of the range' => sub {
     my $folder = tempdir(CLEANUP => 1);
-    $cluster->cairn('user', 'add', 'root', '--admin', '--save', "$folder/root");
-    my (undef, $token) = $cluster->cairn('--token-file', "$folder/root", 'user', 'add', 'ann', '--read', 't/10', '--read', 't/7');
+    $cluster->cairn('user', 'add', 'root', '--admin', '--keep-open', '--save', "$folder/root");
+    my (undef, $token) = $cluster->cairn('--token-file', "$folder/root", 'user', 'add', 'ann', '--raw-prefix', '--read', 't/10', '--read', 't/7');
     chomp $token;
     my $visible = q{id::text ~ '^(10|7)'};
     is($postgres->value("CREATE SERVER ann FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '" . $cluster->endpoints . "');\n"
