@@ -13,6 +13,7 @@
 #include "tools/cluster/ctl_cluster.h"
 #include "tools/cluster/ctl_mounts.h"
 #include "tools/history/ctl_backups.h"
+#include "tools/security/user_advice.h"
 
 enum {
     ELECTION_MS = 3000, /* time for an election, or for a primary without a majority to step down */
@@ -106,6 +107,9 @@ int ctl_health(struct ctl *ctl)
                      "says that they refuse this client, correct its token or certificate");
     }
     json_t *advice = troubles_advice(cluster, time(NULL));
+    if (health != HEALTH_DOWN) {
+        user_advice_add(ctl, cluster, advice);
+    }
     if (cluster) {
         ctl_mounts_advise(ctl, cluster, advice);
     }
