@@ -22,8 +22,8 @@ enum backup_trouble {
     /* No backup, but a restore that has begun. It has BACKUP_TIME_NONE, and is forgotten at the end
      * of the restore. */
     BACKUP_RESTORING = 8,
-    /* With BACKUP_RESTORING: only the users are left. They may lock out the client, so the record
-     * ends by itself when the cluster has users. */
+    /* With BACKUP_RESTORING, from clients before 0.8.0: only the users are left. They may lock out
+     * the client, so the record ends by itself when the cluster has users. */
     BACKUP_USERS_DUE = 16,
     /* From LEVEL_0_5 on. The last attempt has failed. Unless the report also has BACKUP_DAMAGED, the
      * record keeps its time. */

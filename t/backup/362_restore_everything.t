@@ -68,10 +68,10 @@ ok(has_fence($target, "app/$_->[0]", $_->[1]), "app/$_->[0] has its fence") for 
 # --- One prefix
 must($third, 'restore', $directory, 'app/t');
 ok(has_fence($third, 'app/two', 6), 'one hard link has the fence of its file');
-is_deeply(settings($third), { rules => [], schedules => [] }, 'a prefix brings no settings');
-must($third, qw(history keep app/ --for 1h));
-must($third, 'restore', $directory, qw(app/t --merge --settings));
-is(join(' ', map { $_->{keep_ms} } @{ settings($third)->{rules} }), '3600000 3600000', '--settings adds the missing ones, and changes none');
+is_deeply(settings($third, @root), { rules => [], schedules => [] }, 'a prefix brings no settings');
+must($third, qw(history keep app/ --for 1h), @root);
+must($third, 'restore', $directory, qw(app/t --merge --settings), @root);
+is(join(' ', map { $_->{keep_ms} } @{ settings($third, @root)->{rules} }), '3600000 3600000', '--settings adds the missing ones, and changes none');
 must($source, qw(snapshot unschedule daily), @root);
 must($source, qw(restore --merge), $directory, @root);
 is_deeply(settings($source, @root)->{schedules}, [], 'a schedule that the same cluster has removed stays removed');
@@ -91,9 +91,9 @@ like(said($source, 'restore', $directory, @$_, @root), qr/\A2 .*--into/, "restor
     for [ '--into', '' ], [qw(app/ --into old)], [qw(--into .cairn-links/)], [qw(a --into .)];
 must($source, 'del', $long, 'old/' . substr($long, 4), @root);
 must($source, 'backup', $directory, @saver);
-must($third, 'restore', $directory, qw(--into all/));
-is_deeply(state_under($third, 'all/'), state_under($source, '', @root), 'all keys go under one prefix');
-is(must($third, qw(ls all/.cairn-)), '', 'without the internal ones');
+must($third, 'restore', $directory, qw(--into all/), @root);
+is_deeply(state_under($third, 'all/', @root), state_under($source, '', @root), 'all keys go under one prefix');
+is(must($third, qw(ls all/.cairn-), @root), '', 'without the internal ones');
 
 # --- A single backup reads a named snapshot, which is removed here while the backup is stopped.
 my $busy = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]);

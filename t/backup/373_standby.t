@@ -202,7 +202,7 @@ must($source, @root, qw(user remove anonymous));
 must($source, @root, qw(put --ttl 3s brief x));
 deliver($number = back_up(@root));
 $follower->wait_applied($number);
-like($follower->output, qr/source cluster has users, but this standby has none/, 'an open standby of a closed cluster gets a warning');
+like($follower->output, qr/standby had no users/, 'the standby of a closed cluster is closed too');
 my $version = decode_json(must($source, @root, qw(get -o json plain)))->{version};
 wait_until('the key to expire in the source', sub { ($source->cairn(@root, qw(get brief)))[0] eq '3' });
 my $last = state_of($source, @root);
@@ -234,7 +234,7 @@ ok(!exists decode_json(($standby->cairn(@root, qw(health -o json)))[1])->{standb
 # --- The way back, into a standby with an administrator of its own
 my $home = standalone();
 my @own = ('--token-file', "$folder/own");
-must($home, qw(user add own --admin --save), "$folder/own");
+must($home, qw(user add own --admin --keep-open --save), "$folder/own");
 must($standby, @root, 'backup', "$folder/back");
 refuses($home, [ 'restore', "$folder/back", '--follow' ], 1, 'administrator', 'only an administrator makes a standby');
 must($home, @own, qw(user remove anonymous));

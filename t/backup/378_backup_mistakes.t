@@ -54,13 +54,13 @@ must($source, qw(snapshot schedule --hourly 3));
 like(said($source, qw(snapshot schedule --hourly 2)), qr/\A4  cairn: these settings would discard/, 'errors of schedules');
 like(said($source, qw(snapshot unschedule none)), qr/\A3  cairn: there is no schedule/, 'do not speak of keys');
 
-must($source, qw(user add root --admin --save), "$folder/root.token");
+must($source, qw(user add root --admin --keep-open --save), "$folder/root.token");
 for my $options ([], ['--follow']) {
     like(said($source, 'backup', "$folder/denied", @$options), qr/\A1 .*cairn user grant NAME --backup/s,
         "a denied backup @$options names the right that it needs");
 }
 
-# Only a cluster with users has room for so many snapshots, and the users arrive last.
+# Only a cluster with users has room for so many snapshots, so the users must arrive first.
 my @root = ('--token-file', "$folder/root.token");
 must($source, @root, qw(snapshot schedule --every 1h --keep 1000 --name), "many$_") for 1 .. 5;
 must($source, @root, qw(quota set a/ --keys 7));
@@ -68,7 +68,7 @@ must($source, @root, 'backup', "$folder/many");
 my $open = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]);
 $follower = Cairn::Standby->start($open, 'restore', "$folder/many", '--follow');
 $follower->wait_applied(1);
-like(said($open, 'restore', "$folder/many", '--promote'), qr/\A0 promoted.*schedule many5 was not restored: .*can have 4096.*quota a\/.*users/s,
-    'a schedule without room does not stop a promotion');
+like(said($open, 'restore', "$folder/many", '--promote'), qr/\A0 promoted.*quota a\//s, 'a promotion goes on after the schedules');
+like(must($open, @root, qw(snapshot schedules)), qr/many5/, 'and has room for all of them');
 
 done_testing;

@@ -50,6 +50,8 @@ sub restore_after {
     system('cp', '-r', "$top/good", $directory) == 0 or die 'cp failed';
     $damage->($directory);
     my $target = new_cluster();
+    # A backup that has lost its first block may have had users, so the target must be closed.
+    local $ENV{CAIRN_TOKEN} = must($target, qw(user add root --admin)) =~ s/\n//r;
     is(($target->cairn('restore', $directory))[0], 1, 'a plain restore refuses');
     my ($exit, undef, $err) = $target->cairn(qw(--timeout 60s restore --skip-damaged), @options, $directory);
     my ($lines, $covers) = losses($err);

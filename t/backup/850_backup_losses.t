@@ -53,8 +53,12 @@ like(said($target, qw(restore --skip-damaged), $directory), qr/\A1 .*those of ba
 like(said($target, qw(get k)), qr/\A1 .*authentication required/s, 'so the cluster is not open');
 is(must($target, qw(get -o raw k), @root), 1, 'and their tokens work');
 flip("$directory/000003.keys", 100);
-like(said(new_cluster(), qw(restore --skip-damaged), $directory),
-    qr/\A1 .*every client has full access/s, 'without such a backup, restore says so');
+$target = new_cluster();
+like(said($target, qw(restore --skip-damaged), $directory), qr/\A1 .*lost its users.*nothing was restored/s,
+    'without such a backup, restore refuses an open cluster');
+must($target, qw(user add own --admin --save), "$top/own");
+unlike(said($target, qw(restore --skip-damaged --token-file), "$top/own", $directory), qr/nothing was restored/,
+    'but not one with users');
 
 SKIP: {
     my $released = released_path('0.3.0', 'bin/cairnd');

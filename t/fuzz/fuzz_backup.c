@@ -16,6 +16,7 @@
 #include <ctype.h>
 
 #include "base/hash.h"
+#include "cluster/rights.h"
 #include "harness.h"
 #include "tools/backup/backup_copy.h"
 #include "tools/backup/backup_fences.h"
@@ -24,7 +25,6 @@
 #include "tools/backup/backup_verify.h"
 #include "tools/backup/ctl_losses.h"
 #include "tools/backup/saved_indexes.h"
-#include "tools/restore/ctl_restore_users.h"
 
 enum { IS_RAW = 1, FILES_MAX = 16, LAYER_HEAD_BYTES = 128, VALUE_READ_BYTES = 4096 };
 
@@ -164,7 +164,10 @@ static bool read_extras(const struct backup_set *set)
         code = backup_links_read(&links, &links.xattrs.items[i], &record, &value, &err);
         buf_fini(&value);
     }
-    (void)restore_users_exist(buf_span(&links.walk.users));
+    struct rights *users = NULL;
+    struct err ignored;
+    (void)rights_unpack(buf_span(&links.walk.users), 0, &users, &ignored);
+    rights_free(users);
     read_indexes(buf_span(&links.walk.settings));
     backup_links_fini(&links);
     code = code ? code : fences_read_backup(&fences, set, last, all_keys, &err);

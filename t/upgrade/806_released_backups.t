@@ -44,6 +44,8 @@ for my $release (sort keys %releases) {
     is((released($release, $cluster, 'backup', "$top/$release"))[0], 0, 'it takes a backup');
     flip("$top/$release/000001.keys", $_) for 30, 300_000;
     $target = new_cluster();
+    # A backup that has lost its first block may have had users, so the target must be closed.
+    local $ENV{CAIRN_TOKEN} = must($target, qw(user add root --admin)) =~ s/\n//r;
     my (undef, $covers) = losses(($target->cairn(qw(--timeout 60s restore --skip-damaged), "$top/$release"))[2]);
     my %found = map { $_ => 1 } split /\n/, must($target, qw(scan k/));
     my @lost = map {s/\t.*//r} grep { !$found{$_} } split /\n/, $keys;

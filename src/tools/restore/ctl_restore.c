@@ -8,11 +8,11 @@
  *
  * main calls ctl_restore through the command table and exits with its result. The command verifies
  * the backup before it writes anything, unless --skip-damaged is given, and compares its names with
- * the cluster's (restore_survey.c). It then restores the history rules (ctl_settings.h), the fences
- * (the lock numbers that protect keys, backup_fences.h), the keys (restore_keys.c), the indexes, the
- * snapshot schedules and the users. A restore is not atomic: after a failure the restored keys stay,
- * and running it again with --merge finishes it. Until then, the cluster has a record of it, which
- * `cairn health` reports.
+ * the cluster's (restore_survey.c). It then restores the users (restore_access.c), the history rules
+ * (ctl_settings.h), the fences (the lock numbers that protect keys, backup_fences.h), the keys
+ * (restore_keys.c), the indexes and the snapshot schedules. A restore is not atomic: after a failure
+ * the restored keys stay, and running it again with --merge finishes it. Until then, the cluster has
+ * a record of it, which `cairn health` reports.
  *
  * With --exact, a merge first deletes the keys that the backup lacks (restore_exact.c).
  *
@@ -32,7 +32,6 @@
 #include "cluster/backup_report.h"
 #include "tools/backup/backup_source.h"
 #include "tools/backup/ctl_losses.h"
-#include "tools/restore/ctl_restore_users.h"
 #include "tools/restore/ctl_verify.h"
 #include "tools/restore/restore_private.h"
 #include "tools/standby/ctl_standby.h"
@@ -180,8 +179,7 @@ static int begin_record(struct restore *restore)
                : ctl_fail_last(restore->ctl, status);
 }
 
-/* Also ends the records of earlier restores of a part of the same keys. If users follow, its own
- * record lasts until the cluster has some, so that a cluster that is left open is reported. */
+/* Also ends the records of earlier restores of a part of the same keys. */
 static int end_records(struct restore *restore)
 {
     struct cairn *cairn = ctl_open(restore->ctl);
@@ -191,16 +189,11 @@ static int end_records(struct restore *restore)
     if (!restore->is_recorded || !has_record(restore, name)) {
         return 0;
     }
-    bool has_users = (restore_is_whole(restore) || ctl_flag(restore->ctl, "users")) &&
-                     restore_users_exist(buf_span(&restore->walk.users));
     int status = cairn_history_rules(cairn, &options, &report);
     for (size_t i = 0; status == 0 && i < history_extras_of(report)->backup_count; i++) {
         const struct backup_record *record = &history_extras_of(report)->backups[i];
-        if (has_users && strcmp(record->name, name) == 0) {
-            status = backup_record_report(cairn, name, BACKUP_TIME_NONE, 0,
-                                          BACKUP_RESTORING | BACKUP_USERS_DUE);
-        } else if ((record->troubles & BACKUP_RESTORING) &&
-                   strncmp(record->name, name, strlen(name)) == 0) {
+        if ((record->troubles & BACKUP_RESTORING) &&
+            strncmp(record->name, name, strlen(name)) == 0) {
             status = backup_record_forget(cairn, record->name);
             status = status == CAIRN_NOT_FOUND ? 0 : status;
         }
@@ -239,6 +232,7 @@ static int write_all(struct restore *restore, int *duplicates)
 {
     bool has_others = restore->is_merge || restore->into.size > 0;
     int exit_code = has_others ? index_check_begin(&restore->indexes, restore->ctl) : 0;
+    exit_code = exit_code ? exit_code : restore_access_close(restore);
     exit_code = exit_code ? exit_code : restore_all(restore);
     if (!restore->has_written) {
         way_back_print(&restore->way_back, stderr, false);
@@ -253,7 +247,7 @@ static int write_all(struct restore *restore, int *duplicates)
     }
     exit_code = exit_code ? exit_code : recheck_references(restore);
     exit_code = exit_code ? exit_code : end_records(restore);
-    if (exit_code == 0 && (exit_code = restore_users_last(restore)) != 0) {
+    if (exit_code == 0 && (exit_code = restore_access_finish(restore)) != 0) {
         begin_record(restore);
     }
     if (exit_code != 0 && restore->is_exact) { /* an age would choose a later backup by then */
@@ -313,14 +307,20 @@ static int preview(struct restore *restore)
 
 static int run(struct restore *restore)
 {
-    int duplicates, exit_code = check_target(restore);
+    int duplicates, exit_code = restore_access_resume(restore);
+    exit_code = exit_code ? exit_code : check_target(restore);
     exit_code = exit_code ? exit_code : announce(restore);
     exit_code = exit_code ? exit_code : restore_open_backup(restore);
     exit_code = exit_code ? exit_code : restore_survey(restore);
+    exit_code = exit_code ? exit_code : restore_access_check(restore);
     exit_code = exit_code ? exit_code : check_scope(restore);
     exit_code = exit_code || !restore->is_exact ? exit_code : restore_exact_check(restore);
     if (exit_code != 0 || restore->is_dry_run) {
         return exit_code ? exit_code : preview(restore);
+    }
+    exit_code = restore_access_prepare(restore);
+    if (exit_code != 0) {
+        return exit_code;
     }
     look_for_records(restore);
     exit_code = restore_read_fences(restore);
@@ -373,6 +373,7 @@ int ctl_restore(struct ctl *ctl)
     const char *key = ctl_option(ctl, "key");
     struct restore restore = { .ctl = ctl,
                                .old_rows.ctl = ctl,
+                               .users.ctl = ctl,
                                .is_one_key = key != NULL,
                                .is_merge = ctl_flag(ctl, "merge") || ctl_flag(ctl, "missing") ||
                                            ctl_flag(ctl, "exact"),
@@ -404,6 +405,8 @@ int ctl_restore(struct ctl *ctl)
         restore.backup = &restore.set.layers[at];
         exit_code = run(&restore);
     }
+    restore_users_fini(&restore.users);
+    buf_fini(&restore.saved_users);
     index_check_fini(&restore.indexes);
     old_rows_fini(&restore.old_rows);
     buf_fini(&restore.definitions);

@@ -12,6 +12,7 @@
 #include "tools/history/old_rows.h"
 #include "tools/history/way_back.h"
 #include "tools/index/index_duplicates.h"
+#include "tools/restore/ctl_restore_users.h"
 #include "tools/transfer/ctl_load.h"
 
 /* What the cluster has of a saved file with hard links. Inode numbers are 0 if there is none. */
@@ -66,6 +67,9 @@ struct restore {
     long long feature_level;
     struct backup_walk walk;
     struct backup_links links;
+    struct restore_users users;
+    struct buf saved_users; /* the backup's, or those of an earlier one if it has lost them */
+    bool adds_users;        /* it adds them, or names those that --users would add */
     struct fences fences;       /* of the backup and of the cluster */
     struct restore_file *files; /* one for each of links.files */
     struct hashtab kept_inodes; /* the existing inodes that are taken, or must not change */
@@ -100,6 +104,19 @@ bool restore_is_at_home(const struct restore *restore);
 /* Returns the prefix of the keys that it writes. */
 struct span restore_target(const struct restore *restore);
 
+/* --- restore_access.c, in the order of use */
+
+/* Call it before the first request. */
+int restore_access_resume(struct restore *restore);
+/* Call it after the survey. It refuses a restore that would expose keys, and writes nothing. */
+int restore_access_check(struct restore *restore);
+/* Writes nothing either, but may replace the command's handle. */
+int restore_access_prepare(struct restore *restore);
+/* Call it before any key is written. */
+int restore_access_close(struct restore *restore);
+/* It may lock out the caller, so no request may follow. */
+int restore_access_finish(struct restore *restore);
+
 /* --- restore_choose.c */
 
 int restore_list(const struct ctl *ctl, const struct backup_set *set);
@@ -131,8 +148,6 @@ int restore_read_fences(struct restore *restore);
 int restore_raise_versions(struct restore *restore);
 /* Restores the settings, the fences and the keys. */
 int restore_all(struct restore *restore);
-/* The users may lock out the caller, so no request may follow. */
-int restore_users_last(struct restore *restore);
 void restore_warn_of_history(const struct restore *restore);
 
 /* --- restore_survey.c */

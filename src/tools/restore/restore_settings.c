@@ -1,16 +1,13 @@
-/* Restores what is not a key: versions, fences, history rules, indexes, schedules and users. */
+/* Restores what is neither a key nor a user: versions, fences, history rules, indexes and schedules. */
 #include "tools/restore/restore_private.h"
 
 #include <stdio.h>
 
-#include "client/users.h"
 #include "client/versions.h"
 #include "tools/backup/backup_damage.h"
 #include "tools/backup/backup_io.h"
 #include "tools/backup/ctl_fences.h"
-#include "tools/backup/ctl_losses.h"
 #include "tools/backup/ctl_settings.h"
-#include "tools/restore/ctl_restore_users.h"
 
 /* A merge into the cluster that was backed up needs no raise, because its versions keep rising. */
 int restore_raise_versions(struct restore *restore)
@@ -99,39 +96,6 @@ int restore_all(struct restore *restore)
     exit_code = exit_code ? exit_code : fences_raise(ctl, &restore->fences, FENCES_ALL_KEYS);
     exit_code = exit_code ? exit_code : restore_own_indexes(restore);
     return exit_code ? exit_code : settings_restore(ctl, settings, SETTINGS_AFTER_KEYS);
-}
-
-/* A cluster without users lets every client in, so outdated users are better than none. */
-static int restore_earlier_users(const struct restore *restore)
-{
-    struct buf users = { 0 };
-    bool has_users;
-    int status = users_exist(ctl_open(restore->ctl), &has_users);
-    bool is_open = status == 0 && !has_users;
-    uint32_t number = is_open ? losses_find_users(&restore->set, restore->last, &users) : 0;
-    int exit_code = status && status != CAIRN_DENIED ? ctl_fail_last(restore->ctl, status) : 0;
-    if (number != 0) {
-        ctl_warn("backup %u has lost its users, so those of backup %u are restored; repeat the "
-                 "changes of users, tokens and grants since then",
-                 restore->backup->number, number);
-        exit_code = restore_users(restore->ctl, buf_span(&users), false);
-    } else if (is_open) {
-        ctl_warn("the cluster has no users, so every client has full access; if the original had "
-                 "users, create them with `cairn user add` before clients can reach it");
-    }
-    buf_fini(&users);
-    return exit_code;
-}
-
-int restore_users_last(struct restore *restore)
-{
-    bool is_asked = ctl_flag(restore->ctl, "users");
-    if (losses_include_users(&restore->set) && (is_asked || restore_is_whole(restore))) {
-        return restore_earlier_users(restore);
-    }
-    return restore->walk.users.size > 0 && (is_asked || restore_is_whole(restore))
-               ? restore_users(restore->ctl, buf_span(&restore->walk.users), is_asked)
-               : 0;
 }
 
 /* Nodes that cannot list their fences have no history either. */

@@ -3,15 +3,15 @@
  *   step                                                what a repetition finds afterwards
  *   1  apply the newest intact backup, or the chosen one
  *   2  set the mark's flag, which stops all followers   a mark with that flag
- *   3  restore versions, fences and settings
+ *   3  restore users, versions, fences and settings
  *   4  change the role, which also releases the TTLs    the role "promoted"
  *   5  delete the mark, as an ordinary client           no mark
- *   6  restore the users
+ *   6  remove the command's own user, if there is one
  *
  * So only a recovery leaves a standby without its mark. 0.3.0 took step 5 before step 4.
  *
- * The users come last because they may lock out the caller. If the standby has users of its own,
- * they cannot, so the missing ones are added in step 3.
+ * Step 6 may lock out the caller (restore/ctl_restore_users.h). Releases before 0.8.0 restored the
+ * users in its place, so a repetition also closes a promoted cluster that has none.
  *
  * Fences, history rules and schedules are restored before the role changes, so they apply to the
  * first write of any client. */
@@ -22,7 +22,6 @@
 #include "tools/backup/backup_source.h"
 #include "tools/backup/backup_walk.h"
 #include "tools/backup/ctl_fences.h"
-#include "tools/restore/ctl_restore_users.h"
 #include "tools/backup/ctl_settings.h"
 #include "tools/cli/iso_time.h"
 #include "tools/standby/ctl_standby.h"
@@ -303,16 +302,34 @@ static int raise_versions(struct promotion *promotion)
 
 static int find_users(struct promotion *promotion)
 {
-    return standby_find_users(promotion->standby, &promotion->has_users);
+    struct standby *standby = promotion->standby;
+    struct rights *users = NULL;
+    int status = standby_resume_users(standby);
+    status = status ? status : restore_users_read(standby->ctl, &users, &standby->err);
+    promotion->has_users = users && users->count > 0;
+    rights_free(users);
+    return status;
 }
 
 static int add_users(struct promotion *promotion)
 {
-    struct span users = buf_span(&promotion->walk.users);
-    return users.size > 0 ? restore_users(promotion->standby->ctl, users, true) : 0;
+    struct standby *standby = promotion->standby;
+    struct span saved = buf_span(&promotion->walk.users);
+    if (promotion->walk.count == 0 || (promotion->was_promoted && promotion->has_users)) {
+        return 0;
+    }
+    int status = standby_follow_users(standby, saved);
+    return status || saved.size == 0
+               ? status
+               : restore_users_add(&standby->users, saved, true, &standby->err);
 }
 
-/* Step 3. Returns 0 or an exit code. */
+static int finish_users(struct promotion *promotion)
+{
+    return restore_users_finish(&promotion->standby->users, &promotion->standby->err);
+}
+
+/* The rest of step 3. Returns 0 or an exit code. */
 static int restore_rest(struct promotion *promotion)
 {
     struct ctl *ctl = promotion->standby->ctl;
@@ -321,10 +338,8 @@ static int restore_rest(struct promotion *promotion)
                         : 0;
     exit_code = exit_code ? exit_code : run_step(promotion, raise_versions);
     exit_code = exit_code ? exit_code : fences_raise(ctl, &promotion->fences, FENCES_ALL_KEYS);
-    exit_code = exit_code
-                    ? exit_code
-                    : settings_restore(ctl, buf_span(&promotion->walk.settings), SETTINGS_ALL);
-    return exit_code || !promotion->has_users ? exit_code : add_users(promotion);
+    return exit_code ? exit_code
+                     : settings_restore(ctl, buf_span(&promotion->walk.settings), SETTINGS_ALL);
 }
 
 static int go_live(struct promotion *promotion)
@@ -414,6 +429,7 @@ int ctl_promote(struct standby *standby)
     int exit_code = take_options(&promotion);
     exit_code = exit_code ? exit_code : run_step(&promotion, find_users);
     exit_code = exit_code ? exit_code : run_step(&promotion, stop_following);
+    exit_code = exit_code ? exit_code : run_step(&promotion, add_users);
     if (exit_code == 0 && standby->mark_version != 0 && !promotion.was_promoted) {
         exit_code = restore_rest(&promotion);
     }
@@ -423,9 +439,7 @@ int ctl_promote(struct standby *standby)
         source_expect_backup(standby->ctl, standby->directory);
         exit_code = run_step(&promotion, delete_mark);
     }
-    if (exit_code == 0 && !promotion.has_users) {
-        exit_code = add_users(&promotion);
-    }
+    exit_code = exit_code ? exit_code : run_step(&promotion, finish_users);
     if (exit_code == 0) {
         exit_code = print_result(&promotion);
     } else {

@@ -9,6 +9,7 @@
 
 #include "tools/backup/backup_io.h"
 #include "tools/backup/backup_unchanged.h"
+#include "tools/backup/backup_walk.h"
 #include "tools/standby/standby_apply.h"
 #include "tools/standby/standby_choose.h"
 #include "tools/standby/standby_large.h"
@@ -38,15 +39,45 @@ static void print_applied(const struct standby *standby, uint64_t changed)
     fflush(stdout);
 }
 
+/* Calls `use` with the users of a layer. */
+static int use_users(struct standby *standby, const struct backup_set *set, size_t at,
+                     int (*use)(struct standby *standby, struct span saved))
+{
+    struct backup_walk walk = { 0 };
+    int status = backup_walk_open_range(&walk, set, at, at, &standby->err);
+    status = status ? status : use(standby, buf_span(&walk.users));
+    backup_walk_fini(&walk);
+    return status;
+}
+
+/* Releases before 0.8.0 have left standbys open, and an idle source sends no further layer. */
+static int check_own_users(struct standby *standby, const struct backup_set *set)
+{
+    for (size_t i = 0; !standby->has_checked_users && i < set->backup_count; i++) {
+        size_t at = set->backups[i];
+        if (standby->mark_version != 0 && set->layers[at].head.id == standby->mark.layer_id) {
+            return use_users(standby, set, at, standby_follow_users);
+        }
+    }
+    return 0;
+}
+
+/* A command that could not close the cluster must fail before that becomes a standby. */
+static int create(struct standby *standby, const struct backup_set *set, size_t last)
+{
+    int status = use_users(standby, set, last, standby_prepare_users);
+    return status ? status : standby_create(standby, set->layers[last].head.cluster_id);
+}
+
 int ctl_standby_catch_up(struct standby *standby, const struct backup_set *set)
 {
     size_t first, last;
     uint64_t changed;
     int status = standby_choose(standby, set, &first, &last);
     if (status != 1) {
-        return status;
+        return status || standby->is_hurried ? status : check_own_users(standby, set);
     }
-    status = standby->mark_version ? 0 : standby_create(standby, set->layers[last].head.cluster_id);
+    status = standby->mark_version ? 0 : create(standby, set, last);
     status = status ? status : standby_announce(standby);
     status = status ? status : standby_apply(standby, set, first, last, &changed);
     if (status != 0) {
@@ -88,7 +119,8 @@ static int advance_date(struct standby *standby)
 static int follow_once(struct standby *standby)
 {
     standby->damage.code = 0;
-    int status = standby_read_checked(standby);
+    int status = standby_resume_users(standby);
+    status = status ? status : standby_read_checked(standby);
     if (status != 0) {
         return status;
     }
@@ -172,6 +204,7 @@ static int follow(struct standby *standby)
         }
         if (status == ERR_UNAUTHENTICATED && standby->mark.turn != 0) {
             ctl_warn("the standby was promoted, or its users have changed");
+            standby->users.is_token_listed = false;
         }
         if (status != 0 && !is_temporary(status)) {
             return ctl_fail(status, "%s", standby->err.text);
@@ -237,5 +270,7 @@ int ctl_standby(struct ctl *ctl)
         return exit_code;
     }
     follow_until_signal();
-    return ctl_flag(ctl, "promote") ? ctl_promote(&standby) : follow(&standby);
+    exit_code = ctl_flag(ctl, "promote") ? ctl_promote(&standby) : follow(&standby);
+    restore_users_fini(&standby.users);
+    return exit_code;
 }

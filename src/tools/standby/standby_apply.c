@@ -13,6 +13,7 @@
  *   S2  Every write of a key is in a transaction that replaces the mark, if that is unchanged. So
  *       all that was read after the mark is still true when it commits.
  *   S3  No part of a layer is committed before all nodes that answer refuse readers.
+ *   S4  No key of a layer is written while the standby is more open than the layer's users allow.
  *
  * Before it applies a layer, the restorer raises the versions above those in the layer and above
  * the time in µs, if they are not that high already. Promotion raises them again, above the fences
@@ -194,19 +195,6 @@ static int add_differences(struct applying *applying)
 
 /* --- The whole layer */
 
-/* The source's users arrive only with the promotion. */
-static int warn_if_open(struct standby *standby)
-{
-    bool has_users;
-    int status = standby_find_users(standby, &has_users);
-    standby->has_checked_users = status == 0;
-    if (status == 0 && !has_users) {
-        ctl_warn("the source cluster has users, but this standby has none, so every client may "
-                 "read all keys until it is promoted; add users with `cairn user add`");
-    }
-    return status;
-}
-
 int standby_apply(struct standby *standby, const struct backup_set *set, size_t first, size_t last,
                   uint64_t *changed)
 {
@@ -215,9 +203,8 @@ int standby_apply(struct standby *standby, const struct backup_set *set, size_t 
                                  .layer = layer,
                                  .versions_above = standby->mark.versions_above };
     int status = backup_walk_open_range(&applying.walk, set, first, last, &standby->err);
-    if (status == 0 && applying.walk.users.size > 0 && !standby->has_checked_users) {
-        status = warn_if_open(standby);
-    }
+    status =
+        status ? status : standby_follow_users(standby, buf_span(&applying.walk.users)); /* S4 */
     /* A version that a client has from the source must not match a key here. */
     if (status == 0 && layer->end.version_max >= applying.versions_above) {
         status = standby_raise(standby, layer->end.version_max, &applying.versions_above);

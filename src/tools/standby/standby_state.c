@@ -3,9 +3,7 @@
 
 #include <stdlib.h>
 
-#include "client/users.h"
 #include "client/versions.h"
-#include "cluster/rights.h"
 #include "tools/backup/backup_io.h"
 #include "tools/backup/backup_layer.h"
 
@@ -35,6 +33,7 @@ int standby_init(struct standby *standby, struct ctl *ctl)
     }
     standby->lag_limit_s = (uint32_t)(lag_ms / 1000);
     standby->has_leftovers = true;
+    standby->users.ctl = ctl;
     if (layer_new_id(&standby->changes, &standby->err) != 0) {
         return ctl_fail(standby->err.code, "%s", standby->err.text);
     }
@@ -333,16 +332,32 @@ int standby_raise(struct standby *standby, uint64_t above, uint64_t *out)
     return standby_note(standby, versions_raise(standby->cairn, *out));
 }
 
-int standby_find_users(struct standby *standby, bool *has_users)
+/* --- Users */
+
+static int take_new_handle(struct standby *standby, int status)
 {
-    struct buf packed = { 0 };
-    struct rights *rights = NULL;
-    uint64_t version;
-    int status = users_read(standby->cairn, false, &packed, &version);
-    status = status ? standby_note(standby, status)
-                    : rights_unpack(buf_span(&packed), 0, &rights, &standby->err);
-    *has_users = rights && rights->count > 0;
-    rights_free(rights);
-    buf_fini(&packed);
+    if (standby->users.has_new_handle) {
+        standby->users.has_new_handle = false;
+        standby->cairn = ctl_open(standby->ctl);
+        restorer_identify(standby->cairn);
+    }
+    return status;
+}
+
+int standby_resume_users(struct standby *standby)
+{
+    return take_new_handle(standby, restore_users_resume(&standby->users, &standby->err));
+}
+
+int standby_prepare_users(struct standby *standby, struct span saved)
+{
+    return take_new_handle(standby, restore_users_prepare(&standby->users, saved, &standby->err));
+}
+
+int standby_follow_users(struct standby *standby, struct span saved)
+{
+    int status = standby_prepare_users(standby, saved);
+    status = status ? status : restore_users_follow(&standby->users, saved, &standby->err);
+    standby->has_checked_users |= status == 0;
     return status;
 }

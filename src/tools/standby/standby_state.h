@@ -19,6 +19,7 @@
 #include "base/err.h"
 #include "client/restorer.h"
 #include "tools/cli/ctl.h"
+#include "tools/restore/ctl_restore_users.h"
 
 struct standby {
     struct ctl *ctl;
@@ -34,7 +35,8 @@ struct standby {
     uint64_t announced_turn; /* all nodes that answer are known to have this turn's role */
     uint64_t changes;        /* counts from a random number; identifies this process's writes */
     bool has_leftovers;      /* uploads may remain that nobody will move */
-    bool has_checked_users;  /* the source has users, and the standby was checked for some */
+    bool has_checked_users;  /* they were compared with those of some layer */
+    struct restore_users users;
     struct err damage;       /* the layer that keeps the standby from being newer; code 0: none */
     struct err err;
 };
@@ -67,8 +69,12 @@ int standby_create(struct standby *standby, const uint8_t source_id[16]);
 /* Makes all later versions greater than `above` and than the time in µs (see ctl_restore.c), and
  * sets *out to the greater of the two. */
 int standby_raise(struct standby *standby, uint64_t above, uint64_t *out);
-/* Sets *has_users to whether the standby has users of its own. */
-int standby_find_users(struct standby *standby, bool *has_users);
+
+/* These call the functions of ctl_restore_users.h, and keep standby->cairn current. `saved` is a
+ * layer's list of users. */
+int standby_resume_users(struct standby *standby);
+int standby_prepare_users(struct standby *standby, struct span saved);
+int standby_follow_users(struct standby *standby, struct span saved);
 
 /* Returns a copy of the mark for the caller to edit and write. */
 struct standby_mark standby_next_mark(struct standby *standby);

@@ -20,6 +20,9 @@ use Cairn::Cluster qw(bin wait_until);
 
 our @EXPORT_OK = qw(must state_of);
 
+# A restore that closes a cluster keeps its token there, and a killed one leaves it behind.
+$ENV{XDG_STATE_HOME} = File::Temp::tempdir(CLEANUP => 1);
+
 my %running;
 my $owner = $$;
 
