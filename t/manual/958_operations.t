@@ -73,6 +73,10 @@ $access->run('user add alice', check => sub {
     soon_prints("$alice put alice/a 1",  qr/^\d+$/,      'and write her keys');
     soon_prints("$alice put shared/a 1", qr/ERR_DENIED/, 'but not the shared ones');
 });
+$shell->run('cairn user add anonymous --read alice/');
+$access->run('user remove anonymous', check => sub {
+    soon_prints('cairn user show anonymous', qr/there is no user anonymous/, 'anonymous is removed');
+});
 $access->run('user grant', exit => 1, repeat => qr/user show|get/, check => sub {
     soon_prints("$alice put shared/a 1", qr/^\d+$/,      'the grant applies');
     soon_prints("$alice put alice/a 1",  qr/ERR_DENIED/, 'and so does the revocation');
