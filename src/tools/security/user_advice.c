@@ -6,6 +6,7 @@
 #include "cluster/rights.h"
 #include "health/standby_lag.h"
 #include "health/troubles.h"
+#include "tools/cli/printed_command.h"
 #include "tools/cli/shell_word.h"
 #include "tools/security/user_change.h"
 #include "tools/security/user_grants.h"
@@ -37,8 +38,8 @@ static struct rights *read_visible_users(struct ctl *ctl)
     return read_users(ctl, false);
 }
 
-static void add_sibling(json_t *advice, const char *user, enum rights_kind kind, struct span grant,
-                        struct span sibling)
+static void add_sibling(const struct ctl *ctl, json_t *advice, const char *user,
+                        enum rights_kind kind, struct span grant, struct span sibling)
 {
     const char *option = kind == RIGHTS_READ ? "read" : "write";
     char shown[100], key[100];
@@ -47,10 +48,10 @@ static void add_sibling(json_t *advice, const char *user, enum rights_kind kind,
     char *text = mem_printf("the %s grant \"%s\" of user %s also covers %s", option,
                             ctl_escape(grant.data, grant.size, shown, sizeof shown), user,
                             ctl_escape(sibling.data, sibling.size, key, sizeof key));
-    char *remedy =
-        mem_printf("if only the directory was meant, run `cairn user grant %s --%s %s` "
-                   "and `cairn user revoke %s --%s %s`",
-                   user, option, shell_word(directory).text, user, option, shell_word(name).text);
+    char *remedy = mem_printf(
+        "if only the directory was meant, run `%s %s --%s %s` and `%s %s --%s %s`",
+        printed_command(ctl, "user grant").text, user, option, shell_word(directory).text,
+        printed_command(ctl, "user revoke").text, user, option, shell_word(name).text);
     troubles_add(advice, NULL, text, remedy);
     mem_free(remedy);
     mem_free(text);
@@ -71,7 +72,7 @@ static bool add_siblings(struct ctl *ctl, const struct rights_user *user, enum r
         status =
             user_grants_ends_in_name(grant) ? user_grants_find_sibling(ctl, grant, &sibling) : 0;
         if (status == 1 && (*notes)++ < SIBLING_NOTES_MAX) {
-            add_sibling(advice, user->name, kind, grant, buf_span(&sibling));
+            add_sibling(ctl, advice, user->name, kind, grant, buf_span(&sibling));
         } else if (status == 1) {
             troubles_add(advice, NULL, "more grants cover longer names",
                          "look for those without a final / in `cairn user list`");

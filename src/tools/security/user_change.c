@@ -34,10 +34,17 @@ static int check_user(struct cairn *cairn, const char *name, struct err *err)
 int user_change_use_token(struct ctl *ctl, const char *token, const char *name, struct err *err)
 {
     struct ctl probe = *ctl;
-    probe.cairn = NULL;
+    struct cairn *cairn;
+    struct cairn_options options = { .endpoints = ctl->endpoints,
+                                     .program = "cairn",
+                                     .timeout_ms = ctl->timeout_ms };
     probe.identity = (struct cairn_identity){ .token = token };
-    int status = check_user(ctl_open(&probe), name, err);
-    cairn_close(probe.cairn);
+    int status = ctl_open_handle(&probe, &options, &cairn, err->text);
+    if (status != 0) {
+        return err->code = status;
+    }
+    status = check_user(cairn, name, err);
+    cairn_close(cairn);
     if (status != 0) {
         return status;
     }
