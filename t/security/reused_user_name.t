@@ -145,6 +145,33 @@ subtest 'a promoted standby' => sub {
     has_record($standby);
 };
 
+subtest "a standby that copies the source's users" => sub {
+    local $ENV{XDG_STATE_HOME} = $scratch;
+    my $standby = Cairn::Invited->new;
+    $standby->must(qw(user remove admin --yes));
+    my $back_up = sub { $site->must('backup', "$scratch/live") };
+    $site->must(qw(user add fay --read hr/ --no-token));
+    $site->invite('fay1', qw(--client fay));
+    $back_up->();
+    my $pid = open my $out, '-|', 'sh', '-c', 'exec "$@" 2>&1', 'sh', $standby->command('n1', 'restore', "$scratch/live", '--follow') or die $!;
+    push @watchers, { pid => $pid };
+    wait_until('the standby', sub { $standby->as(qw(fay1 get hr/pay)) =~ /^0/ });
+    is_refused($standby, 'invited1', 'refuses the first carol');
+
+    $site->must(qw(user remove fay));
+    $back_up->();
+    wait_until('the removal', sub { $standby->as(qw(n1 user list)) =~ /\A0 (?!.*^fay)/ms });
+    $site->must(qw(user add fay --read hr/ --no-token));
+    $site->invite('fay2', qw(--client fay));
+    $back_up->();
+    ok(eval { wait_until('the second fay', sub { $standby->as(qw(fay2 get hr/pay)) =~ /^0/ }) }, 'accepts a successor');
+    is_refused($standby, 'fay1', 'but not her predecessor');
+    kill 'TERM', $pid;
+    close $out;
+    @watchers = ();
+    $site->must(qw(user remove fay));
+};
+
 subtest 'a restore of an older backup' => sub {
     $site->must('restore', "$scratch/before", qw(--merge --users));
     is_refused($site, 'erin', 'brings a removed user back, but not her certificate');

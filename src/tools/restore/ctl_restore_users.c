@@ -76,6 +76,19 @@ static void keep_present(struct change *change, const char *except)
     }
 }
 
+/* A user whom the source has removed must get the source's time of removal, because the source's
+ * later certificates for that name carry it (cluster/removed_users.h). */
+static void keep_removal_times(struct change *change)
+{
+    const Users *saved = change->saved->message;
+    for (size_t i = 0; i < change->present->count; i++) {
+        if (!find_user(&change->next, change->present->users[i].name)) {
+            change->next.removed = saved->removed;
+            change->next.n_removed = saved->n_removed;
+        }
+    }
+}
+
 /* Makes the list the saved one, with the command's own user in front. */
 static void copy_saved(struct change *change)
 {
@@ -93,6 +106,7 @@ static void copy_saved(struct change *change)
     }
     change->next.users[change->next.n_users++] = (User *)(uintptr_t)own;
     append_missing(&change->next, change->saved);
+    keep_removal_times(change);
 }
 
 /* --- Changing the cluster's list */
