@@ -33,7 +33,8 @@ def describe(key: str, found: State, wanted: State) -> str:
 def require_exact(found: State, wanted: State, what: str, has_users: bool = True) -> None:
     for key in differences(found, wanted):
         require(False, f"{what} is not exact: {describe(key, found, wanted)}")
-    require(not has_users or found.users == wanted.users, f"{what} has the wrong users")
+    require(not has_users or found.users == wanted.users,
+            f"{what} has the users {sorted(found.users)}, not {sorted(wanted.users)}")
 
 
 def require_no_wrong_key(found: State, allowed: Iterable[State], what: str) -> None:

@@ -29,6 +29,13 @@ def require(condition: object, problem: str) -> None:
         raise Violation(problem)
 
 
+def user_names(packed: bytes) -> frozenset[bytes]:
+    """Returns the checker's users in a packed Users, which also has the names of removed ones."""
+    # The tag and the size of Users.users, and then those of User.name.
+    found = re.findall(rb"\x0a[\x80-\xff]*[\x00-\x7f]\x0a(.)(user-\d+)", packed, re.S)
+    return frozenset(name[:size[0]] for size, name in found)
+
+
 @dataclass
 class State:
     """What a cluster has. `inodes` gives each hard link the key of its inode."""
@@ -109,7 +116,7 @@ class Cluster:
     def state(self) -> State:
         users, *lines = self.ask("dump")
         records = {key: rest for key, *rest in (line.split(" ") for line in lines)}
-        state = State(users=frozenset(re.findall(rb"user-\d+", bytes.fromhex(users))))
+        state = State(users=user_names(bytes.fromhex(users)))
         for key, (inode, xattrs, rest) in records.items():
             if key.startswith(".cairn-"):
                 continue
