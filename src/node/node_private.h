@@ -388,8 +388,8 @@ void admin_report_plan(const struct node *node, const struct topology *changed,
 
 /* salvage.c */
 
-/* Whether the cluster with this genesis was recovered from the node's, in one or more steps. */
-bool salvage_replaces(const Cairn__Control__Genesis *genesis, const struct node *node);
+/* Whether the cluster with this genesis was recovered from that one, in one or more steps. */
+bool salvage_replaces(const Cairn__Control__Genesis *genesis, const uint8_t cluster_id[16]);
 
 /* salvage_start.c */
 

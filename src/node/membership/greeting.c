@@ -192,7 +192,7 @@ static bool is_replaced(const struct node *node, const Cairn__V1__Hello *hello)
     }
     Cairn__Control__Genesis *genesis =
         cairn__control__genesis__unpack(NULL, hello->genesis.len, hello->genesis.data);
-    bool is_found = genesis && salvage_replaces(genesis, node);
+    bool is_found = genesis && salvage_replaces(genesis, node->genesis->cluster_id.data);
     if (genesis) {
         cairn__control__genesis__free_unpacked(genesis, NULL);
     }

@@ -69,10 +69,9 @@ static struct topology_revocation entry_of(const struct fingerprint *key, struct
     return entry;
 }
 
-/* Adds a revocation, or returns false if the list is full. That of a removed node replaces an
- * ordinary one of the same key, because it covers more. */
-static bool add(struct node *node, struct topology *changed,
-                const struct topology_revocation *entry)
+/* Adds a revocation to a list that may be modified, or returns false if it is full. That of a
+ * removed node replaces an ordinary one of the same key, because it covers more. */
+static bool add_to_owned(struct topology *changed, const struct topology_revocation *entry)
 {
     size_t at = 0;
 
@@ -85,11 +84,17 @@ static bool add(struct node *node, struct topology *changed,
         return false;
     }
     if (is_new || (entry->is_removal && !changed->revoked[at].is_removal)) {
-        own_list(node, changed);
         changed->revoked[at] = *entry;
         changed->revoked_count += is_new;
     }
     return true;
+}
+
+static bool add(struct node *node, struct topology *changed,
+                const struct topology_revocation *entry)
+{
+    own_list(node, changed);
+    return add_to_owned(changed, entry);
 }
 
 /* --- Members */
@@ -163,6 +168,42 @@ bool revocations_update(struct node *node, struct topology *changed)
     }
     is_changed |= date_removals(node, changed);
     return is_changed || changed->revoked_count != now->revoked_count;
+}
+
+/* --- A recovery */
+
+/* A member whose certificate the topology lacks may share the key, and must not be cut off. */
+static bool may_use(const struct topology *topology, const struct fingerprint *key)
+{
+    for (size_t i = 0; i < topology->node_count; i++) {
+        const struct fingerprints *used = &topology->nodes[i].certificate;
+        if (!fingerprints_are_known(used) || fingerprints_match(used, key)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void revocations_recover(const struct topology *old, struct topology *recovered, uint64_t now_us)
+{
+    for (size_t i = 0; i < old->revoked_count; i++) {
+        recovered->revoked[i] = old->revoked[i];
+    }
+    recovered->revoked_count = old->revoked_count;
+    for (size_t i = 0; old->feature_level >= LEVEL_0_8 && i < old->node_count; i++) {
+        const struct topology_node *lost = &old->nodes[i];
+        if (topology_find_node(recovered, lost->id) ||
+            !fingerprints_are_known(&lost->certificate) ||
+            may_use(recovered, &lost->certificate.key)) {
+            continue;
+        }
+        const char *name = topology_first_name(lost);
+        uint64_t last_us = topology_last_removal_us(old, name);
+        struct topology_revocation entry = entry_of(&lost->certificate.key, span_of_string(name));
+        entry.is_removal = true;
+        entry.removed_us = now_us > last_us ? now_us : last_us + 1;
+        (void)add_to_owned(recovered, &entry); /* a full list must not stop a recovery */
+    }
 }
 
 /* --- Requests */

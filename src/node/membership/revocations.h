@@ -44,6 +44,11 @@ bool revocations_update(struct node *node, struct topology *changed);
  * recorded ones, even if the clock was set back. Returns 0 below LEVEL_0_8. */
 uint64_t revocations_removal_us(const struct node *node, const char *name);
 
+/* For `cairnd recover`: fills the list of `recovered`, which must have room for TOPOLOGY_REVOKED_MAX
+ * entries, with that of `old`. From LEVEL_0_8 on, it adds a removal of each node that only `old`
+ * has. */
+void revocations_recover(const struct topology *old, struct topology *recovered, uint64_t now_us);
+
 /* Serves CERT_REVOKE, CERT_UNREVOKE and CERT_LIST, and appends the answer to `text`. */
 int revocations_serve(struct node *node, const Cairn__V1__NodeRequest *request,
                       struct topology *changed, struct buf *text, struct err *err);

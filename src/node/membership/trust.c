@@ -252,7 +252,8 @@ int trust_admit(struct trust *trust, const struct conn *conn, const Cairn__V1__H
 }
 
 /* Sends a refusal that reveals as little as possible about the cluster. A removed node, which knows
- * the cluster's id, gets the topology, learns from it that it was removed, and exits. */
+ * the cluster's id, gets the topology, learns from it that it was removed, and exits. A node that
+ * was lost in a recovery knows an earlier id, and learns of that from the genesis. */
 static void send_refusal(struct node *node, struct conn *conn, const Cairn__V1__Hello *hello,
                          uint64_t request_id, struct err *refusal)
 {
@@ -269,6 +270,13 @@ static void send_refusal(struct node *node, struct conn *conn, const Cairn__V1__
         memcmp(hello->cluster_id.data, node->genesis->cluster_id.data, 16) == 0) {
         answer.topology =
             (ProtobufCBinaryData){ node->groups.packed.size, node->groups.packed.data };
+    }
+    if (node->genesis && hello->cluster_id.len == 16 &&
+        salvage_replaces(node->genesis, hello->cluster_id.data)) {
+        answer.address = (char *)node_address(node);
+        answer.cluster_id = node->genesis->cluster_id;
+        answer.genesis =
+            (ProtobufCBinaryData){ node->genesis_packed.size, node->genesis_packed.data };
     }
     size_t size = cairn__v1__hello__get_packed_size(&answer);
     if (buf_try_reserve(&packed, env_gate(node->env, MEM_CONN), size)) {

@@ -53,6 +53,9 @@
  *    could be a deposed leader, which must not allow them to leave.
  * V13 A recovery can be repeated at any point. It takes nodes of which only some have switched, and
  *    it chooses again wherever the earlier choice has not reached the log.
+ * V14 A lost node counts as removed, so its certificates do not work for a later node of its name
+ *    (membership/revocations.h). That needs LEVEL_0_8: an older node does not learn of the recovery
+ *    (V3) from a node that refuses its certificate.
  *
  * After a partition was lost, group numbers no longer ascend in the topology. A prepared part of a
  * transaction whose home was lost is discarded. The other parts may have been committed, but
@@ -86,10 +89,10 @@ void salvage_free(struct salvage *salvage)
     }
 }
 
-bool salvage_replaces(const Cairn__Control__Genesis *genesis, const struct node *node)
+bool salvage_replaces(const Cairn__Control__Genesis *genesis, const uint8_t cluster_id[16])
 {
     for (size_t at = 0; at + 16 <= genesis->replaced.len; at += 16) {
-        if (memcmp(genesis->replaced.data + at, node->genesis->cluster_id.data, 16) == 0) {
+        if (memcmp(genesis->replaced.data + at, cluster_id, 16) == 0) {
             return true;
         }
     }
@@ -99,7 +102,7 @@ bool salvage_replaces(const Cairn__Control__Genesis *genesis, const struct node 
 /* V13. Whether a recovery of both nodes has switched only `ahead` to the new cluster. */
 static bool is_left_behind(const struct node *node, const struct node *ahead)
 {
-    return salvage_replaces(ahead->genesis, node) &&
+    return salvage_replaces(ahead->genesis, node->genesis->cluster_id.data) &&
            topology_find_node(ahead->groups.topology, node->id);
 }
 
@@ -406,6 +409,8 @@ static int make_topology(struct salvage *salvage, struct err *err)
     changed.nodes = mem_zalloc(salvage->count * sizeof *changed.nodes);
     changed.node_count = 0;
     take_nodes(salvage, &changed);
+    changed.revoked = mem_zalloc(TOPOLOGY_REVOKED_MAX * sizeof *changed.revoked);
+    revocations_recover(old, &changed, env_wall_us(salvage->nodes[0]->env)); /* V14 */
     changed.partitions = mem_dup(old->partitions, old->partition_count * sizeof *old->partitions);
     uint32_t next_group = 0;
     for (size_t i = 0; i < salvage->count; i++) {
@@ -423,6 +428,7 @@ static int make_topology(struct salvage *salvage, struct err *err)
     }
     topology_pack(&changed, &salvage->packed);
     mem_free(changed.nodes);
+    mem_free(changed.revoked);
     mem_free(changed.partitions);
     return topology_unpack(buf_span(&salvage->packed), &salvage->topology, err);
 }
