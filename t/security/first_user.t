@@ -6,7 +6,7 @@
 use strict;
 use warnings;
 use Test::More;
-use Cairn::Cluster qw(wait_until);
+use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Standby qw(must);
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 4)]);
@@ -48,5 +48,19 @@ ok(wait_until('the change', sub { $watcher->output =~ m{pay/bob} }), 'and a runn
 
 my $quiet = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 4)]);
 unlike(join(' ', $quiet->cairn(qw(user add root --admin))), qr/\A[^0]|lost access/, 'the command does not name itself');
+
+# The first user's token is the only way in.
+my $plain = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 4)]);
+like(join(' ', $plain->cairn(qw(user add root --admin --no-token))), qr/\A2 .*needs a token/s, 'without TLS, it must have one');
+my %redirect = (
+    'a full disk'   => 'open STDOUT, ">", "/dev/full"',
+    'a closed pipe' => 'pipe my $r, my $w; close $r; open STDOUT, ">&", $w');
+for my $fault (sort keys %redirect) {
+    my ($exit, undef, $err) = run_command([ $^X, '-e', "$redirect{$fault}; exec \@ARGV",
+        bin('cairn'), '--endpoints', $plain->address(1), qw(--timeout 30s user add root --admin) ]);
+    is($exit, 1, "$fault fails the command");
+    local $ENV{CAIRN_TOKEN} = $err =~ /(cairn_[0-9a-f]{64})/ ? $1 : 'none';
+    is(($plain->cairn(qw(user remove root --yes)))[0], 0, 'but does not lose the token');
+}
 
 done_testing;

@@ -8,6 +8,7 @@
  * stores only its hash, so this command is the only place where it is ever shown. */
 #include <errno.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -374,30 +375,41 @@ static int token_begin(const struct ctl *ctl, struct token *token, bool is_new)
     return 0;
 }
 
-static int token_output(struct ctl *ctl, struct token *token, const char *name)
+/* Writes and closes the --save file. Returns 0 or an errno. */
+static int token_save(const struct token *token)
 {
-    size_t size = strlen(token->text);
-    bool is_json = ctl->output == CTL_JSON || ctl->output == CTL_JSONL;
-    if (is_json) {
+    char line[sizeof token->text + 1];
+    int size = snprintf(line, sizeof line, "%s\n", token->text);
+    bool is_written =
+        write(token->fd, line, (size_t)size) == size &&
+        (!token->is_regular || (ftruncate(token->fd, size) == 0 && fsync(token->fd) == 0));
+    return close(token->fd) == 0 && is_written ? 0 : errno;
+}
+
+/* The token may now be the only way into the cluster. So if its file fails, it goes to standard
+ * output, and if that fails, to standard error. */
+static int token_output(struct ctl *ctl, const struct token *token, const char *name)
+{
+    signal(SIGPIPE, SIG_IGN);
+    int save_error = token->path ? token_save(token) : 0;
+    bool is_saved = token->path && save_error == 0;
+    if (ctl->output == CTL_JSON || ctl->output == CTL_JSONL) {
         ctl_print_json(json_pack("{s:s, s:s}", "name", name, "token", token->text), false);
-    } else if (!token->path) {
+    } else if (!is_saved) {
         printf("%s\n", token->text);
     }
-    if (token->path) {
-        token->text[size] = '\n';
-        bool is_written = write(token->fd, token->text, size + 1) == (ssize_t)size + 1 &&
-                          (!token->is_regular ||
-                           (ftruncate(token->fd, (off_t)size + 1) == 0 && fsync(token->fd) == 0));
-        if (close(token->fd) != 0 || !is_written) {
-            int cause = errno;
-            if (!is_json) { /* it may now be the only way into the cluster */
-                printf("%.*s\n", (int)size, token->text);
-            }
-            return ctl_fail(CAIRN_FAILED,
-                            "cannot save the token to %s: %s; it is already the token of %s, so "
-                            "it was printed on standard output instead",
-                            token->path, strerror(cause), name);
-        }
+    bool is_printed = fflush(stdout) == 0 && !ferror(stdout);
+    if (!is_saved && !is_printed) {
+        return ctl_fail(CAIRN_FAILED,
+                        "cannot write the token to standard output; %s already has it, so here it "
+                        "is: %s",
+                        name, token->text);
+    }
+    if (save_error != 0) {
+        return ctl_fail(CAIRN_FAILED,
+                        "cannot save the token to %s: %s; it is already the token of %s, so it was "
+                        "printed on standard output instead",
+                        token->path, strerror(save_error), name);
     }
     return 0;
 }
@@ -429,6 +441,10 @@ static int add(struct ctl *ctl, struct list *list, void *ctx)
     }
     if (addition->is_first && !ctl_flag(ctl, "admin")) {
         return ctl_usage("the first user must be an administrator: cairn user add NAME --admin");
+    }
+    if (addition->is_first && !addition->token && !ctl->tls.ca && !ctl_flag(ctl, "keep-open")) {
+        return ctl_usage("the first user needs a token, because the cluster has no TLS and so "
+                         "accepts no certificate; omit --no-token");
     }
     if (!addition->is_first && ctl_flag(ctl, "keep-open")) {
         return ctl_usage(
@@ -484,7 +500,6 @@ int ctl_user_add(struct ctl *ctl)
     warn_of_internal_grants(ctl);
     /* The token comes first, because it may now be the only way into the cluster. */
     exit_code = has_token ? token_output(ctl, &token, name) : 0;
-    fflush(stdout);
     if (addition.is_first && ctl_flag(ctl, "keep-open")) {
         fprintf(stderr,
                 "cairn: clients without credentials can still read and write everything, as user "
