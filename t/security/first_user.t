@@ -6,7 +6,7 @@
 use strict;
 use warnings;
 use Test::More;
-use Cairn::Cluster qw(bin run_command wait_until);
+use Cairn::Cluster qw(bin free_ports run_command wait_until);
 use Cairn::Standby qw(must);
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 4)]);
@@ -48,6 +48,22 @@ ok(wait_until('the change', sub { $watcher->output =~ m{pay/bob} }), 'and a runn
 
 my $quiet = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 4)]);
 unlike(join(' ', $quiet->cairn(qw(user add root --admin))), qr/\A[^0]|lost access/, 'the command does not name itself');
+
+# The gateway keeps its connection after its client has gone.
+for my $option ([], ['--keep-open']) {
+    my $http = '127.0.0.1:' . (free_ports(1))[0];
+    my $node = Cairn::Cluster->new(standalone => 1, args => [ qw(--partitions 4 --http), $http ]);
+    my @admin = ('--token-file', $node->folder . '/root');
+    my $ask = sub { run_command([ qw(curl -s --max-time 30), "http://$http/v1/kv/a" ]) };
+    $ask->();
+    unlike(join(' ', $node->cairn(qw(user add root --admin --save), $admin[1], @$option)), qr/\A[^0]|lost access: http/,
+        'the gateway does not lose access');
+    next if !@$option;
+    $ask->();
+    like(must($node, @admin, 'clients'), qr/ anonymous .* http$/m, 'it has a connection for anonymous');
+    ok(wait_until('an empty list', sub { must($node, @admin, qw(clients --of anonymous -o json)) =~ /\A\[\]$/ }),
+        'which does not count as a client of that user');
+}
 
 # The first user's token is the only way in.
 my $plain = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 4)]);

@@ -15,6 +15,7 @@
 #include "proto/client.pb-c.h"
 #include "tools/cluster/ctl_cluster.h"
 #include "tools/cluster/ctl_mounts.h"
+#include "wire/gateway_mark.h"
 
 typedef Cairn__V1__ClientEntry Entry;
 
@@ -61,6 +62,25 @@ static void add_entry(json_t *lines, const Entry *entry)
     }
 }
 
+/* The gateway's connections for a user outlast that user's clients. With them, the list of a user
+ * who has gone would never become empty. */
+static void drop_idle_gateways(json_t *lines)
+{
+    const char *key;
+    json_t *line;
+    void *next;
+    json_object_foreach_safe(lines, next, key, line)
+    {
+        json_int_t held = 0;
+        for (size_t i = 0; i < sizeof counts / sizeof *counts; i++) {
+            held += cluster_number(line, counts[i]);
+        }
+        if (held == 0 && gateway_mark_is_set(span_of_string(cluster_text(line, "program")))) {
+            json_object_del(lines, key);
+        }
+    }
+}
+
 /* Connections first, so that a read snapshot finds its line. Returns 0 or an exit code. */
 static int collect_lines(struct span packed, const char *user, json_t *lines)
 {
@@ -75,6 +95,9 @@ static int collect_lines(struct span packed, const char *user, json_t *lines)
                 add_entry(lines, entry);
             }
         }
+    }
+    if (user) {
+        drop_idle_gateways(lines);
     }
     cairn__v1__client_list__free_unpacked(list, NULL);
     return 0;

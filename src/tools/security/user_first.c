@@ -13,6 +13,7 @@
 #include "health/cluster_view.h"
 #include "proto/client.pb-c.h"
 #include "tools/security/user_change.h"
+#include "wire/gateway_mark.h"
 
 enum { NAMED_MAX = 20 };
 
@@ -70,8 +71,10 @@ static void print_refused(const ClientList *before, const ClientList *after)
     for (size_t i = 0; before && i < before->n_entries; i++) {
         const ClientEntry *entry = before->entries[i];
         char program[100];
-        /* An entry without an address is a read snapshot. */
-        if (!entry->address[0] || has_user(after, entry->id) || count++ >= NAMED_MAX) {
+        /* An entry without an address is a read snapshot. The gateway's clients have own entries. */
+        if (!entry->address[0] ||
+            gateway_mark_is_set(span_of(entry->program.data, entry->program.len)) ||
+            has_user(after, entry->id) || count++ >= NAMED_MAX) {
             continue;
         }
         ctl_escape(entry->program.data, entry->program.len, program, sizeof program);
