@@ -77,7 +77,7 @@ subtest 'a standby with an open anonymous' => sub {
 subtest 'an empty cluster gets the users' => sub {
     for my $words ([], ['--merge'], ['pay/'], [qw(--key pay/ann)], [qw(--exact --force pay/)], [qw(--into old/)]) {
         my $target = cluster();
-        like(said($target, 'restore', $backup, @$words), qr/\A0 /, "restore @$words finishes");
+        like(said($target, 'restore', $backup, @$words), qr/\A0 (?!.*lost access)/s, "restore @$words finishes");
         like(said($target, qw(ls -R)), $refused, 'and closes the cluster');
         is(users($target, 'root'), 'root', "with the source's users");
         $target->destroy;
@@ -97,7 +97,11 @@ subtest 'refusals' => sub {
     like(said($target, 'restore', $backup, @$_), qr/\A1 .*nothing was restored.*--users/s, "@$_ does not close a cluster in use")
         for [qw(--merge pay/)], [qw(--exact --force pay/)], [qw(--into old/)];
     is(must($target, qw(ls -R)), "mine\n", 'nothing has changed');
-    must($target, 'restore', $backup, qw(--merge --users pay/));
+    my $watcher = Cairn::Standby->start($target, qw(watch --initial mine));
+    $watcher->wait_for(qr/mine/);
+    like(said($target, 'restore', $backup, qw(--merge --users pay/)), qr/\A0 .*lost access: cairn at /s,
+        'with --users, it names a client that loses access');
+    $watcher->stop;
     like(said($target, qw(get pay/ann)), $refused, '--users closes it');
 
     $target = with_anonymous('other');

@@ -11,6 +11,7 @@
 #include "proto/control.pb-c.h"
 #include "tools/restore/restore_exposure.h"
 #include "tools/security/user_change.h"
+#include "tools/security/user_first.h"
 
 typedef Cairn__Control__Users Users;
 typedef Cairn__Control__User User;
@@ -211,6 +212,10 @@ static int change_and_await(struct change *change, struct span saved,
         status = user_change_await(users->ctl, change->version, users->ctl->timeout_ms, err);
         users->enforced_version = status == 0 ? change->version : 0;
     }
+    if (status == 0 && change->saved->count > 0 && users->clients.size > 0) {
+        user_first_report(users->ctl, buf_span(&users->clients));
+        buf_clear(&users->clients);
+    }
     rights_free(change->saved);
     return status;
 }
@@ -264,7 +269,16 @@ int restore_users_prepare(struct restore_users *users, struct span saved, struct
         return err_prefix(err, "the backup has users, so the command needs a token");
     }
     users->has_new_handle = true;
+    users->is_closing = true;
     return 0;
+}
+
+void restore_users_note_clients(struct restore_users *users)
+{
+    if (users->is_closing) {
+        users->is_closing = false;
+        user_first_list_clients(users->ctl, &users->clients);
+    }
 }
 
 /* An empty list would open the cluster. */
@@ -288,6 +302,7 @@ int restore_users_finish(struct restore_users *users, struct err *err)
 void restore_users_fini(struct restore_users *users)
 {
     restore_token_close(&users->token, !users->is_token_listed);
+    buf_fini(&users->clients);
 }
 
 /* --- A restore */

@@ -31,6 +31,8 @@ struct restore_users {
     bool is_token_listed;       /* the cluster may have the user of that token */
     bool has_new_handle;        /* set when ctl->cairn is replaced; the caller may clear it */
     uint64_t enforced_version;  /* all nodes are known to have this version of the list */
+    bool is_closing;            /* it will close the cluster, and has not listed `clients` yet */
+    struct buf clients;         /* those that may lose access (user_first.h) */
 };
 
 /* Reads the cluster's list. The caller frees *out. */
@@ -38,6 +40,10 @@ int restore_users_read(struct ctl *ctl, struct rights **out, struct err *err);
 
 int restore_users_resume(struct restore_users *users, struct err *err);
 int restore_users_prepare(struct restore_users *users, struct span saved, struct err *err);
+/* If the command will close the cluster, lists the clients, to name them then. Call it after
+ * restore_users_prepare, once the new handle may connect. Do so before raising the versions, which
+ * ends watches, so that their programs may disconnect. */
+void restore_users_note_clients(struct restore_users *users);
 /* Adds the saved users that the cluster lacks, and lists them on stderr. A cluster that already has
  * users is changed only if is_asked. Existing entries are never changed or removed. It also adds
  * the saved record of removed users. */

@@ -121,10 +121,12 @@ int restore_access_resume(struct restore *restore)
 int restore_access_prepare(struct restore *restore)
 {
     struct err err;
-    return restore->adds_users &&
-                   restore_users_prepare(&restore->users, buf_span(&restore->saved_users), &err)
-               ? ctl_fail(err.code, "%s; nothing was restored", err.text)
-               : 0;
+    if (restore->adds_users &&
+        restore_users_prepare(&restore->users, buf_span(&restore->saved_users), &err)) {
+        return ctl_fail(err.code, "%s; nothing was restored", err.text);
+    }
+    restore_users_note_clients(&restore->users);
+    return 0;
 }
 
 /* A repeated restore of a part adds no users, but the nodes may still lack those of its first run. */

@@ -505,6 +505,9 @@ int ctl_user_add(struct ctl *ctl)
                 "cairn: clients without credentials can still read and write everything, as user "
                 "anonymous; to prevent that, run `cairn user remove anonymous`\n");
     } else if (addition.is_first) {
+        fprintf(stderr,
+                "cairn: from now on every client needs a user's token or certificate; to admit "
+                "others, run `cairn user add anonymous` with the grants that they need\n");
         user_first_report(ctl, buf_span(&clients));
     }
     buf_fini(&clients);

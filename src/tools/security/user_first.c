@@ -20,8 +20,7 @@ enum { NAMED_MAX = 20 };
 typedef Cairn__V1__ClientList ClientList;
 typedef Cairn__V1__ClientEntry ClientEntry;
 
-/* Leaves out the nodes that do not answer, or that refuse the command. */
-static void list_clients(struct ctl *ctl, struct buf *packed)
+void user_first_list_clients(struct ctl *ctl, struct buf *packed)
 {
     char *text;
     if (cairn_status_json(ctl_open(ctl), NULL, &text) != 0) {
@@ -50,7 +49,7 @@ void user_first_prepare(struct ctl *ctl, const char *token, struct buf *clients)
         if (token) { /* it fails without TLS on another host, and the change then works without it */
             (void)user_change_use_token(ctl, token, NULL, &err);
         }
-        list_clients(ctl, clients);
+        user_first_list_clients(ctl, clients);
     }
     buf_fini(&self);
 }
@@ -89,11 +88,9 @@ static void print_refused(const ClientList *before, const ClientList *after)
 void user_first_report(struct ctl *ctl, struct span clients)
 {
     struct buf packed = { 0 };
-    list_clients(ctl, &packed);
+    user_first_list_clients(ctl, &packed);
     ClientList *before = cairn__v1__client_list__unpack(NULL, clients.size, clients.data);
     ClientList *after = cairn__v1__client_list__unpack(NULL, packed.size, packed.data);
-    fprintf(stderr, "cairn: from now on every client needs a user's token or certificate; to admit "
-                    "others, run `cairn user add anonymous` with the grants that they need\n");
     print_refused(before, after);
     cairn__v1__client_list__free_unpacked(before, NULL);
     cairn__v1__client_list__free_unpacked(after, NULL);

@@ -351,7 +351,10 @@ int standby_resume_users(struct standby *standby)
 
 int standby_prepare_users(struct standby *standby, struct span saved)
 {
-    return take_new_handle(standby, restore_users_prepare(&standby->users, saved, &standby->err));
+    int status =
+        take_new_handle(standby, restore_users_prepare(&standby->users, saved, &standby->err));
+    restore_users_note_clients(&standby->users);
+    return status;
 }
 
 int standby_follow_users(struct standby *standby, struct span saved)
