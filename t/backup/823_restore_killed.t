@@ -31,7 +31,7 @@ like($said, qr/Breakpoint 1, /, 'a restore is killed');
 like(($target->cairn(qw(get secret)))[2], qr/ERR_UNAUTHENTICATED/, 'and has closed the cluster before the first key');
 like(must($target, qw(backups list), @root), qr/ restore: /, 'it is listed');
 ok(wait_until('the report', sub { is_reported(@root) }), 'and shows in health');
-like(join(' ', $target->cairn('health', @root)), qr/^note: .*administrator cairn-restore/m, 'as does its user');
+like(join(' ', $target->cairn('health', @root)), qr/^note: .*administrator cairn-restore.*user remove --cluster \w{8} /m, 'as does its user');
 
 must($target, qw(restore --merge), $backup);
 is(must($target, qw(get secret), @root), 'value', 'its repetition restores the keys');

@@ -105,7 +105,7 @@ subtest 'refusals' => sub {
     like(said($target, qw(get pay/ann)), $refused, '--users closes it');
 
     $target = with_anonymous('other');
-    like(said($target, as('other'), 'restore', $backup, @$_), qr/\A1 .*user remove anonymous/s, "anonymous stops restore @$_")
+    like(said($target, as('other'), 'restore', $backup, @$_), qr/\A1 .*`cairn user remove --cluster \w{8} [^`]*anonymous`/s, "anonymous stops restore @$_")
         for [], ['--users'], [qw(--merge pay/)];
     is(must($target, qw(ls -R)), '', 'before any key is written');
     must($target, as('other'), qw(user remove anonymous));
@@ -116,6 +116,11 @@ subtest 'refusals' => sub {
     must($source, as('root'), qw(user add anonymous --read public/));
     must($source, as('root'), 'backup', $backup);
     like(said($target, as('other'), 'restore', $backup, '--merge'), qr/\A0 /, 'nor one whose source had that grant');
+
+    $target = cluster();
+    like(said($target, 'restore', $backup, qw(pay/ --into public/)), qr/\A1 .*backup's user anonymous.*for --into/s,
+        "a cluster without users is not told to remove the backup's anonymous");
+    like(said($target, 'restore', $backup), qr/\A0 .*`cairn user remove --cluster \w{8} [^`]*anonymous`/s, 'until it has that user');
 };
 
 done_testing;

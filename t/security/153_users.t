@@ -47,7 +47,7 @@ subtest 'the first user' => sub {
     ($exit, my $out, $err) = as(undef, 'user', 'add', 'root', '--admin', '--keep-open');
     is($exit, 0, 'an administrator');
     like($out, qr/^cairn_[0-9a-f]{64}\n$/, 'has a token');
-    like($err, qr/still read and write everything.*user remove anonymous/, 'and others go on');
+    like($err, qr/still read and write everything.*user remove --cluster \w{8} [^`]*anonymous/, 'and others go on');
     chomp($token{root} = $out);
     open my $file, '>', "$folder/root" or die;
     print $file $out;

@@ -36,6 +36,8 @@ is(must($cluster, qw(get pay/ann)), 100, 'anonymous can be added by hand');
 unlike(said(@root, 'health'), $note, 'health accepts limited grants');
 must($cluster, @root, qw(user grant anonymous --write), '');
 like(said(@$_, 'health'), $note, 'and notes one on all keys') for \@root, [];
+like(said(@root, 'health'), qr/`cairn user remove --cluster \w{8} [^`]*anonymous`/, 'its advice names the cluster');
+like($said, qr/`cairn user add --cluster \w{8} [^`]*anonymous`/, 'as does that of the first user');
 ok(wait_until('health', sub { said(@root, 'health') =~ /\A0 ok/ }), 'which is no trouble');
 
 must($cluster, @root, qw(user remove root anonymous --yes));

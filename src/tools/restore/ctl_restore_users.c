@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "client/users.h"
 #include "proto/control.pb-c.h"
+#include "tools/cli/printed_command.h"
 #include "tools/restore/restore_exposure.h"
 #include "tools/security/user_change.h"
 #include "tools/security/user_first.h"
@@ -331,10 +332,11 @@ static void report_added(const struct change *change)
     print_names(&change->next, present->count + change->own.is_admin);
     fputc('\n', stderr);
     if (find_user(&change->next, rights_anonymous)) {
-        ctl_warn("clients without a token %s the grants of user anonymous; `cairn user remove "
-                 "anonymous` locks them out",
+        ctl_warn("clients without a token %s the grants of user anonymous; `%s anonymous` locks "
+                 "them out",
                  present->count > 0 && !rights_find_name(present, rights_anonymous) ? "now get"
-                                                                                    : "still get");
+                                                                                    : "still get",
+                 printed_command(change->users->ctl, "user remove").text);
     } else if (present->count == 0) {
         fprintf(stderr, "cairn: from now on every client needs a user's token or certificate\n");
     }

@@ -3,6 +3,7 @@
 #include "tools/restore/restore_private.h"
 
 #include "tools/backup/ctl_losses.h"
+#include "tools/cli/printed_command.h"
 #include "tools/restore/restore_exposure.h"
 
 /* Sets saved_users. A cluster without users lets every client in, so outdated users are better than
@@ -29,13 +30,20 @@ static bool is_exposed(const struct restore *restore, const struct rights *saved
     return !restore->is_same_cluster && restore_exposure_exists(saved, target, scope);
 }
 
-static int refuse_anonymous(void)
+/* `is_saved` means that the user would come from the backup, and so cannot be removed beforehand. */
+static int refuse_anonymous(const struct restore *restore, bool is_saved)
 {
-    return ctl_fail(
-        CAIRN_DENIED,
-        "the user anonymous would let clients without credentials read or write keys "
-        "that the backup's cluster had closed to them; nothing was restored. Run `cairn "
-        "user remove anonymous`, or restore to keys outside its grants");
+    if (is_saved) {
+        return ctl_fail(CAIRN_DENIED,
+                        "the backup's user anonymous would let clients without credentials read or "
+                        "write keys at their new place; nothing was restored. Choose a prefix "
+                        "outside its grants for --into");
+    }
+    return ctl_fail(CAIRN_DENIED,
+                    "the user anonymous would let clients without credentials read or write keys "
+                    "that the backup's cluster had closed to them; nothing was restored. Run `%s "
+                    "anonymous`, or restore to keys outside its grants",
+                    printed_command(restore->ctl, "user remove").text);
 }
 
 /* Sets adds_users. `saved` is NULL if the source's users are unknown. */
@@ -48,10 +56,11 @@ static int decide_for_open(struct restore *restore, const struct rights *saved,
                    ? 0
                    : ctl_fail(CAIRN_DENIED,
                               "backup %u has lost its users, and this cluster has none, so every "
-                              "client could read the keys; nothing was restored. Run `cairn user "
-                              "add NAME --admin`, and repeat the command as that user; to open the "
+                              "client could read the keys; nothing was restored. Run `%s NAME "
+                              "--admin`, and repeat the command as that user; to open the "
                               "cluster afterwards, remove the user",
-                              restore->backup->number);
+                              restore->backup->number,
+                              printed_command(restore->ctl, "user add").text);
     }
     if (!restore->adds_users && !is_open_enough) {
         /* A cluster with keys has clients, and a restore of a part must not lock them out. */
@@ -67,7 +76,9 @@ static int decide_for_open(struct restore *restore, const struct rights *saved,
         }
         restore->adds_users = true;
     }
-    return restore->adds_users && is_exposed(restore, saved, saved) ? refuse_anonymous() : 0;
+    return restore->adds_users && is_exposed(restore, saved, saved)
+               ? refuse_anonymous(restore, true)
+               : 0;
 }
 
 static int decide(struct restore *restore, const struct rights *saved, const struct rights *present)
@@ -80,7 +91,9 @@ static int decide(struct restore *restore, const struct rights *saved, const str
     restore->adds_users &= !losses_include_users(&restore->set);
     bool adds_anonymous =
         restore->adds_users && is_asked && !rights_find_name(present, rights_anonymous);
-    return is_exposed(restore, saved, adds_anonymous ? saved : present) ? refuse_anonymous() : 0;
+    return is_exposed(restore, saved, adds_anonymous ? saved : present)
+               ? refuse_anonymous(restore, adds_anonymous)
+               : 0;
 }
 
 int restore_access_check(struct restore *restore)

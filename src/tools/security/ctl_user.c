@@ -449,7 +449,8 @@ static int add(struct ctl *ctl, struct list *list, void *ctx)
     if (!addition->is_first && ctl_flag(ctl, "keep-open")) {
         return ctl_usage(
             "--keep-open is only for the first user; to open a cluster that has users, "
-            "run `cairn user add anonymous` with the grants that clients need");
+            "run `%s anonymous` with the grants that clients need",
+            printed_command(ctl, "user add").text);
     }
     User *user = list_add(list, name);
     if (addition->token) {
@@ -503,11 +504,13 @@ int ctl_user_add(struct ctl *ctl)
     if (addition.is_first && ctl_flag(ctl, "keep-open")) {
         fprintf(stderr,
                 "cairn: clients without credentials can still read and write everything, as user "
-                "anonymous; to prevent that, run `cairn user remove anonymous`\n");
+                "anonymous; to prevent that, run `%s anonymous` as %s\n",
+                printed_command(ctl, "user remove").text, name);
     } else if (addition.is_first) {
         fprintf(stderr,
                 "cairn: from now on every client needs a user's token or certificate; to admit "
-                "others, run `cairn user add anonymous` with the grants that they need\n");
+                "others, run `%s anonymous` as %s, with the grants that they need\n",
+                printed_command(ctl, "user add").text, name);
         user_first_report(ctl, buf_span(&clients));
     }
     buf_fini(&clients);

@@ -90,16 +90,22 @@ void user_advice_add(struct ctl *ctl, const json_t *cluster, json_t *advice)
     }
     const struct rights_user *anonymous = rights_find_name(users, rights_anonymous);
     if (anonymous && rights_allow(anonymous, RIGHTS_WRITE, span_of_string(""))) {
+        char *remedy = mem_printf("give a user to each client in `cairn clients --of anonymous`, "
+                                  "and then run `%s anonymous`",
+                                  printed_command(ctl, "user remove").text);
         troubles_add(advice, NULL,
-                     "clients without credentials may write every key, as user anonymous",
-                     "give a user to each client in `cairn clients --of anonymous`, and then run "
-                     "`cairn user remove anonymous`");
+                     "clients without credentials may write every key, as user anonymous", remedy);
+        mem_free(remedy);
     }
     json_t *standby = standby_lag_describe(cluster);
     if (!standby && rights_find_name(users, USER_CHANGE_RESTORER)) {
+        char *remedy = mem_printf(
+            "it removes that user when it finishes; if it will not, run `%s " USER_CHANGE_RESTORER
+            "`",
+            printed_command(ctl, "user remove").text);
         troubles_add(advice, NULL, "a restore has added the administrator " USER_CHANGE_RESTORER,
-                     "it removes that user when it finishes; if it will not, run `cairn user "
-                     "remove " USER_CHANGE_RESTORER "`");
+                     remedy);
+        mem_free(remedy);
     }
     bool can_scan = !json_is_true(json_object_get(standby, "loading"));
     size_t notes = 0;

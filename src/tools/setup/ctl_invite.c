@@ -113,10 +113,11 @@ static int check_user(struct invite *invite)
         return ctl_fail_last(invite->ctl, status);
     }
     if (is_missing) {
-        return ctl_fail(CAIRN_NOT_FOUND,
-                        "there is no user %s; add it first, as in `cairn user add %s --read "
-                        "%s/ --write %s/ --no-token`",
-                        invite->name, invite->name, invite->name, invite->name);
+        return ctl_fail(
+            CAIRN_NOT_FOUND,
+            "there is no user %s; add it first, as in `%s %s --read %s/ --write %s/ --no-token`",
+            invite->name, printed_command(invite->ctl, "user add").text, invite->name, invite->name,
+            invite->name);
     }
     return 0;
 }
