@@ -273,8 +273,8 @@ int core_scan_open(struct core *core, const struct cairn_scan_options *options, 
                    struct core_scan **out);
 /* Makes a scan that was just opened list the directory of its prefix, as cairn_scan_directory does. */
 void core_scan_fold(struct core_scan *scan, size_t prefix_size);
-/* Makes a scan that was just opened ask for pages of this size, in which entries lack the values that
- * are larger. 0 changes nothing. */
+/* Makes a scan ask for pages of this size, in which entries lack the values that are larger. 0 means
+ * no limit, and cannot follow another size. */
 void core_scan_limit_pages(struct core_scan *scan, uint32_t bytes);
 /* Returns the size of the scan's pages. One that is on its way counts like the one before it. */
 size_t core_scan_held_bytes(const struct core_scan *scan);
@@ -332,6 +332,8 @@ int core_watch_open(struct core *core, const struct cairn_watch_options *options
 void core_watch_begin_at(struct core_watch *watch, uint64_t version);
 /* See client_watch_limit_pages. */
 void core_watch_limit_pages(struct core_watch *watch, size_t bytes);
+/* See client_watch_partitions. */
+size_t core_watch_partitions(const struct core_watch *watch);
 /* 1 and *change; ERR_BUSY: there is none now; or why the watch ended. */
 int core_watch_try(struct core_watch *watch, struct cairn_change *change);
 struct cursor *core_watch_cursor(struct core_watch *watch);

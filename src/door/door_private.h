@@ -87,6 +87,7 @@ struct door {
     struct callers *callers;
     struct event_values *event_values; /* see api/event_values.h */
     size_t watch_count;                /* of watches of keys */
+    size_t watch_base_bytes, watch_pages_bytes; /* of all those; see api/api_watch.c */
     struct grpc_reflection *reflection; /* NULL until first used */
     size_t conn_count;
     size_t in_flight;  /* exchanges with a running handler */

@@ -1299,7 +1299,7 @@ void core_scan_fold(struct core_scan *scan, size_t prefix_size)
 
 void core_scan_limit_pages(struct core_scan *scan, uint32_t bytes)
 {
-    CHECK(!scan->is_built && !scan->query);
+    CHECK(!scan->query && (bytes > 0 || scan->page_bytes_max == 0));
     scan->page_bytes_max = bytes;
 }
 

@@ -202,6 +202,11 @@ void client_watch_limit_pages(struct cairn_watch *watch, size_t bytes)
     core_watch_limit_pages(watch->watch, bytes);
 }
 
+size_t client_watch_partitions(const struct cairn_watch *watch)
+{
+    return core_watch_partitions(watch->watch);
+}
+
 void client_watch_begin_at(struct cairn_watch *watch, uint64_t version)
 {
     core_watch_begin_at(watch->watch, version);

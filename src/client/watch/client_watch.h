@@ -18,6 +18,8 @@ void client_watch_limit_values(struct cairn_watch *watch, size_t bytes_max);
 /* Bounds the changes that the watch buffers to about this size, from its next requests on. Each node
  * gets an equal part, and omits the values that are larger than that. */
 void client_watch_limit_pages(struct cairn_watch *watch, size_t bytes);
+/* Returns the number of watched partitions, or the usual one while the topology is unknown. */
+size_t client_watch_partitions(const struct cairn_watch *watch);
 
 /* Makes a watch of one key, which was just opened without `since` and `initial`, begin with the
  * change that has this version. It then fetches one change at a time. */

@@ -71,6 +71,7 @@ enum {
     SLACK_US = 300 * 1000, /* extra time, after which other nodes are asked */
     RETRY_MAX_US = 500 * 1000,
     PAGE_BYTES_MIN = 2 << 10,
+    PARTITIONS_USUAL = 128,
     NO_NODE = -1,
 };
 
@@ -1021,6 +1022,15 @@ void core_watch_begin_at(struct core_watch *watch, uint64_t version)
 void core_watch_limit_pages(struct core_watch *watch, size_t bytes)
 {
     watch->pages_bytes_max = bytes;
+    if (watch->scan) {
+        core_scan_limit_pages(watch->scan, page_bytes_max(watch));
+    }
+}
+
+size_t core_watch_partitions(const struct core_watch *watch)
+{
+    const struct topology *topology = watch->cursor.core->topology;
+    return watch->is_key ? 1 : topology ? topology->partition_count - 1 : PARTITIONS_USUAL;
 }
 
 /* Tokens contain these hashes, so the function must not change. */

@@ -14,20 +14,30 @@
  * The memory of a watch does not depend on the size of the values. All watches divide one budget for
  * the changes that the library buffers. The nodes omit a value that exceeds a watch's part, which
  * then comes from event_values.h. An event's value is encoded in pieces, as the client reads them.
- * Nothing else can be sent in the middle of a value: no heartbeat, and no error. */
+ * Nothing else can be sent in the middle of a value: no heartbeat, and no error.
+ *
+ * Each watch also has a *base* that cannot shrink. A new watch is refused once the bases take a
+ * quarter of the node's memory. */
 #include "base/check.h"
 #include "base/watch_filter.h"
 #include "client/watch/client_watch.h"
 #include "door/api/api.h"
 #include "door/api/event_values.h"
 #include "door/door_private.h"
+#include "door/node_report.h"
 #include "env/memory_fit.h"
 
 enum {
     PIECE_BYTES_MAX = 64 << 10,
     PAGES_BYTES_MIN = 8 << 10, /* a watch's part of the budget */
     PAGES_BYTES_MAX = 1 << 20,
-    STEP_BYTES = 3 << 10, /* of a value, encoded at once; base64 needs a multiple of 3 */
+    PIECE_BYTES_MIN = 4 << 10,
+    LEFT_PARTS = 32, /* a watch takes at most one of so many parts of what the others leave */
+    /* The base, as measured: a connection with the smallest pages and pieces, and for each
+     * partition the places in the library and in the node's request. */
+    BASE_BYTES = 40 << 10,
+    BASE_PARTITION_BYTES = 320,
+    FEW_REQUESTS = 16,
     TICK_US = 1000 * 1000,
     HEARTBEAT_TICKS = 15,
     SILENCE_MS = 5000, /* longer than an election, so a failover ends no watch */
@@ -49,6 +59,7 @@ struct watching {
     bool is_ready; /* set at CAIRN_CHANGE_READY; until then, the library's timeout applies */
     bool shows_internal, meta_only;
     unsigned silent_ticks, quiet_ticks;
+    size_t base_bytes, pages_bytes; /* its parts of the sums in struct door */
     /* The event in progress. Its change stays valid, because no other is taken meanwhile. */
     struct api_event event;
     struct event_hold hold;
@@ -57,18 +68,69 @@ struct watching {
     struct buf tail;
 };
 
-/* Gives the watch its present part of the budget. */
+/* --- Memory */
+
+static size_t clamp(size_t bytes, size_t least, size_t most)
+{
+    return bytes < least ? least : bytes > most ? most : bytes;
+}
+
+/* With users, the last eighth is reserved for those who have few requests in progress. */
+static bool has_room_for_watch(const struct exchange *exchange)
+{
+    const struct door *door = exchange->door;
+    uint64_t bytes_max = door->env->memory_bytes / 4;
+
+    if (node_report_has_users(door->config.report) &&
+        exchange->principal->in_flight > FEW_REQUESTS) {
+        bytes_max -= bytes_max / 8;
+    }
+    return door->env->memory_bytes == 0 || door->watch_base_bytes < bytes_max;
+}
+
+static void count_memory(struct watching *watching, size_t base_bytes, size_t pages_bytes)
+{
+    struct door *door = watching->call->exchange->door;
+
+    door->watch_base_bytes += base_bytes - watching->base_bytes;
+    door->watch_pages_bytes += pages_bytes - watching->pages_bytes;
+    watching->base_bytes = base_bytes;
+    watching->pages_bytes = pages_bytes;
+}
+
+/* Gives the watch its present part of the budget. An equal part would be too much, because a watch
+ * whose client does not read keeps the pages that it has got while there were fewer watches. */
 static void fit_memory(struct watching *watching)
 {
     const struct door *door = watching->call->exchange->door;
-    size_t bytes = memory_fit(door->env, LIMIT_HTTP_EVENT_BYTES) / door->watch_count;
+    struct cairn_watch *watch = watching->call->cursor.watch;
+    size_t budget = memory_fit(door->env, LIMIT_HTTP_EVENT_BYTES);
+    size_t taken = door->watch_pages_bytes - watching->pages_bytes;
+    size_t bytes = taken < budget ? (budget - taken) / LEFT_PARTS : 0;
 
-    bytes = bytes < PAGES_BYTES_MIN   ? PAGES_BYTES_MIN
-            : bytes > PAGES_BYTES_MAX ? PAGES_BYTES_MAX
-                                      : bytes;
-    watching->reader.piece_bytes = bytes / 2 < PIECE_BYTES_MAX ? bytes / 2 : PIECE_BYTES_MAX;
-    client_watch_limit_pages(watching->call->cursor.watch, bytes);
-    client_watch_limit_values(watching->call->cursor.watch, bytes);
+    bytes = bytes < budget / door->watch_count ? bytes : budget / door->watch_count;
+    /* The initial listing holds pages all the time, so its part only grows. */
+    bytes = clamp(bytes, watching->is_ready ? 0 : watching->pages_bytes, PAGES_BYTES_MAX);
+    bytes = bytes < PAGES_BYTES_MIN ? PAGES_BYTES_MIN : bytes;
+    count_memory(watching, BASE_BYTES + BASE_PARTITION_BYTES * client_watch_partitions(watch),
+                 bytes);
+    watching->reader.piece_bytes = clamp(bytes / 8, PIECE_BYTES_MIN, PIECE_BYTES_MAX);
+    client_watch_limit_pages(watch, bytes);
+    client_watch_limit_values(watch, bytes);
+}
+
+/* Frees what a watch that waits for changes no longer needs. Any other still has its pages. */
+static void refit_memory(struct watching *watching)
+{
+    struct api_call *call = watching->call;
+
+    if (call->cursor.is_fetching) {
+        fit_memory(watching);
+    }
+    if (call->exchange->built.size == 0) {
+        buf_fini(&call->exchange->built);
+        call->exchange->built = (struct buf){ 0 };
+    }
 }
 
 /* --- Events */
@@ -129,7 +191,9 @@ static bool watching_continue(struct api_call *call)
         begin_event(watching);
     }
     if (rest->size > 0) {
-        size_t size = rest->size < STEP_BYTES ? rest->size : STEP_BYTES;
+        /* JSON can take six bytes for one, and base64 needs a multiple of 3. */
+        size_t step = watching->reader.piece_bytes / 24 * 3;
+        size_t size = rest->size < step ? rest->size : step;
         watching->format->add_value(call, event, span_of(rest->data, size));
         *rest = span_of(rest->data + size, rest->size - size);
     }
@@ -191,7 +255,7 @@ static void watching_tick(struct env_timer *timer)
     struct door *door = call->exchange->door;
 
     env_timer_start(door->env, timer, TICK_US);
-    fit_memory(watching);
+    refit_memory(watching);
     if (!watching->is_ready || cairn_watch_silence_ms(call->cursor.watch) <= SILENCE_MS) {
         watching->silent_ticks = 0;
     } else if (call->cursor.is_fetching) {
@@ -220,6 +284,7 @@ static void watching_fini(struct api_call *call)
 
     env_timer_stop(call->exchange->door->env, &watching->timer);
     event_hold_release(&watching->hold);
+    count_memory(watching, 0, 0);
     call->exchange->door->watch_count--;
     buf_fini(&watching->tail);
     mem_free(watching);
@@ -228,6 +293,13 @@ static void watching_fini(struct api_call *call)
 void api_watch(struct api_call *call, const struct cairn_watch_options *options,
                const struct api_watch_format *format)
 {
+    if (!has_room_for_watch(call->exchange)) {
+        api_refuse(call, ERR_BUSY,
+                   "this node serves %zu watches over HTTP and gRPC, and has no memory for more; "
+                   "use another node, or give this one more memory",
+                   call->exchange->door->watch_count);
+        return;
+    }
     struct watching *watching = MEM_NEW(struct watching); /* the arena would take 4 KiB */
 
     *watching = (struct watching){ .call = call,
