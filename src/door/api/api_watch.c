@@ -14,7 +14,8 @@
  * The memory of a watch does not depend on the size of the values. All watches divide one budget for
  * the changes that the library buffers. The nodes omit a value that exceeds a watch's part, which
  * then comes from event_values.h. An event's value is encoded in pieces, as the client reads them.
- * Nothing else can be sent in the middle of a value: no heartbeat, and no error.
+ * Nothing else can be sent in the middle of a value: no heartbeat, and no error. So if the value
+ * was evicted there and is gone by now, the response is cut. The client resumes from its last token.
  *
  * Each watch also has a *base* that cannot shrink. A new watch is refused once the bases take a
  * quarter of the node's memory. */
@@ -63,8 +64,9 @@ struct watching {
     /* The event in progress. Its change stays valid, because no other is taken meanwhile. */
     struct api_event event;
     struct event_hold hold;
-    bool is_in_value; /* its head has been written */
-    struct span rest; /* of its value */
+    bool is_shared;    /* its value comes from `hold` */
+    bool is_in_value;  /* its head has been written */
+    size_t sent_bytes; /* of its value */
     struct buf tail;
 };
 
@@ -143,8 +145,19 @@ static void begin_event(struct watching *watching)
     event->token = cairn_watch_token(call->cursor.watch);
     buf_clear(&watching->tail);
     watching->format->begin_event(call, event, &watching->tail);
-    watching->rest = event->value;
+    watching->sent_bytes = 0;
     watching->is_in_value = true;
+}
+
+static void hold_value(struct watching *watching)
+{
+    struct api_call *call = watching->call;
+    const struct cairn_change *change = &watching->event.change;
+
+    watching->is_shared = true;
+    event_hold_take(&watching->hold, call->exchange->door->event_values, call->cairn, change,
+                    change->kind == CAIRN_CHANGE_PRESENT ||
+                        client_watch_is_at_link(call->cursor.watch));
 }
 
 static bool watching_take(struct api_call *call, const union api_item *item)
@@ -167,9 +180,7 @@ static bool watching_take(struct api_call *call, const union api_item *item)
         event->value = span_of(change->value ? change->value : "", change->value_size);
         event->is_text = span_is_utf8(event->value);
     } else if (has_value) {
-        event_hold_take(&watching->hold, call->exchange->door->event_values, call->cairn, change,
-                        change->kind == CAIRN_CHANGE_PRESENT ||
-                            client_watch_is_at_link(call->cursor.watch));
+        hold_value(watching);
         return true;
     }
     begin_event(watching);
@@ -180,27 +191,35 @@ static bool watching_continue(struct api_call *call)
 {
     struct watching *watching = call->state;
     struct api_event *event = &watching->event;
-    struct span *rest = &watching->rest;
 
+    if (watching->hold.is_evicted) {
+        hold_value(watching);
+    }
     if (event_hold_is_waiting(&watching->hold)) {
         return false;
     }
-    if (!watching->is_in_value) {
+    if (watching->is_shared) {
         event->value = event_hold_peek(&watching->hold, &event->is_text);
         event->is_value_omitted = !event->value.data;
+    }
+    if (!watching->is_in_value) {
         begin_event(watching);
+    } else if (watching->is_shared && event->is_value_omitted) {
+        exchange_cut(call->exchange);
+        return false;
     }
-    if (rest->size > 0) {
-        /* JSON can take six bytes for one, and base64 needs a multiple of 3. */
-        size_t step = watching->reader.piece_bytes / 24 * 3;
-        size_t size = rest->size < step ? rest->size : step;
-        watching->format->add_value(call, event, span_of(rest->data, size));
-        *rest = span_of(rest->data + size, rest->size - size);
+    /* JSON can take six bytes for one, and base64 needs a multiple of 3. */
+    size_t step = watching->reader.piece_bytes / 24 * 3;
+    size_t size = clamp(event->value.size - watching->sent_bytes, 0, step);
+    if (size > 0) {
+        watching->format->add_value(call, event,
+                                    span_of(event->value.data + watching->sent_bytes, size));
+        watching->sent_bytes += size;
     }
-    if (rest->size == 0) {
+    if (watching->sent_bytes == event->value.size) {
         buf_append_span(&call->exchange->built, buf_span(&watching->tail));
         event_hold_release(&watching->hold);
-        watching->is_in_value = call->cursor.is_in_item = false;
+        watching->is_shared = watching->is_in_value = call->cursor.is_in_item = false;
     }
     return true;
 }

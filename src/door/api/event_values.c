@@ -9,7 +9,7 @@
 #include "door/door_private.h"
 #include "env/memory_fit.h"
 
-enum { WAIT_TICKS = 10, IDLE_TICKS = 2 };
+enum { WAIT_TICKS = 10, IDLE_TICKS = 2, UNSENT_TICKS = 3 };
 
 _Static_assert(LIMIT_HTTP_EVENT_BYTES / MEMORY_SHRINK_MAX >= CAIRN_CHANGE_VALUE_BYTES_MAX,
                "every value fits the smallest budget");
@@ -20,7 +20,7 @@ struct event_value {
     struct list link; /* in values->by_state */
     struct event_values *values;
     enum state state;
-    uint64_t since_tick; /* when it got this state */
+    uint64_t since_tick; /* when it got this state; in LOADED, when it was last sent */
     uint64_t hash, version;
     size_t size;
     bool is_current, is_text;
@@ -96,6 +96,7 @@ static void drop(struct event_value *value)
     while ((link = list_take_first(&value->holds))) {
         struct event_hold *hold = container_of(link, struct event_hold, link);
         hold->value = NULL;
+        hold->is_evicted = value->state == LOADED;
         env_defer(values->door->env, &hold->settled);
     }
     if (value->state == LOADING) {
@@ -193,11 +194,24 @@ static bool has_room(const struct event_values *values, size_t size)
     return values->bytes - values->idle_bytes + size <= values->bytes_max;
 }
 
+/* Evicts values that nobody reads, until there is room. Returns whether there is. */
+static bool make_room(struct event_values *values, size_t size)
+{
+    while (!has_room(values, size)) {
+        struct event_value *unsent = oldest(values, LOADED);
+        if (!unsent || values->ticks - unsent->since_tick <= UNSENT_TICKS) {
+            return false;
+        }
+        drop(unsent);
+    }
+    return true;
+}
+
 static void admit(struct event_value *value)
 {
     struct event_values *values = value->values;
 
-    if (has_room(values, value->size)) {
+    if (make_room(values, value->size)) {
         while (values->bytes + value->size > values->bytes_max) {
             drop(oldest(values, IDLE));
         }
@@ -212,7 +226,7 @@ static void admit_queued(struct env_task *task)
 {
     struct event_values *values = container_of(task, struct event_values, admit);
 
-    values->is_stalled &= !has_room(values, CAIRN_CHANGE_VALUE_BYTES_MAX);
+    values->is_stalled = values->is_stalled && !make_room(values, CAIRN_CHANGE_VALUE_BYTES_MAX);
     LIST_FOR_SAFE(at, &values->by_state[QUEUED])
     {
         admit(container_of(at, struct event_value, link));
@@ -236,6 +250,7 @@ void event_values_tick(struct event_values *values)
     values->ticks++;
     drop_older(values, IDLE, IDLE_TICKS);
     drop_older(values, LOADING, WAIT_TICKS);
+    admit_queued(&values->admit);
     if (drop_older(values, QUEUED, WAIT_TICKS)) {
         values->is_stalled = true;
         admit_queued(&values->admit);
@@ -278,6 +293,7 @@ void event_hold_take(struct event_hold *hold, struct event_values *values, struc
 
     hold->value = value;
     hold->cairn = cairn;
+    hold->is_evicted = false;
     list_append(&value->holds, &hold->link);
     if (value->state == IDLE) {
         enter_state(value, LOADED);
@@ -295,7 +311,10 @@ bool event_hold_is_waiting(const struct event_hold *hold)
 
 struct span event_hold_peek(const struct event_hold *hold, bool *is_text)
 {
-    CHECK(!event_hold_is_waiting(hold));
+    CHECK(!event_hold_is_waiting(hold) && !hold->is_evicted);
+    if (hold->value) {
+        enter_state(hold->value, LOADED);
+    }
     *is_text = hold->value && hold->value->is_text;
     return hold->value ? span_of(hold->value->bytes, hold->value->size) : span_of(NULL, 0);
 }

@@ -202,7 +202,15 @@ static void http1_pace_body(struct exchange *exchange)
     pace_reading(http);
 }
 
-static const struct exchange_carrier carrier = { http1_answer, http1_go_on, http1_pace_body };
+static void http1_cut(struct exchange *exchange)
+{
+    struct http1 *http = exchange->carrier_ctx;
+
+    door_conn_close(http->conn);
+}
+
+static const struct exchange_carrier carrier = { http1_answer, http1_go_on, http1_pace_body,
+                                                 http1_cut };
 
 /* After the client's end of input, closes the connection once all complete requests are
  * answered. */

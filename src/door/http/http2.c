@@ -284,7 +284,14 @@ static void http2_pace_body(struct exchange *exchange)
     flush_soon(http);
 }
 
-static const struct exchange_carrier carrier = { http2_answer, http2_go_on, http2_pace_body };
+/* gRPC reports only this code as UNAVAILABLE, after which its clients resume. */
+static void http2_cut(struct exchange *exchange)
+{
+    stream_reset(exchange->carrier_ctx, NGHTTP2_REFUSED_STREAM);
+}
+
+static const struct exchange_carrier carrier = { http2_answer, http2_go_on, http2_pace_body,
+                                                 http2_cut };
 
 /* --- Requests */
 

@@ -441,6 +441,13 @@ void exchange_end(struct exchange *exchange)
     }
 }
 
+void exchange_cut(struct exchange *exchange)
+{
+    if (exchange->carrier) {
+        exchange->carrier->cut(exchange);
+    }
+}
+
 /* --- Errors */
 
 const char *exchange_default_detail(int code)

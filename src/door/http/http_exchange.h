@@ -55,6 +55,8 @@ struct exchange_carrier {
     void (*go_on)(struct exchange *exchange);
     /* is_body_paused has changed. */
     void (*pace_body)(struct exchange *exchange);
+    /* See exchange_cut. */
+    void (*cut)(struct exchange *exchange);
 };
 
 /* Why a request failed. */
@@ -245,5 +247,8 @@ const char *exchange_default_detail(int code);
 void exchange_begin(struct exchange *exchange, int status);
 void exchange_send(struct exchange *exchange);
 void exchange_end(struct exchange *exchange);
+/* Breaks off a streamed response that cannot be completed, as a failed connection would. The handler
+ * gets on_gone after this has returned. */
+void exchange_cut(struct exchange *exchange);
 
 #endif
