@@ -157,6 +157,11 @@ struct cairn_request *api_reads_of(struct api_call *call, const ProtobufCBinaryD
  * in a response. */
 bool api_check_reads(struct api_call *call, const struct cairn_result *results, size_t count,
                      bool has_values);
+/* Returns the total size of the values that were found. */
+uint64_t api_value_bytes(const struct cairn_result *results, size_t count);
+/* Counts values against the gateway's buffer before they are fetched, or any number of calls would
+ * fetch theirs at once. Returns false after ending the call. */
+bool api_reserve_values(struct api_call *call, uint64_t bytes);
 /* Returns a record in the call's memory. It borrows the key and the result's value. */
 Cairn__V1__Record *api_record_of(struct api_call *call, ProtobufCBinaryData key,
                                  const struct cairn_result *result);

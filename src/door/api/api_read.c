@@ -161,17 +161,6 @@ static char *past_text(const struct reading *reading)
     return api_commit_text(reading->call, (struct cairn_commit){ .time = reading->past_time });
 }
 
-/* Counts values against the gateway's buffer before they are fetched, or any number of calls would
- * fetch theirs at once. Returns false after ending the call. */
-static bool reserve_values(struct api_call *call, uint64_t bytes)
-{
-    if (!exchange_reserve(call->exchange, bytes)) {
-        api_refuse(call, ERR_BUSY, "%s", exchange_no_room_text);
-        return false;
-    }
-    return true;
-}
-
 static void submit_gets(struct reading *reading, enum cairn_verb verb, size_t count,
                         cairn_done_many done)
 {
@@ -198,11 +187,7 @@ static void read_done(void *arg, struct cairn_result *results, size_t count)
         return;
     }
     if (!request->meta_only && reading->gets[0].verb == CAIRN_GET_META) {
-        uint64_t bytes = 0;
-        for (size_t i = 0; i < count; i++) {
-            bytes += results[i].status == 0 ? results[i].meta.size : 0;
-        }
-        if (reserve_values(call, bytes)) {
+        if (api_reserve_values(call, api_value_bytes(results, count))) {
             submit_gets(reading, CAIRN_GET, count, read_done);
         }
         return;
@@ -306,7 +291,7 @@ static void list_values(struct reading *reading)
     }
     if (count == 0) {
         api_answer(call, &reading->page.base);
-    } else if (reserve_values(call, bytes)) {
+    } else if (api_reserve_values(call, bytes)) {
         reading->gets = api_reads_of(call, keys, count);
         submit_gets(reading, CAIRN_GET, count, list_values_done);
     }

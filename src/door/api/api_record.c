@@ -126,17 +126,35 @@ struct cairn_request *api_reads_of(struct api_call *call, const ProtobufCBinaryD
     return reads;
 }
 
+uint64_t api_value_bytes(const struct cairn_result *results, size_t count)
+{
+    uint64_t bytes = 0;
+
+    for (size_t i = 0; i < count; i++) {
+        bytes += results[i].status == 0 ? results[i].meta.size : 0;
+    }
+    return bytes;
+}
+
+bool api_reserve_values(struct api_call *call, uint64_t bytes)
+{
+    if (!exchange_reserve(call->exchange, bytes)) {
+        api_refuse(call, ERR_BUSY, "%s", exchange_no_room_text);
+        return false;
+    }
+    return true;
+}
+
 bool api_check_reads(struct api_call *call, const struct cairn_result *results, size_t count,
                      bool has_values)
 {
-    uint64_t bytes = 0;
+    uint64_t bytes = has_values ? api_value_bytes(results, count) : 0;
 
     for (size_t i = 0; i < count; i++) {
         if (results[i].status != 0 && results[i].status != ERR_NOT_FOUND) {
             api_fail(call, results[i].status);
             return false;
         }
-        bytes += results[i].status == 0 && has_values ? results[i].meta.size : 0;
     }
     if (bytes > API_VALUE_BYTES_MAX) {
         api_refuse(call, ERR_LIMIT,

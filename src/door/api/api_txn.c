@@ -275,8 +275,10 @@ static void commit_submit(struct deciding *deciding)
 static void else_sizes_read(void *arg, struct cairn_result *results, size_t count)
 {
     struct deciding *deciding = arg;
+    struct api_call *call = deciding->call;
 
-    if (!api_stops(deciding->call, 0) && api_check_reads(deciding->call, results, count, true)) {
+    if (!api_stops(call, 0) && api_check_reads(call, results, count, true) &&
+        api_reserve_values(call, api_value_bytes(results, count))) {
         commit_submit(deciding);
     }
 }

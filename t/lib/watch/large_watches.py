@@ -129,6 +129,8 @@ def other_routes():
                                ("GET", "/v0/kv/key/dXAvY2h1bmtlZA==", None),
                                ("POST", "/v1/read", {"keys": ["up/zeros"]}),
                                ("POST", "/v1/read", {"keys": ["up/random"], "at": "s"}),
+                               ("POST", "/v1/txn", {"conditions": [{"key": "no", "exists": True}],
+                                                    "else_reads": ["up/random"]}),
                                ("POST", "/v1/list", {"prefix": "up/z"}),
                                ("POST", "/v1/list", {"prefix": "up/", "where": "a=1"}),
                                ("GET", "/v1/kv?prefix=up/&where=a%3D1", None)]:
