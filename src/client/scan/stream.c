@@ -736,17 +736,38 @@ static int source_resume(struct source *source, struct span resume)
     return 0;
 }
 
-/* NULL: there is no memory. */
-static struct page *page_new(struct core *core, struct span bytes, size_t count)
+/* Like core_take_payload, but drops the values above the scan's limit. The nodes send those below
+ * feature level 19. */
+static uint8_t *take_entries(const struct core_scan *scan, struct span bytes, struct span *out)
 {
-    struct page *page = MEM_TRY_NEW(core->gate, struct page);
-    uint8_t *memory = page ? core_take_payload(core, bytes, &page->rest) : NULL;
+    struct core *core = scan->cursor.core;
+    if (scan->page_bytes_max == 0 || bytes.size <= scan->page_bytes_max) {
+        return core_take_payload(core, bytes, out);
+    }
+    struct buf kept = { 0 };
+    for (struct scan_page_entry entry; scan_page_next(&bytes, &entry);) {
+        scan_page_limit_value(&entry, scan->page_bytes_max);
+        if (!buf_try_reserve(&kept, core->gate, scan_page_entry_size(&entry))) {
+            buf_fini(&kept);
+            return NULL;
+        }
+        scan_page_add(&kept, &entry);
+    }
+    *out = buf_span(&kept);
+    return kept.data;
+}
+
+/* NULL: there is no memory. */
+static struct page *page_new(const struct core_scan *scan, struct span bytes, size_t count)
+{
+    struct page *page = MEM_TRY_NEW(scan->cursor.core->gate, struct page);
+    uint8_t *memory = page ? take_entries(scan, bytes, &page->rest) : NULL;
     if (!memory) {
         mem_free(page);
         return NULL;
     }
     page->memory = memory;
-    page->bytes = bytes.size;
+    page->bytes = page->rest.size;
     page->count = count;
     bool has_entry = scan_page_next(&page->rest, &page->head);
     CHECK(has_entry);
@@ -863,7 +884,7 @@ static int source_take_page(struct core *core, struct source *source, const stru
     if (status == 0 && response->counted > 0 && !source->scan->shape) {
         status = ERR_PROTOCOL;
     }
-    struct page *page = status == 0 && count ? page_new(core, frame->payload, count) : NULL;
+    struct page *page = status == 0 && count ? page_new(source->scan, frame->payload, count) : NULL;
     if ((!response && arena.has_refused) || (status == 0 && count && !page) ||
         (status == 0 && response->partials.len > 0 &&
          !buf_try_reserve(&source->scan->query->partials, core->gate, response->partials.len))) {

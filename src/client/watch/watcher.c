@@ -689,6 +689,28 @@ static bool have_grants_changed(const struct core_watch *watch,
     return watch->rights != 0 && response->rights != watch->rights;
 }
 
+/* Like core_take_payload, but drops the values above the watch's limit, which nodes before 0.8.0
+ * ignore. */
+static uint8_t *take_page(const struct core_watch *watch, struct span page, struct span *out)
+{
+    struct core *core = watch->cursor.core;
+    uint32_t bytes_max = page_bytes_max(watch);
+    if (bytes_max == 0 || page.size <= bytes_max) {
+        return core_take_payload(core, page, out);
+    }
+    struct buf kept = { 0 };
+    for (struct change_page_entry change; change_page_next(&page, &change);) {
+        scan_page_limit_value(&change.entry, bytes_max);
+        if (!buf_try_reserve(&kept, core->gate, change_page_entry_size(&change))) {
+            buf_fini(&kept);
+            return NULL;
+        }
+        change_page_add(&kept, &change);
+    }
+    *out = buf_span(&kept);
+    return kept.data;
+}
+
 static int source_take(struct core *core, struct source *source, const struct frame *frame)
 {
     Cairn__V1__WatchResponse *response =
@@ -713,7 +735,7 @@ static int source_take(struct core *core, struct source *source, const struct fr
     watch->watched_rights =
         response->watched_rights ? response->watched_rights : watch->watched_rights;
     if (status == 0 && frame->payload.size > 0) {
-        source->memory = core_take_payload(core, frame->payload, &source->rest);
+        source->memory = take_page(watch, frame->payload, &source->rest);
         source->is_new_page = true;
         status = source->memory ? 0 : ERR_NO_MEMORY;
     }
