@@ -24,6 +24,7 @@ enum {
     MARK_MS = 10 * 1000,   /* with -o jsonl, print a token after this idle time */
     SHOWN_BYTES_MAX = 200, /* longest part of a value shown on a terminal */
     SILENCE_MS = 5 * 1000, /* warn once if the cluster is silent for this long */
+    SILENT_POLLS = 8,      /* fewer than an outage has from half of that time on */
 };
 
 struct watching {
@@ -37,6 +38,7 @@ struct watching {
     bool is_silent;    /* the warning about silence has been printed */
     bool is_cut_short; /* a signal has ended the command too, so the token would skip its change */
     bool shows_internal;
+    unsigned silent_polls; /* in a row; see report_silence */
     int exit_code;
     bool has_met_link; /* the warning about hard links has been printed */
 };
@@ -183,7 +185,9 @@ static void report_change(struct watching *watching, const struct cairn_change *
 static void report_silence(struct watching *watching)
 {
     uint64_t silence_ms = cairn_watch_silence_ms(watching->watch);
-    if (silence_ms > SILENCE_MS && !watching->is_silent) {
+    /* A slow command or reader also causes silence, which ends once the watch has run again. */
+    watching->silent_polls = silence_ms < SILENCE_MS / 2 ? 0 : watching->silent_polls + 1;
+    if (silence_ms > SILENCE_MS && watching->silent_polls >= SILENT_POLLS && !watching->is_silent) {
         const char *cause = client_trouble(ctl_open(watching->ctl));
         fprintf(stderr,
                 "cairn: the cluster is unreachable; the watch will resume when it is back%s%s\n",
