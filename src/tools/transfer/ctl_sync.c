@@ -6,7 +6,7 @@
  * written to the cluster, and the directory keeps its last state during an outage. Any error ends
  * the command before the first comparison has finished, or with --once. Later, temporary errors of
  * the cluster and errors of the directory are retried after 2 seconds. A damaged value is only left
- * out.
+ * out. A file for which the disk has no room fails a comparison only at its end.
  *
  * The command is owed from a change until it has succeeded, also across restarts. Files from one
  * cluster are not compared with another before that seems restored (sync_stranger.h). */
@@ -145,6 +145,9 @@ static int take(struct syncing *syncing, const struct cairn_change *change,
 {
     if (change->kind == CAIRN_CHANGE_READY) {
         int status = mirror_end(syncing->mirror);
+        if (mirror_has_lacked_room(syncing->mirror)) {
+            return status; /* the comparison is unfinished, so the command must not run yet */
+        }
         if (!syncing->has_begun) {
             check_grants(syncing);
         }
@@ -231,7 +234,10 @@ static int follow(struct syncing *syncing, struct cairn_watch *watch)
             return status;
         }
         if (!count_changes(syncing, take(syncing, &change, watch))) {
-            return syncing->feed.status != 0 ? syncing->feed.status : LOCAL_ERROR;
+            if (syncing->feed.status != 0) {
+                return syncing->feed.status;
+            }
+            return mirror_needs_pass(syncing->mirror) ? NEEDS_PASS : LOCAL_ERROR;
         }
         if (change.kind == CAIRN_CHANGE_READY && syncing->is_once) {
             settle(syncing, true);

@@ -2,6 +2,7 @@
 #include "tools/transfer/large_copy.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <unistd.h>
 
 #include "base/hash.h"
@@ -176,9 +177,30 @@ static bool write_piece(struct large_copy *copy, int fd, const struct piece *pie
     return fetch(copy, piece) && write_at(fd, piece->offset, buf_span(&copy->fetched));
 }
 
+/* Finds a lack of room before anything is fetched, which each retry would otherwise fetch again. A
+ * file system that cannot reserve room reports its lack at a write. */
+static bool reserve_room(const struct large_copy *copy, int fd)
+{
+    for (uint32_t i = 0; i < copy->value.count;) {
+        uint64_t offset = get_piece(copy, i).offset, size = 0;
+        for (; i < copy->value.count && !get_piece(copy, i).is_hole; i++) {
+            size += get_piece(copy, i).size;
+        }
+        if (size == 0) {
+            i++;
+        } else if (fallocate(fd, FALLOC_FL_KEEP_SIZE, (off_t)offset, (off_t)size) != 0) {
+            return !local_file_lacks_room(errno);
+        }
+    }
+    return true;
+}
+
 bool large_copy_write(struct large_copy *copy, int fd)
 {
     const struct reference *value = &copy->value;
+    if (!reserve_room(copy, fd)) {
+        return false;
+    }
     copy->expected_end = 0;
     for (uint32_t i = 0; i < value->count; i++) {
         struct piece piece = get_piece(copy, i);

@@ -14,11 +14,16 @@
 
 #define LOCAL_FILE_FULL "the local disk is full, not the cluster's: "
 
+static inline bool local_file_lacks_room(int error)
+{
+    return error == ENOSPC || error == EDQUOT;
+}
+
 /* Describes errno as "DOING PATH: REASON" and returns ERR_IO. A full disk is ERR_IO too:
  * ERR_DISK_FULL and its exit code 5 tell a script that the cluster is unavailable. */
 static inline int local_file_fail(struct err *err, const char *path, const char *doing)
 {
-    if (errno == ENOSPC || errno == EDQUOT) {
+    if (local_file_lacks_room(errno)) {
         return err_set(err, ERR_IO, LOCAL_FILE_FULL "%s %s: %s", doing, path, strerror(errno));
     }
     return err_set(err, ERR_IO, "%s %s: %s", doing, path, strerror(errno));

@@ -57,6 +57,9 @@ struct mirror {
     json_int_t listing;
     bool has_put; /* mirror_put has been called since mirror_begin */
     bool needs_pass;
+    bool is_in_pass;                  /* between mirror_begin and mirror_end */
+    int room_error;                   /* the errno of the first put of this pass that had no room */
+    char room_path[MAPPING_PATH_MAX]; /* of that put */
     struct mirror_modes modes;
     mode_t root_mode;    /* as in the journal; 0 if the mirror has not created the root */
     mode_t closed_above; /* see mirror_set_above */
@@ -124,6 +127,21 @@ static int fail(const char *path, const char *what)
     fprintf(stderr, "cairn: %s: %s: %s\n", ctl_escape(path, strlen(path), text, sizeof text), what,
             strerror(errno));
     return -1;
+}
+
+/* A pass goes on if the disk is full, because the removals at its end may make room. No file of an
+ * existing key is removed then: what could not be created has no files below it, and an old file is
+ * remembered before it is replaced. */
+static int fail_put(struct mirror *mirror, const char *path, const char *what)
+{
+    if (!mirror->is_in_pass || !local_file_lacks_room(errno)) {
+        return fail(path, what);
+    }
+    if (mirror->room_error == 0) {
+        mirror->room_error = errno;
+        (void)snprintf(mirror->room_path, sizeof mirror->room_path, "%s", path);
+    }
+    return 0;
 }
 
 static int leave(const char *path)
@@ -443,13 +461,13 @@ static int update_file(struct mirror *mirror, const char *path, struct update *u
         return leave(path);
     }
     if (!own(mirror, path, KIND_FILE)) {
-        return fail(path, "recording it in the journal");
+        return fail_put(mirror, path, "recording it in the journal");
     }
     bool stays =
         is_equal && (is_link(update->change) || (update->found.st_mode & 0777) == update->mode);
     if (!stays && (!write_draft(update) || !owe_reload(mirror) ||
                    renameat(spot->dir_fd, DRAFT, spot->dir_fd, spot->name) != 0)) {
-        int status = has_cluster_failed(update) ? -1 : fail(path, "writing it");
+        int status = has_cluster_failed(update) ? -1 : fail_put(mirror, path, "writing it");
         unlinkat(spot->dir_fd, DRAFT, 0);
         return status;
     }
@@ -518,7 +536,8 @@ static int put_directory(struct mirror *mirror, const struct cairn_change *chang
         mirror_modes_set(&mirror->modes, directory, change->meta.attributes.mode);
     }
     if (enter(mirror, path.text, true, &spot) != 0) {
-        return errno == ENOTDIR ? leave(path.text) : fail(path.text, "creating its directory");
+        return errno == ENOTDIR ? leave(path.text)
+                                : fail_put(mirror, path.text, "creating its directory");
     }
     close(spot.dir_fd);
     if (has_existed && before.closed != spot.closed && change->kind != CAIRN_CHANGE_PRESENT) {
@@ -608,7 +627,8 @@ int mirror_put(struct mirror *mirror, const struct cairn_change *change, struct 
         return mirror_delete(mirror, change->key, change->key_size);
     }
     if (enter(mirror, path.text, true, &spot) != 0) {
-        return errno == ENOTDIR ? leave(path.text) : fail(path.text, "creating its directory");
+        return errno == ENOTDIR ? leave(path.text)
+                                : fail_put(mirror, path.text, "creating its directory");
     }
     int status = put_file(mirror, path.text, &spot, change, large);
     close(spot.dir_fd);
@@ -673,6 +693,8 @@ void mirror_begin(struct mirror *mirror)
     mirror->listing++;
     mirror->has_put = false;
     mirror->needs_pass = false;
+    mirror->is_in_pass = true;
+    mirror->room_error = 0;
     mirror_modes_clear(&mirror->modes); /* a listing has each marker before the keys below it */
 }
 
@@ -688,6 +710,7 @@ int mirror_end(struct mirror *mirror)
     const char *path;
     json_t *value;
     int status = 0;
+    mirror->is_in_pass = false;
     if (!paths) {
         return fail(".", "looking for obsolete files");
     }
@@ -709,7 +732,20 @@ int mirror_end(struct mirror *mirror)
         free(paths[i]);
     }
     free(paths);
-    return status < 0 ? status : count > 0;
+    if (mirror->room_error == 0) {
+        return status < 0 ? status : count > 0;
+    }
+    if (json_object_size(mirror->owned) < size) {
+        mirror->needs_pass = true;
+        return -1;
+    }
+    errno = mirror->room_error;
+    return fail(mirror->room_path, "writing it");
+}
+
+bool mirror_has_lacked_room(const struct mirror *mirror)
+{
+    return mirror->room_error != 0;
 }
 
 /* --- The journal */

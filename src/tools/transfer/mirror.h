@@ -36,16 +36,19 @@ void mirror_close(struct mirror *mirror);
 int mirror_put(struct mirror *mirror, const struct cairn_change *change, struct large_copy *large);
 int mirror_delete(struct mirror *mirror, const void *key, size_t key_size);
 /* Pass every existing key to mirror_put between these two calls. mirror_end then removes the owned
- * files of all other keys. */
+ * files of all other keys. If the disk has no room for a key, the pass goes on, and mirror_end fails.
+ * It reports nothing if its removals may have made room, and mirror_needs_pass is then true. */
 void mirror_begin(struct mirror *mirror);
 int mirror_end(struct mirror *mirror);
+/* Whether the last pass has left out a key for that reason. */
+bool mirror_has_lacked_room(const struct mirror *mirror);
 
 /* Whether the directory exists in which the key's file belongs. For a marker, that is its own. */
 bool mirror_has_directory(struct mirror *mirror, struct span key);
 /* Sets the closed bits (privacy.h) that result from the directories above the prefix. */
 void mirror_set_above(struct mirror *mirror, mode_t closed);
 /* Whether files need other modes, because the original of a directory that the mirror does not own
- * has been opened or closed (mirror_modes.h). The next full pass sets them. */
+ * has been opened or closed (mirror_modes.h). The next full pass sets them. See also mirror_end. */
 bool mirror_needs_pass(const struct mirror *mirror);
 
 /* Whether this or an earlier process has changed the directory since the last mirror_note_reload. */
