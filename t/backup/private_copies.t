@@ -32,6 +32,9 @@ subtest 'import' => sub {
     like(join(' ', try_cairn(qw(import --strip-prefix share/), "$work/share.jsonl")), qr/^2 .*mode 0700.*--prefix/s,
         'the export of a private directory is refused at the root too');
     is((try_cairn(qw(get key)))[0], 3, 'before its files are stored');
+    like(join(' ', try_cairn(qw(import --strip-prefix share/ --prefix copy), "$work/share.jsonl")),
+        qr{^2 .*mode 0700.*end --prefix with /}s, 'and so is a prefix that is no directory');
+    is((try_cairn(qw(get copykey)))[0], 3, 'which would not contain the files');
     my $import = start_held_sending($cluster, 'secret', qw(import --strip-prefix share/ --prefix copy/), "$work/share.jsonl");
     is(eval { stored_mode('copy/') }, '0700', "a private directory's row is stored before its files are sent");
     is($import->stop('CONT'), 0, 'the import ends');

@@ -44,8 +44,8 @@ struct import {
     bool is_check;
     bool is_parsing; /* in table_next, so `load` and the client are not in use */
     uint64_t rows, expired;
-    uint64_t open_line; /* first row that may not be stored yet; 0 if none */
-    json_t *links;      /* for each linked inode, a hash of its first row */
+    uint64_t open_line;     /* first row that may not be stored yet; 0 if none */
+    json_t *links;          /* for each linked inode, a hash of its first row */
     struct buf private_key; /* of the last directory for which flush_if_private has waited */
     struct cairn_attributes private_attributes;
 };
@@ -119,6 +119,14 @@ static int map_key(struct import *import, const struct table_row *row, struct er
     if (key.size == 0 && privacy_of_key(&row->put.attributes) != 0) {
         return err_set(err, ERR_USAGE, "line %llu: " TARGET_PRIVATE_ROOT, line,
                        row->put.attributes.mode & 07777);
+    }
+    /* --prefix x would put the files of the stripped directory beside x, and not into it. */
+    if (privacy_is_directory_mode(name, &row->put.attributes) &&
+        privacy_of_key(&row->put.attributes) != 0 && key.data[key.size - 1] != '/') {
+        return err_set(err, ERR_USAGE,
+                       "line %llu: the directory has mode %04o, but its files would be stored "
+                       "outside it, without that protection; end --prefix with /",
+                       line, row->put.attributes.mode & 07777);
     }
     return 0;
 }
