@@ -54,6 +54,13 @@ subtest 'export' => sub {
     is($exported->(qw(inside share/k)),   600, 'and of a file in it');
     is($exported->(qw(open secret/a)),    640, 'an existing file keeps its group, and is closed to others');
 
+    cairn(qw(snapshot create before share/));
+    cairn(qw(del --prefix share/));
+    is($exported->(qw(past share/k --at before)), 600, 'a directory that is gone protects its past');
+    cairn(qw(import -), { input => '{"key":"open/sub/a","value":"x"}' });
+    cairn(qw(snapshot create narrow open/sub/));
+    is($exported->(qw(narrow open/sub/ --at narrow)), 644, 'a parent without history counts as it is now');
+
     my $export = start_held($cluster, '*.part', 100_000, 'export', "$work/resumed", 'secret/');
     is(mode_of("$work/resumed.part"), 600, 'the part is private');
     $export->stop('KILL');

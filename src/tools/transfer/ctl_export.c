@@ -48,8 +48,9 @@ struct export
     char *part;  /* NULL for stdout and other non-regular files */
     char *place; /* final path of the file */
     char *note;  /* path of the note, which holds `settings`, a line feed and the prefix */
-    char settings[SETTINGS_BYTES]; /* the format's name, and the options that --resume must repeat */
-    uint64_t time;                 /* the commit time of --at; 0 for the present */
+    char
+        settings[SETTINGS_BYTES]; /* the format's name, and the options that --resume must repeat */
+    uint64_t time;                /* the commit time of --at; 0 for the present */
     const char *prefix;
     FILE *file;
     int lock;     /* descriptor of the note; -1 if it is not open */
@@ -306,6 +307,17 @@ static int add_row(struct export *export, struct cairn_entry *entry)
     return 0;
 }
 
+/* Adds the directories above the prefix to export->closed, as they are in the snapshot, or now if
+ * that is NULL. If in doubt, the file is private. */
+static void close_like_parents(struct export *export, struct cairn_snapshot *snapshot)
+{
+    size_t denied_size = 0;
+    mode_t closed;
+    int status = privacy_read_above(ctl_open(export->ctl), snapshot, span_of_string(export->prefix),
+                                    0, &denied_size, &closed);
+    export->closed |= status == 0 ? closed : PRIVACY_ALL_CLOSED;
+}
+
 /* Returns 0 or an error of the cluster. An error of the output file is returned in *exit_code. */
 static int write_rows(struct export *export, int *exit_code)
 {
@@ -327,6 +339,9 @@ static int write_rows(struct export *export, int *exit_code)
         cairn_snapshot_close(export->ctl->snapshot);
         export->ctl->snapshot = NULL;
         return status;
+    }
+    if (export->part && export->time) { /* a directory may have been opened or removed since */
+        close_like_parents(export, export->ctl->snapshot);
     }
     while (*exit_code == 0 && (status = cairn_scan_next(scan, &entry)) == 1) {
         struct span key = span_of(entry.key, entry.key_size);
@@ -430,16 +445,6 @@ static void set_permissions(const struct export *export)
     (void)fchmod(fd, mode);
 }
 
-/* Adds the directories above the prefix to export->closed. If in doubt, the file is private. */
-static void close_like_parents(struct export *export)
-{
-    size_t denied_size = 0;
-    mode_t closed;
-    int status = privacy_read_above(ctl_open(export->ctl), span_of_string(export->prefix), 0,
-                                    &denied_size, &closed);
-    export->closed |= status == 0 ? closed : PRIVACY_ALL_CLOSED;
-}
-
 /* An export without keys may be due to a mistyped prefix. The prefix may also have become empty, so
  * a script only gets a warning. */
 static bool may_replace_file(const struct export *export)
@@ -468,7 +473,7 @@ static int finish_part(struct export *export, int exit_code)
         return ctl_fail(CAIRN_CANCELLED, "%s is unchanged", export->path);
     }
     if (exit_code == 0) {
-        close_like_parents(export);
+        close_like_parents(export, NULL);
         set_permissions(export);
     }
     int store_code = store_part(export);

@@ -70,8 +70,8 @@ static bool find_meta(struct mirror_feed *feed, struct span key, struct cairn_me
 int mirror_feed_check_above(struct mirror_feed *feed, uint32_t timeout_ms)
 {
     mode_t closed;
-    int status =
-        privacy_read_above(feed->cairn, feed->prefix, timeout_ms, &feed->denied_size, &closed);
+    int status = privacy_read_above(feed->cairn, NULL, feed->prefix, timeout_ms, &feed->denied_size,
+                                    &closed);
     if (status == 0) {
         mirror_set_above(feed->mirror, closed);
     }

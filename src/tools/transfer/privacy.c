@@ -32,8 +32,8 @@ bool privacy_is_directory_mode(struct span key, const struct cairn_attributes *a
            key.data[key.size - 1] == '/';
 }
 
-int privacy_read_above(struct cairn *cairn, struct span prefix, uint32_t timeout_ms,
-                       size_t *denied_size, mode_t *closed)
+int privacy_read_above(struct cairn *cairn, struct cairn_snapshot *snapshot, struct span prefix,
+                       uint32_t timeout_ms, size_t *denied_size, mode_t *closed)
 {
     mode_t found = 0;
     /* Grants cover prefixes, so a user who may not read a marker may not read those above it. */
@@ -44,6 +44,10 @@ int privacy_read_above(struct cairn *cairn, struct span prefix, uint32_t timeout
         struct cairn_request get = {
             .verb = CAIRN_GET_META, .key = prefix.data, .key_size = size, .timeout_ms = timeout_ms
         };
+        if (snapshot) {
+            get.consistency = CAIRN_SNAPSHOT;
+            get.snapshot = snapshot;
+        }
         struct cairn_result marker;
         int status = cairn_call(cairn, &get, &marker);
         if (status == 0 &&
@@ -53,7 +57,7 @@ int privacy_read_above(struct cairn *cairn, struct span prefix, uint32_t timeout
         cairn_result_free(&marker);
         if (status == CAIRN_DENIED) {
             *denied_size = size;
-        } else if (status != 0 && status != CAIRN_NOT_FOUND) {
+        } else if (status != 0 && status != CAIRN_NOT_FOUND && status != CAIRN_NO_HISTORY) {
             return status;
         }
     }

@@ -23,12 +23,13 @@ bool privacy_is_directory_mode(struct span key, const struct cairn_attributes *a
 
 /* Blocking. Reads the markers of the directories above a prefix, without the prefix's own, and sets
  * *closed to the bits of those who may not pass them all. A marker that the user may not read
- * counts as open. Returns 0 or a status. `timeout_ms` is as in struct cairn_request.
+ * counts as open. Returns 0 or a status. `timeout_ms` is as in struct cairn_request. `snapshot` is
+ * NULL for the present. In the past, a marker without history counts as open too.
  *
  * *denied_size starts at 0, and is the size of the longest such marker. A later call does not ask
  * for those again, because the nodes record each refusal. */
-int privacy_read_above(struct cairn *cairn, struct span prefix, uint32_t timeout_ms,
-                       size_t *denied_size, mode_t *closed);
+int privacy_read_above(struct cairn *cairn, struct cairn_snapshot *snapshot, struct span prefix,
+                       uint32_t timeout_ms, size_t *denied_size, mode_t *closed);
 
 mode_t privacy_umask(void);
 
