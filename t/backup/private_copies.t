@@ -6,7 +6,7 @@ use strict;
 use warnings;
 use File::Temp qw(tempdir);
 use Test::More;
-use Cairn::Cluster;
+use Cairn::Cluster qw(bin);
 use Cairn::FileShim qw(start_held start_held_sending);
 use Cairn::Json qw(decode_json);
 use Cairn::Short qw(cairn must_run try_cairn);
@@ -53,6 +53,10 @@ subtest 'export' => sub {
     is($exported->(qw(directory share/)), 600, 'so is that of a private directory');
     is($exported->(qw(inside share/k)),   600, 'and of a file in it');
     is($exported->(qw(open secret/a)),    640, 'an existing file keeps its group, and is closed to others');
+    must_run([ 'sh', '-ec', 'echo first >"$2"; "$0" --endpoints "$1" export /dev/stdout secret/a >>"$2"',
+        bin('cairn'), $cluster->endpoints, "$work/appended" ]);
+    like(must_run([ 'cat', "$work/appended" ]), qr/^first\n.*secret/, '/dev/stdout is not replaced like a file');
+    is(mode_of("$work/appended"), 644, 'and keeps its mode');
 
     cairn(qw(snapshot create before share/));
     cairn(qw(del --prefix share/));

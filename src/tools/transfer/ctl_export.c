@@ -206,10 +206,22 @@ static int open_part(struct export *export, bool is_resumed)
     return is_resumed || ftruncate(fd, 0) == 0 ? 0 : fail_file(export, "truncating");
 }
 
+/* /dev/stdout resolves to the file that the shell has opened, perhaps to append to it. Replacing
+ * that would lose its contents. */
+static bool is_stdout(const char *path)
+{
+    struct stat named, out;
+    if (strcmp(path, "-") == 0) {
+        return true;
+    }
+    return stat(path, &named) == 0 && fstat(STDOUT_FILENO, &out) == 0 && S_ISREG(out.st_mode) &&
+           named.st_dev == out.st_dev && named.st_ino == out.st_ino;
+}
+
 static int open_file(struct export *export)
 {
     bool is_resumed = ctl_flag(export->ctl, "resume");
-    if (strcmp(export->path, "-") == 0) {
+    if (is_stdout(export->path)) {
         export->file = stdout;
         return is_resumed ? ctl_usage("--resume needs a file") : 0;
     }
