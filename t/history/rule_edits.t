@@ -64,6 +64,10 @@ subtest 'overlapping rules' => sub {
     keep(qw(app/sub/ --for 1d --force));
     keep(qw(app/sub/ --for 2d));
     is(rule('app/sub/'), '2 - -', '--force is needed only to create the rule');
+
+    keep(qw(src/ --for 1d --exclude *.o --exclude /build/ --exclude *.pem));
+    my ($advice) = refusal(qw(src/lib/ --for 1d)) =~ /new rule exclude (.*) \(ERR_USAGE/;
+    is(join(' ', sort split /, /, $advice), '"*.o" "*.pem"', 'one refusal names all patterns that the new rule lacks');
 };
 
 subtest 'on the latest release' => sub {

@@ -175,6 +175,28 @@ static bool has_limits(const HistoryRule *rule, const HistoryRule *limits)
            span_equal(span_of_field(rule->exclusions), span_of_field(limits->exclusions));
 }
 
+/* Writes the quoted patterns that `added` lacks, from *first on, as far as they fit. Otherwise the
+ * administrator would have to repeat the request for each of them. */
+static void name_missing(struct overlap_rule old, struct overlap_rule added,
+                         const struct rule_overlap *first, struct buf *text)
+{
+    enum { TEXT_BYTES_MAX = 80 }; /* what an error's text leaves for them */
+    struct rule_overlap overlap = *first;
+    struct buf exclusions = { 0 };
+    buf_append_span(&exclusions, added.exclusions);
+    do {
+        char missing[ACCESS_TEXT_BYTES];
+        access_escape_quoted(span_of_string(overlap.missing), missing);
+        if (text->size > 0 && text->size + strlen(missing) + strlen(", \"\"") > TEXT_BYTES_MAX) {
+            break;
+        }
+        buf_printf(text, "%s\"%s\"", text->size > 0 ? ", " : "", missing);
+        buf_append(&exclusions, overlap.missing, strlen(overlap.missing) + 1);
+        added.exclusions = buf_span(&exclusions);
+    } while (rule_overlap_find(old, added, &overlap));
+    buf_fini(&exclusions);
+}
+
 /* Refuses a new rule that would keep what another one excludes (rule_overlap.h). */
 static int judge_overlaps(const struct catalog *catalog, const HistoryRequest *asked,
                           struct err *err)
@@ -184,14 +206,19 @@ static int judge_overlaps(const struct catalog *catalog, const HistoryRequest *a
         const HistoryRule *rule = catalog->message->rules[i];
         struct overlap_rule old = { span_of_field(rule->prefix), span_of_field(rule->exclusions) };
         struct rule_overlap overlap;
-        char prefix[ACCESS_TEXT_BYTES], excluded[ACCESS_TEXT_BYTES], missing[ACCESS_TEXT_BYTES];
+        char prefix[ACCESS_TEXT_BYTES], excluded[ACCESS_TEXT_BYTES];
         if (rule_overlap_find(old, added, &overlap)) {
-            return err_set(err, ERR_USAGE,
-                           "the rule for \"%.40s\" excludes \"%.30s\", which the new rule would "
-                           "keep; use force to keep it, or make the new rule exclude \"%s\"",
-                           access_escape_quoted(old.prefix, prefix),
-                           access_escape_quoted(overlap.excluded, excluded),
-                           access_escape_quoted(span_of_string(overlap.missing), missing));
+            struct buf missing = { 0 };
+            name_missing(old, added, &overlap, &missing);
+            int status =
+                err_set(err, ERR_USAGE,
+                        "the rule for \"%.40s\" excludes \"%.30s\", which the new rule would "
+                        "keep; use force to keep it, or make the new rule exclude %.*s",
+                        access_escape_quoted(old.prefix, prefix),
+                        access_escape_quoted(overlap.excluded, excluded), (int)missing.size,
+                        (const char *)missing.data);
+            buf_fini(&missing);
+            return status;
         }
     }
     return CATALOG_APPLIES;
