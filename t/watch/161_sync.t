@@ -157,4 +157,20 @@ is((try_cairn('sync', '--once', '--take-over', 'cfg', $m))[0], 0, 'what is in th
 is(slurp("$m/mine"), 'theirs', 'and only then');
 is((try_cairn('sync', 'cfg', '/dev/null'))[0], 1, 'a file is no folder');
 
+# --- Files and directories that change places between two runs
+
+my $swapped = "$folder/swapped";
+my $store   = sub {
+    try_cairn(qw(del --prefix swap/));
+    try_cairn(qw(import -), { input => join '', map { m{/$} ? qq({"key":"swap/$_","value":"","directory":true}\n) : qq({"key":"swap/$_","value":"x"}\n) } @_ });
+    return join '', try_cairn(qw(sync --once swap/), $swapped, '--exec', 'echo reload');
+};
+$store->(qw(a b/ b/f c c/f d d/f e/f/g));
+rmdir "$swapped/e/f" if unlink "$swapped/e/f/g";    # as a crash leaves it, before the journal is written
+my @keys = qw(a/ a/f b c h/f);
+is($store->(@keys), "0reload\n", 'a file has become a directory, and a directory a file');
+is_deeply(tree($swapped), { '/a' => undef, '/a/f' => 'x', '/b' => 'x', '/c' => 'x', '/h' => undef, '/h/f' => 'x' },
+    'nothing is left of the old ones');
+is($store->(@keys), '0', 'the next run changes nothing');
+
 done_testing;

@@ -84,6 +84,14 @@ static void remember(struct mirror *mirror, const char *path, int kind)
     json_object_set_new_nocheck(mirror->owned, path, json_integer(kind + 256 * mirror->listing));
 }
 
+/* Whether the present listing has not included the path. A directory is included only by its marker,
+ * or by being created. */
+static bool is_unlisted(const struct mirror *mirror, const char *path)
+{
+    const json_t *entry = json_object_get(mirror->owned, path);
+    return entry && json_integer_value(entry) / 256 != mirror->listing;
+}
+
 static bool write_journal(const struct mirror *mirror, char sign, int kind, const char *path)
 {
     char line[MAPPING_PATH_MAX + 8];
@@ -102,6 +110,19 @@ static bool own(struct mirror *mirror, const char *path, int kind)
         remember(mirror, path, kind);
     }
     return is_noted;
+}
+
+/* Owns the new path of a file that moves. The move is no sign that its key still exists. */
+static bool own_moved(struct mirror *mirror, const char *from, const char *to)
+{
+    bool is_stale = is_unlisted(mirror, from);
+    if (!own(mirror, to, KIND_FILE)) {
+        return false;
+    }
+    if (is_stale) {
+        json_object_set_new_nocheck(mirror->owned, to, json_integer(KIND_FILE));
+    }
+    return true;
 }
 
 static void disown(struct mirror *mirror, const char *path)
@@ -206,7 +227,7 @@ static bool make_room_below(struct mirror *mirror, const struct spot *spot, cons
     char value[MAPPING_PATH_MAX + 4];
     snprintf(value, sizeof value, "%s/%s", path, VALUE);
     if (renameat(spot->dir_fd, spot->name, spot->dir_fd, DRAFT) != 0 ||
-        !own(mirror, path, KIND_DIRECTORY) || !own(mirror, value, KIND_FILE) ||
+        !own_moved(mirror, path, value) || !own(mirror, path, KIND_DIRECTORY) ||
         !make_directory(mirror, spot, path)) {
         return false;
     }
@@ -240,8 +261,8 @@ static int enter(struct mirror *mirror, char *path, bool makes, struct spot *spo
         }
         int error = errno;
         int kind = get_kind(mirror, path);
-        if (next >= 0 && kind) {
-            remember(mirror, path, kind);
+        if (next >= 0 && kind == KIND_FILE) {
+            remember(mirror, path, kind); /* somebody has put a directory in its place */
         }
         if (next >= 0) {
             bool is_owned = kind == KIND_DIRECTORY || kind == KIND_MARKED;
@@ -284,9 +305,9 @@ static void tidy_up(struct mirror *mirror, char *path)
         if (get_kind(mirror, path) != KIND_DIRECTORY || enter(mirror, path, false, &spot) != 0) {
             return;
         }
-        bool has_value, is_gone = false;
         int dir_fd =
             openat(spot.dir_fd, spot.name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+        bool has_value, is_gone = dir_fd < 0 && errno == ENOENT; /* removed just before a crash */
         int count = dir_fd >= 0 ? count_names(dir_fd, &has_value) : 2;
         char value[MAPPING_PATH_MAX + 4];
         snprintf(value, sizeof value, "%s/%s", path, VALUE);
@@ -294,7 +315,7 @@ static void tidy_up(struct mirror *mirror, char *path)
             is_gone = remove_directory(mirror, &spot, path);
         } else if (count == 1 && has_value && get_kind(mirror, value) == KIND_FILE &&
                    renameat(dir_fd, VALUE, spot.dir_fd, DRAFT) == 0 &&
-                   remove_directory(mirror, &spot, path) && own(mirror, path, KIND_FILE)) {
+                   remove_directory(mirror, &spot, path) && own_moved(mirror, value, path)) {
             renameat(spot.dir_fd, DRAFT, spot.dir_fd, spot.name);
             disown(mirror, value);
         }
@@ -657,10 +678,11 @@ static bool drop(struct mirror *mirror, char *path)
     return true;
 }
 
-/* Called when a directory's marker key is deleted. */
+/* Called for a directory that has no marker key, or no longer. Removes it if it is empty. */
 static void unmark(struct mirror *mirror, char *path)
 {
-    if (get_kind(mirror, path) == KIND_MARKED && own(mirror, path, KIND_DIRECTORY)) {
+    int kind = get_kind(mirror, path);
+    if ((kind == KIND_MARKED || kind == KIND_DIRECTORY) && own(mirror, path, KIND_DIRECTORY)) {
         char below[MAPPING_PATH_MAX + 4];
         snprintf(below, sizeof below, "%s/x", path); /* as if an entry had been removed */
         tidy_up(mirror, below);
@@ -716,7 +738,7 @@ int mirror_end(struct mirror *mirror)
     }
     json_object_foreach(mirror->owned, path, value)
     {
-        if (json_integer_value(value) / 256 != mirror->listing) {
+        if (is_unlisted(mirror, path)) {
             paths[count++] = strdup(path);
         }
     }
@@ -727,15 +749,19 @@ int mirror_end(struct mirror *mirror)
             strcpy(copy, paths[i]);
             unmark(mirror, copy);
             strcpy(copy, paths[i]);
-            status = drop(mirror, copy) ? status : fail(paths[i], "removing it");
+            /* A directory may have turned into the file of a key that exists. */
+            if (is_unlisted(mirror, copy) && !drop(mirror, copy)) {
+                status = fail(paths[i], "removing it");
+            }
         }
         free(paths[i]);
     }
     free(paths);
+    bool has_removed = json_object_size(mirror->owned) < size;
     if (mirror->room_error == 0) {
-        return status < 0 ? status : count > 0;
+        return status < 0 ? status : has_removed;
     }
-    if (json_object_size(mirror->owned) < size) {
+    if (has_removed) {
         mirror->needs_pass = true;
         return -1;
     }
