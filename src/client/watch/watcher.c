@@ -58,6 +58,7 @@
 #include "base/hashtab.h"
 #include "base/hlc.h"
 #include "base/level.h"
+#include "base/name.h"
 #include "base/reference.h"
 #include "client/core_private.h"
 #include "client/cursor.h"
@@ -1069,14 +1070,15 @@ static int remember(struct core_watch *watch, const struct cairn_entry *entry)
     struct span key = span_of(entry->key, entry->key_size);
     uint32_t group = topology->partitions[topology_locate(topology, key)].group;
     const struct part *part = find_part(watch, group);
-    if (!part || entry->meta.version < part->place.from) {
+    uint64_t version = entry->meta.version & ~NAME_VERSION; /* changes have no such mark */
+    if (!part || version < part->place.from) {
         return 0;
     }
     if (!hashtab_try_reserve(&watch->known, watch->cursor.core->gate)) {
         return ERR_NO_MEMORY;
     }
     watch->batch++;
-    hashtab_put(&watch->known, hash_of(key), (void *)(uintptr_t)entry->meta.version);
+    hashtab_put(&watch->known, hash_of(key), (void *)(uintptr_t)version);
     return 0;
 }
 
