@@ -1619,6 +1619,11 @@ void client_watch_limit_pages(struct cairn_watch *watch, size_t bytes)
 {
 }
 
+size_t client_watch_partitions(const struct cairn_watch *watch)
+{
+    return 1;
+}
+
 void client_watch_begin_at(struct cairn_watch *watch, uint64_t version)
 {
 }
