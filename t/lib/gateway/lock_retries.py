@@ -113,7 +113,8 @@ def examples_lose_a_response() -> None:
 
 
 def users_differ() -> None:
-    os.environ["CAIRN_TOKEN"] = root = cairn("user", "add", "root", "--admin", "--keep-open").split()[-1]
+    root = cairn("user", "add", "root", "--admin", "--keep-open").split()[-1]
+    os.environ["CAIRN_TOKEN"] = root
     bob = cairn("user", "add", "bob", "--admin").split()[-1]
     request = dict(key="users", holder="one", ttl_ms=TTL_MS)
     for token in root, bob:
