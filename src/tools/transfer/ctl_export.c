@@ -48,9 +48,8 @@ struct export
     char *part;  /* NULL for stdout and other non-regular files */
     char *place; /* final path of the file */
     char *note;  /* path of the note, which holds `settings`, a line feed and the prefix */
-    char
-        settings[SETTINGS_BYTES]; /* the format's name, and the options that --resume must repeat */
-    uint64_t time;                /* the commit time of --at; 0 for the present */
+    char settings[SETTINGS_BYTES]; /* the format's name, and the options that --resume repeats */
+    uint64_t time;                 /* the commit time of --at; 0 for the present */
     const char *prefix;
     FILE *file;
     int lock;     /* descriptor of the note; -1 if it is not open */
