@@ -13,16 +13,16 @@
 
 enum { PRIVACY_ALL_CLOSED = S_IRWXG | S_IRWXO };
 
-/* Returns the closed bits of those who may not enter a directory with this mode. */
+/* Returns the closed bits of the classes that cannot enter a directory with this mode. */
 mode_t privacy_of_entering(mode_t mode);
-/* Returns the closed bits of those who may not read the file, or may not enter and list the
+/* Returns the closed bits of the classes that cannot read the file, or cannot enter and list the
  * directory. A key without a mode is open. */
 mode_t privacy_of_key(const struct cairn_attributes *attributes);
 /* Returns whether the key is a directory's marker, and has a mode. */
 bool privacy_is_directory_mode(struct span key, const struct cairn_attributes *attributes);
 
 /* Blocking. Reads the markers of the directories above a prefix, without the prefix's own, and sets
- * *closed to the bits of those who may not pass them all. A marker that the user may not read
+ * *closed to the bits of the classes that cannot pass them all. A marker that the user may not read
  * counts as open. Returns 0 or a status. `timeout_ms` is as in struct cairn_request. `snapshot` is
  * NULL for the present. In the past, a marker without history counts as open too.
  *
