@@ -41,8 +41,19 @@ $cluster->wait_settled;
 
 my $doors = Cairn::Doors->start(folder => $cluster->folder, prefix => 'shared/', keys => \@keys, seed => $seed, write_gap_s => 0.3,
     write_gap_reads => 30, files => [map { $_->path('shared') } @current, @old], sql => 1, commands => [$cluster]);
-my $end = time + ($ENV{FAULTS_SECONDS} // 0);
-do { $doors->wait_each(15, 'put') } while time < $end && sleep 1;
+
+sub count_reads {
+    return scalar grep { /^\S+ get / } map { open my $in, '<', $_ or die "$_: $!"; <$in> } ($doors->histories)[0 .. $#current];
+}
+
+# The kernel gets no timeout for a key that has changed lately, and a mount can give up the lease that
+# covers a key's directory. Nothing changes the first name of the paths.
+sub count_lookups { return scalar(() = join('', map { $_->log_text } @current) =~ /opcode: LOOKUP \(1\), nodeid: 1,/g) }
+
+# After a mount has returned a lease on the whole tree, its kernel caches no directory's name for ten
+# seconds (G3 in fuse/names/grant.c). That can be the whole run, which then goes on.
+my ($end, $latest_end) = (time + ($ENV{FAULTS_SECONDS} // 0), time + 90);
+do { $doors->wait_each(15, 'put') } while (time < $end || time < $latest_end && count_lookups() > count_reads() / 3) && sleep 1;
 my $said = $doors->stop;
 
 for my $door (sort keys %$said) {
@@ -55,11 +66,7 @@ is($exit, 0, 'what all of them saw is linearizable') or diag $out, $err;
 my $recalls = 0;
 $recalls += decode_json($cluster->node_status($_))->{counters}{holders_asked} for $cluster->nodes;
 cmp_ok($recalls, '>', 100, 'writes had to recall leases');
-my $reads = grep { /^\S+ get / } map { open my $in, '<', $_ or die "$_: $!"; <$in> } ($doors->histories)[0 .. $#current];
-
-# The kernel gets no timeout for a key that has changed lately, and a mount can give up the lease that
-# covers a key's directory. Nothing changes the first name of the paths.
-my $lookups = () = join('', map { $_->log_text } @current) =~ /opcode: LOOKUP \(1\), nodeid: 1,/g;
+my ($lookups, $reads) = (count_lookups(), count_reads());
 cmp_ok($lookups, '<', $reads / 2, "the kernels cached names: $lookups lookups of the first name for $reads reads");
 
 is($_->unmount, 0, 'umount') for @current, @old;
