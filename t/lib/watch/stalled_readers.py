@@ -56,7 +56,8 @@ def stalled_readers():
         check("one whose value was replaced gets that value", event.value == values["gone"])
     else:
         event = next(changes(http_watch(address, "gone", since=token)))
-        check("one whose value was replaced resumes at that change", event.version, versions["gone"])
+        check("one whose value was replaced resumes at that change",
+              event.version, versions["gone"])
 
 
 def open_watch():
