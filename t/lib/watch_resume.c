@@ -1,13 +1,14 @@
 /* watch_resume ENDPOINTS: saves a watch's token whenever the watch has nothing to report, until it
- * reports a large value. A second watch resumes from the last saved token and must report that
- * value too. Exits with 0 if it does. */
+ * reports a value in chunks, which it must fetch first. A second watch resumes from the last saved
+ * token and must report that value too. Exits with 0 if it does. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "client/cairn.h"
+#include "client/large/content_local.h"
 
-enum { VALUE_BYTES = 12 << 20, WAIT_MS = 60 * 1000 };
+enum { VALUE_BYTES = CAIRN_CHANGE_VALUE_BYTES_MAX, WAIT_MS = 60 * 1000 };
 
 static const char key[] = "watch-resume";
 
@@ -36,8 +37,9 @@ static void put_large_value(struct cairn *cairn)
     struct cairn_request put = { .verb = CAIRN_PUT };
     struct cairn_content *content;
     struct cairn_result result;
-    require(cairn_content_open(cairn, key, strlen(key), NULL, &content) == 0 &&
-                cairn_content_write(content, 0, value, sizeof value) == 0 &&
+    require(cairn_content_open(cairn, key, strlen(key), NULL, &content) == 0, "open a content");
+    content_local_prefer_chunks(content);
+    require(cairn_content_write(content, 0, value, sizeof value) == 0 &&
                 cairn_content_store(content, &put, &result) == 0,
             "put the value");
     cairn_content_close(content);
@@ -62,6 +64,7 @@ int main(int argc, char **argv)
         saved = strdup(cairn_watch_token(first));
     }
     require(status == 1 && change.value_size == VALUE_BYTES, "see the value");
+    require(change.meta.attributes.form == CAIRN_LARGE, "store the value in chunks");
     cairn_watch_close(first);
 
     struct cairn_watch *second = start_watch(cairn, saved);
