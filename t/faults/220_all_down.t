@@ -42,6 +42,14 @@ sub all_work {
     is(($cluster->cairn('get', 'b'))[1], "$when!", 'and read');
 }
 
+# A node that has just started answers reads, but delays writes until earlier cache leases have ended.
+# That takes longer than the timeouts here.
+sub wait_writable {
+    $cluster->wait_settled;
+    my ($exit, undef, $err) = $cluster->cairn('mput', { input => join '', map { "ready/$_\tx\n" } 1 .. 100 });
+    $exit == 0 or die "mput: $err";
+}
+
 my @commands = (
     ['get', 'a'], ['put', 'a', 'x'], ['put', '--if-absent', 'n', 'x'], ['del', 'a'], ['ls'], ['scan', 'a'], ['mget', 'a' .. 'z'],
     ['mput', { input => join '', map { "$_\tx\n" } 'a' .. 'z' }], ['locate', 'a'], ['status'], ['node', 'list'], ['partition', 'list'], ['topology', 'show'],
@@ -84,7 +92,7 @@ $cluster->kill9($_) for $cluster->nodes;
 like(in_time('COMMIT of buffered rows', sub { $session->ask('COMMIT') }), qr/^ERROR:  08\w\w\w:/m, 'SQLSTATE 08…');
 all_refuse();
 $cluster->start($_) for $cluster->nodes;
-$cluster->wait_ready;
+wait_writable();
 is(($cluster->cairn('get', 'buffered'))[0], 3, 'the refused commit left nothing');
 all_work('after a restart of all');
 
@@ -115,7 +123,7 @@ like($exit, qr/^[56]$/, "a put: exit $exit");
 is(in_time('mount: read', sub { error_of(sub { open my $f, '<', $mount->path('a') }) }), 'EIO', 'EIO');
 like(in_time('SQL', sub { $session->ask("SELECT value FROM kv WHERE key = 'a'") }), qr/^ERROR:  08\w\w\w:/m, 'SQLSTATE 08…');
 $cluster->start($_) for 2, 3;
-$cluster->wait_ready;
+wait_writable();
 ok($open->sync, 'the open file can be synced when they are back');
 ok(close $open, 'and closed');
 is(($cluster->cairn('get', 'open'))[1], 'written before', 'nothing of it is lost');
