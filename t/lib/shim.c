@@ -8,7 +8,7 @@
  *   a step of a compaction (enum below), at which the process kills itself or waits
  *   offset of CLOCK_MONOTONIC, µs     only for a test that must skip a long wait; it may only grow
  *   delay before pread of one of the store's chunk files, µs; lowering it also shortens a wait
- *   not 0: mincore finds no page in the page cache
+ *   not 0: mincore finds no page in the page cache, and getrusage counts ever more major faults
  *
  * The delays model a device with long latencies (a full write cache, a neighbour's load): each call of each thread waits by itself.
  * They do not model a limited bandwidth, nor other reads from a slow device.
@@ -25,6 +25,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/time.h>
 #include <sys/timerfd.h>
@@ -236,6 +237,17 @@ int mincore(void *start, size_t size, unsigned char *flags)
     if (status == 0 && shim && shim->is_cold != 0) {
         size_t page = (size_t)getpagesize();
         memset(flags, 0, (size + page - 1) / page);
+    }
+    return status;
+}
+
+/* A busy node asks mincore only after a major fault (store/fetch/store_fetch.h). */
+int getrusage(__rusage_who_t who, struct rusage *usage)
+{
+    static atomic_long faults;
+    int status = NEXT(getrusage)(who, usage);
+    if (status == 0 && shim) {
+        usage->ru_majflt += atomic_fetch_add(&faults, shim->is_cold != 0);
     }
     return status;
 }
