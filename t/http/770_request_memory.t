@@ -1,13 +1,14 @@
 #!/usr/bin/perl
 # Shows that a request cannot make a node use many times its size in memory. Messages made of tiny
 # items go to every verb of the native port. Then, without credentials in a cluster with users, they
-# go to every HTTP route and every gRPC method. The client is t/lib/request_memory.py.
+# go to every HTTP route and every gRPC method. Finally, a small node gets bursts of requests for a
+# value of 8 MiB. The client is t/lib/request_memory.py.
 #
 # Tier: slow
 use strict;
 use warnings;
 use Test::More;
-use Cairn::Cluster qw(run_command wait_until free_ports);
+use Cairn::Cluster qw(bin run_command wait_until free_ports);
 
 my $python = '/usr/bin/python3';
 plan skip_all => 'python3 is not installed (make deps)' unless -x $python;
@@ -31,4 +32,9 @@ wait_until('credentials to be required', sub { (run_command([ 'curl', '-s', "127
 run_client(http => $port);
 
 is($cluster->stop(1), 0, 'the node stops cleanly');
+
+$cluster = Cairn::Cluster->new(standalone => 1, args => [ qw(--partitions 8 --memory-bytes 512MiB --http), "127.0.0.1:$port" ]);
+is((run_command([ bin('cairn'), '--endpoints', $cluster->endpoints, qw(--timeout 60s put large) ], input => 'v' x (8 << 20)))[0],
+    0, 'a large value is stored');
+run_client(bursts => $port);
 done_testing;

@@ -1,4 +1,4 @@
-"""The client of t/http/770_request_memory.t. Arguments: native or http, the port, and the node's pid.
+"""The client of t/http/770_request_memory.t. Arguments: the part, the port, and the node's pid.
 
 Prints "ok NAME" or "not ok NAME: what came" for each check. The verbs, routes and methods are read
 from the sources, so new ones are covered.
@@ -6,10 +6,13 @@ from the sources, so new ones are covered.
 import contextlib
 import functools
 import glob
+import os
 import re
+import signal
 import socket
 import struct
 import sys
+from http.client import HTTPConnection
 
 sys.dont_write_bytecode = True
 from http2_client import Connection, END_HEADERS, HEADERS, REFUSED_STREAM, Stream, TIMEOUT_S, encode_string
@@ -180,4 +183,31 @@ def http():
     repeated_headers("streams with small headers", 0)
 
 
-{"native": native, "http": http}[part]()
+# --- Requests for a large value
+
+def burst(path, body):
+    """Returns the statuses of 900 requests that the node finds waiting at the same moment."""
+    links = [HTTPConnection("127.0.0.1", port, TIMEOUT_S) for _ in range(900)]
+    for link in links:
+        link.request("GET", "/healthz")
+        link.getresponse().read()
+    os.kill(int(pid), signal.SIGSTOP)
+    try:
+        for link in links:
+            link.request("POST", path, body, {"Content-Type": "application/json"})
+    finally:
+        os.kill(int(pid), signal.SIGCONT)
+    statuses = {link.getresponse().status for link in links}
+    for link in links:
+        link.close()
+    return statuses
+
+
+def bursts():
+    failing = '{"conditions": [{"key": "no", "exists": true}], "else_reads": ["large"]}'
+    for path, body in ("/v1/txn", failing), ("/v1/read", '{"keys": ["large"]}'):
+        with growth_below(f"a burst of requests to {path}", 200):
+            check("some are answered, and the others told to retry", burst(path, body), {200, 503})
+
+
+{"native": native, "http": http, "bursts": bursts}[part]()
