@@ -10,6 +10,7 @@
 #include <time.h>
 
 #include "base/bytes.h"
+#include "base/cluster_tag.h"
 #include "base/units.h"
 #include "health/cluster_view.h"
 #include "health/recovery.h"
@@ -301,8 +302,15 @@ static void add_control_group(json_t *troubles, const json_t *cluster)
     buf_fini(&advice);
 }
 
-static const char pause_advice[] =
-    "no lost node is replaced until you run `cairn topology pause --undo`";
+static void add_pause(json_t *list, const json_t *cluster, const char *text)
+{
+    char remedy[100];
+    (void)snprintf(remedy, sizeof remedy,
+                   "no lost node is replaced until you run `cairn topology pause --cluster %.*s "
+                   "--undo`",
+                   CLUSTER_TAG_DIGITS, cluster_text(cluster, "cluster_id"));
+    troubles_add(list, NULL, text, remedy);
+}
 
 static bool is_paused(const json_t *cluster)
 {
@@ -820,7 +828,7 @@ json_t *troubles_advice(const json_t *cluster, int64_t now_s)
                      "run `sudo cairn protect DIR`");
     }
     if (is_paused(cluster) && !are_moves_due(cluster)) {
-        troubles_add(advice, NULL, "moves are paused", pause_advice);
+        add_pause(advice, cluster, "moves are paused");
     }
     add_client_certificates(advice, cluster, now_s);
     survival_add_advice(advice, cluster);
@@ -882,7 +890,7 @@ enum health troubles_of_cluster(const json_t *cluster, int64_t now_s, json_t *tr
         json_array_append_new(troubles, copies);
     }
     if (is_paused(cluster) && are_moves_due(cluster)) {
-        troubles_add(troubles, NULL, "moves are paused, and replicas wait to move", pause_advice);
+        add_pause(troubles, cluster, "moves are paused, and replicas wait to move");
     }
     add_links(troubles, cluster);
     add_grants(troubles, cluster);

@@ -56,7 +56,7 @@ restart_n4(qw(--weight 0 --host box2));
 becomes('n4', host => 'box2', 'a new --host applies');
 is(member('n4')->{zone},   'east', 'a start without --zone keeps the zone');
 is(member('n4')->{weight}, 1,      'an unchanged --weight does not undo the request');
-ok($cluster->wait_log(4, qr/--weight 0 is not in effect: the weight is 1 .*topology apply n4=0/), 'and the node warns');
+ok($cluster->wait_log(4, qr/--weight 0 is not in effect: the weight is 1 .*topology apply --cluster \w{8} n4=0/), 'and the node warns');
 
 restart_n4(qw(--weight 2 --zone -));
 becomes('n4', weight => 2, 'a changed --weight applies');

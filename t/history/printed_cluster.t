@@ -56,6 +56,17 @@ typed($temp, "echo $ON_STAGING >staging.env; chmod 600 staging.env");
 stays('after a client file chose the cluster',
     command_in(typed($temp, 'env -u CAIRN_ENDPOINTS CAIRN_CLIENT_FILE=staging.env cairn restore --exact saved app/'), 'to undo this'));
 
+subtest 'advice on a setting of the topology' => sub {
+    on_staging('cairn topology pause; cairn topology gather');
+    must($production, qw(topology pause));
+    for ([ health => 'moves are paused' ], [ status => 'is paused' ], [ status => 'are gathered' ]) {
+        like(try_typed($temp, command_in(on_staging("cairn $_->[0]"), $_->[1])), qr/\A1 .*ERR_CLUSTER_MISMATCH/s, "production refuses that of @$_");
+    }
+    on_staging(command_in(on_staging('cairn status'), $_)) for 'is paused', 'are gathered';
+    unlike(on_staging('cairn status'), qr/paused|gathered/, 'it works on staging');
+    like(must($production, 'status'), qr/is paused/, 'and production stays paused');
+};
+
 subtest 'the value of --cluster' => sub {
     my $id = json_of($production, 'status')->{cluster_id};
     is(try_typed($temp, "cairn --cluster $id get app/mode"), '0 1', 'may be the whole id');

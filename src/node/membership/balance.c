@@ -28,6 +28,7 @@
  * usually over by then, and copying data for those would cost more than it saves. The absent node
  * keeps its name and its share of the partitions. Cairn never gives a name to another process
  * automatically, because a machine that is down looks the same as one that has lost its disk. */
+#include "base/cluster_tag.h"
 #include "node/node_private.h"
 
 enum {
@@ -151,10 +152,12 @@ static void check_own_weight(struct node *node)
                         : weight == 0
                             ? "an admin request set it, or no other node could take the replicas"
                             : "an admin request or an earlier release set it";
+    char tag[CLUSTER_TAG_BYTES];
     LOG_WARN(node->logger,
              "--weight %u is not in effect: the weight is %u because %s (to change it: cairn "
-             "topology apply %s=%u)",
-             weight, own->weight, cause, own->name, weight);
+             "topology apply --cluster %s %s=%u)",
+             weight, own->weight, cause, cluster_tag_format(topology->cluster_id, tag), own->name,
+             weight);
 }
 
 /* --- Sizes */

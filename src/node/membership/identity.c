@@ -15,7 +15,7 @@
  *   I1  The topology file has one writer at a time. All writers use the same temporary file, so two
  *       could leave a damaged or outdated topology. */
 #include "base/check.h"
-#include "cluster/cluster_tag.h"
+#include "base/cluster_tag.h"
 #include "node/node_private.h"
 
 const uint8_t *identity_data_id(const struct node *node)

@@ -22,7 +22,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
-#include "cluster/cluster_tag.h"
+#include "base/cluster_tag.h"
 #include "node/membership/join_probe.h"
 #include "node/membership/member_search.h"
 #include "node/node_private.h"

@@ -5,8 +5,8 @@
 #include <fcntl.h>
 #include <time.h>
 
+#include "base/cluster_tag.h"
 #include "base/mem.h"
-#include "cluster/cluster_tag.h"
 #include "tools/backup/backup_io.h"
 #include "tools/backup/backup_small_file.h"
 #include "tools/backup/backup_verify.h"

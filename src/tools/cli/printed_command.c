@@ -3,8 +3,8 @@
 
 #include <string.h>
 
+#include "base/cluster_tag.h"
 #include "client/cluster_identity.h"
-#include "cluster/cluster_tag.h"
 #include "tools/cli/shell_word.h"
 
 struct printed_command printed_command(const struct ctl *ctl, const char *name)

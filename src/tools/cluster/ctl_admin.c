@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "fsformat/accept_xattr.h"
 #include "fsformat/mount_source.h"
+#include "tools/cli/printed_command.h"
 #include "tools/cluster/ctl_cluster.h"
 #include "tools/cluster/unmount_helper.h"
 
@@ -205,10 +206,14 @@ static void print_remarks(const json_t *status)
         printf("%zu partitions still have to move: `cairn partition list` shows them\n", moving);
     }
     if (cluster_is_paused(status)) {
-        printf("%s\n", cluster_paused_text);
+        struct buf text = { 0 };
+        cluster_describe_pause(status, &text);
+        fwrite(text.data, 1, text.size, stdout);
+        buf_fini(&text);
     }
     if (cluster_is_gathered(status)) {
-        printf("the primaries are gathered: `cairn topology gather --undo` spreads them\n");
+        printf("the primaries are gathered: `%s --undo` spreads them\n",
+               printed_command_for(cluster_text(status, "cluster_id"), "topology gather").text);
     }
     print_level_caps(status);
 }

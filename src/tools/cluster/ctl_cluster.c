@@ -4,11 +4,17 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "tools/cli/printed_command.h"
+
 enum { LOADS_MAX = 10, AGAIN_US = 50 * 1000 };
 
-const char cluster_paused_text[] =
-    "rebalancing is paused, even for nodes that are being drained or removed; resume it with "
-    "`cairn topology pause --undo`";
+void cluster_describe_pause(const json_t *status, struct buf *text)
+{
+    buf_printf(text,
+               "rebalancing is paused, even for nodes that are being drained or removed; resume it "
+               "with `%s --undo`\n",
+               printed_command_for(cluster_text(status, "cluster_id"), "topology pause").text);
+}
 
 static int load_once(struct ctl *ctl, json_t **out)
 {

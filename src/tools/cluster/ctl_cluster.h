@@ -22,9 +22,10 @@ int cluster_poll(struct ctl *ctl, json_t **out);
 void cluster_name_broken(struct ctl *ctl, json_t *cluster);
 /* Whether `cairn topology gather` is in effect. */
 bool cluster_is_gathered(const json_t *cluster);
-/* Whether `cairn topology pause` is in effect, and the message that tells the user so. */
+/* Whether `cairn topology pause` is in effect. */
 bool cluster_is_paused(const json_t *cluster);
-extern const char cluster_paused_text[];
+/* Appends the line that tells the user so. */
+void cluster_describe_pause(const json_t *status, struct buf *text);
 /* Prints what may be delaying the moves: paused rebalancing, or an unreachable or full node other
  * than `except`. *printed holds the previous text, so that the same text is not printed twice in a
  * row. The caller releases it. */

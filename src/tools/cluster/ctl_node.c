@@ -73,7 +73,7 @@ void cluster_report_blockers(const json_t *status, const char *except, struct bu
     size_t i;
     json_t *member;
     if (cluster_is_paused(status)) {
-        buf_printf(&text, "%s\n", cluster_paused_text);
+        cluster_describe_pause(status, &text);
     }
     bool is_cut_off = !has_answer(status); /* which says nothing about the nodes */
     if (is_cut_off) {

@@ -1,7 +1,7 @@
 /* The short form of a cluster's id, for people: its first digits in hexadecimal. It names a series
  * of backups, and is the value of --cluster in the commands that Cairn prints. */
-#ifndef CLUSTER_CLUSTER_TAG_H
-#define CLUSTER_CLUSTER_TAG_H
+#ifndef BASE_CLUSTER_TAG_H
+#define BASE_CLUSTER_TAG_H
 
 #include <stdint.h>
 #include <stdio.h>
