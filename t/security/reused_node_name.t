@@ -67,4 +67,10 @@ wait_until('the lost node to leave', sub { $site->must(qw(cert list)) =~ /(^remo
 is_revoked($site, $_, "$_ ends with a lost node") for qw(second second_spare);
 is_admin($site, 'third', 'an invitation from right after the request does not');
 
+my $stays = qr/certificates from before that removal stay invalid/;
+like($site->must(qw(cert revoke --undo), "$pki/used.crt"), qr/no longer revoked.*$stays/, 'an undo names a later removal');
+is_revoked($site, 'used', 'which still covers the certificate');
+like(join(' ', $cluster->cairn(files('third'), qw(cert revoke --undo), "$pki/spare.crt")), qr/^2 .*$stays/s,
+    'so does the refusal for a certificate that has no entry');
+
 done_testing;

@@ -284,8 +284,18 @@ static int revoke_key(struct node *node, struct topology *changed, const struct 
     return 0;
 }
 
+/* Returns NULL if no node of that name was removed. Otherwise the caller cannot tell whether the
+ * removal covers the certificate, because a request does not say when that was issued. */
+static const char *describe_removal(const struct topology *topology, const char *name)
+{
+    return topology_last_removal_us(topology, name) == 0
+               ? NULL
+               : "; but a node of that name was removed, and its certificates from before that "
+                 "removal stay invalid (issue a new one with `cairn invite`)";
+}
+
 static int undo(struct node *node, struct topology *changed, const struct fingerprints *subject,
-                struct buf *text, struct err *err)
+                const char *name, struct buf *text, struct err *err)
 {
     char digits[FINGERPRINT_TEXT_BYTES];
     size_t kept = 0;
@@ -296,13 +306,14 @@ static int undo(struct node *node, struct topology *changed, const struct finger
             changed->revoked[kept++] = changed->revoked[i];
         }
     }
+    const char *removal = describe_removal(changed, name);
     fingerprint_format(&subject->key, digits);
     if (kept == changed->revoked_count) {
-        return err_set(err, ERR_USAGE, "%s is not revoked; `cairn cert list` lists the revocations",
-                       digits);
+        return err_set(err, ERR_USAGE, "%s is not revoked%s", digits,
+                       removal ? removal : "; `cairn cert list` lists the revocations");
     }
     changed->revoked_count = kept;
-    buf_printf(text, "%s is no longer revoked", digits);
+    buf_printf(text, "%s is no longer revoked%s", digits, removal ? removal : "");
     return 0;
 }
 
@@ -346,5 +357,5 @@ int revocations_serve(struct node *node, const Cairn__V1__NodeRequest *request,
     }
     return request->change == CAIRN__V1__NODE_CHANGE__CERT_REVOKE
                ? revoke_key(node, changed, &subject.key, name, request->is_forced, text, err)
-               : undo(node, changed, &subject, text, err);
+               : undo(node, changed, &subject, name, text, err);
 }
