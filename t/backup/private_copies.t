@@ -43,6 +43,30 @@ subtest 'import' => sub {
     is((try_cairn('import', "$work/share"))[0], 0, 'an open directory can go to the root');
 };
 
+subtest 'an export from below a private directory' => sub {
+    must_run([ 'sh', '-ec', "cd $work; mkdir -p vault/app/sub; touch vault/app/pw vault/app/sub/pw; chmod 700 vault" ]);
+    cairn(qw(import --prefix vault/), "$work/vault");
+    cairn(qw(put vault/bare/pw secret));
+    my $copy = sub {
+        my ($format, $from, $to, @keys) = @_;
+        cairn(qw(import - --strip-prefix), $from, '--prefix', $to, { input => cairn(qw(export - --format), $format, $from) });
+        return join ' ', map { stored_mode("$to$_") // '-' } @keys;
+    };
+    my @tree = ('', qw(pw sub/ sub/pw));
+    for my $format (qw(jsonl csv)) {
+        is($copy->($format, 'vault/app/', "$format/app/", @tree), '0700 0644 0755 0644', "$format: the copy's top directory is closed");
+        is($copy->($format, 'vault/app/', $_, @tree), '0755 0644 0755 0644', "but not at $_") for 'vault/app/', "vault/$format/";
+        is($copy->($format, 'vault/app/pw', "$format/file", ''), '0600', 'a single file is closed');
+        is($copy->($format, 'vault/bare/', "$format/bare/", 'pw'), '0600', 'so is a key without a mode');
+        is($copy->($format, 'vault/bare/', 'vault/bare/', 'pw'), '-', 'which gets none in its own place');
+        unlike(cairn(qw(export - vault/ --format), $format), qr/closed_above/, 'other exports have no such field');
+    }
+    cairn(qw(import - --strip-prefix vault/app/), { input => cairn(qw(export - vault/app/)) });
+    is(join(' ', map { stored_mode($_) } qw(pw sub/ sub/pw)), '0600 0700 0644', 'at the root, each entry is closed');
+    like(join(' ', try_cairn(qw(import -), { input => '{"key":"a","value":"","closed_above":"0777"}' })),
+        qr/^2 .*line 1: closed_above/s, 'a field that would lock out the owner is refused');
+};
+
 subtest 'export' => sub {
     my %modes = ('open/a' => 644, 'group/a' => 640, 'secret/a' => 600, map { ("secret/b$_" => 644) } 1 .. 20_000);
     cairn(qw(import -), { input => join '', map {qq({"key":"$_","value":"x","mode":"$modes{$_}"}\n)} keys %modes });

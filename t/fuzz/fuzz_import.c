@@ -50,14 +50,16 @@ static void check_round_trip(const struct table_row *row, enum table_format form
     struct table_row again;
     struct buf text = { 0 };
     struct err err;
-    table_write_head(format, &text);
-    table_write(format, &text, &entry, row->xattrs, row->link);
+    const struct table_writer writer = { format, row->closed_above };
+    table_write_head(&writer, &text);
+    table_write(&writer, &text, &entry, row->xattrs, row->link);
     FILE *file = open_text(buf_span(&text));
     CHECK(table_open(&reader, file, TABLE_UNKNOWN, &err) == 0);
     CHECK(table_next(&reader, &again, &err) == 1);
     check_equal(&row->put, &again.put);
     CHECK(row->xattrs ? json_equal(row->xattrs, again.xattrs) : !again.xattrs);
     CHECK(format == TABLE_CSV || again.link == row->link);
+    CHECK(again.closed_above == row->closed_above);
     table_row_fini(&again);
     CHECK(table_next(&reader, &again, &err) == 0);
     table_fini(&reader);

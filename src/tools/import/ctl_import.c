@@ -48,6 +48,9 @@ struct import {
     json_t *links;          /* for each linked inode, a hash of its first row */
     struct buf private_key; /* of the last directory for which flush_if_private has waited */
     struct cairn_attributes private_attributes;
+    struct buf parent;    /* the last directory that close_like_source has looked at */
+    mode_t parent_closed; /* the closed bits of that directory and those above it */
+    size_t denied_size;   /* see privacy_read_above */
 };
 
 static uint64_t hash_row(const struct table_row *row, const struct cairn_request *put)
@@ -131,6 +134,29 @@ static int map_key(struct import *import, const struct table_row *row, struct er
     return 0;
 }
 
+/* Keeps out those whom directories above the export had kept out, unless the key's new directories
+ * do so. Returns 0 or an exit code. */
+static int close_like_source(struct import *import, mode_t closed, struct cairn_request *put)
+{
+    struct span key = span_of(put->key, put->key_size), known = buf_span(&import->parent);
+    if ((closed & ~(span_has_prefix(key, known) ? import->parent_closed : 0)) == 0) {
+        return 0;
+    }
+    const uint8_t *slash = memrchr(key.data, '/', key.size - 1);
+    struct span parent = span_of(key.data, slash ? (size_t)(slash + 1 - key.data) : 0);
+    if (!span_equal(parent, known)) {
+        int status = privacy_read_above(ctl_open(import->ctl), NULL, key, 0, &import->denied_size,
+                                        &import->parent_closed);
+        if (status != 0) {
+            return ctl_fail_last(import->ctl, status);
+        }
+        buf_clear(&import->parent);
+        buf_append_span(&import->parent, parent);
+    }
+    privacy_close(&put->attributes, closed & ~import->parent_closed);
+    return 0;
+}
+
 /* A private directory's marker must be stored before its files, but the puts of a batch arrive in
  * any order. The import need not wait if the last such directory contains this one and protects
  * it. */
@@ -173,6 +199,9 @@ static int store(struct import *import, const struct table_row *row)
     int exit_code =
         import_databases_note(&import->databases, import->ctl, span_of(key, put.key_size),
                               span_of(put.value, put.value_size));
+    if (exit_code == 0) {
+        exit_code = close_like_source(import, row->closed_above, &put);
+    }
     if (exit_code != 0) {
         return exit_code;
     }
@@ -341,6 +370,7 @@ static int import_table(struct ctl *ctl, struct table_reader *reader, enum table
     buf_fini(&import.key);
     buf_fini(&import.definition);
     buf_fini(&import.private_key);
+    buf_fini(&import.parent);
     json_decref(import.links);
     return exit_code;
 }

@@ -39,7 +39,7 @@
 #include "tools/transfer/table.h"
 #include "tools/transfer/xattrs.h"
 
-enum { WRITE_BYTES = 1 << 20, SETTINGS_BYTES = 80 };
+enum { WRITE_BYTES = 1 << 20, SETTINGS_BYTES = 112 };
 
 struct export
 {
@@ -54,7 +54,7 @@ struct export
     FILE *file;
     int lock;     /* descriptor of the note; -1 if it is not open */
     bool is_torn; /* a write has failed, so the file has fewer rows than `rows` */
-    enum table_format format;
+    struct table_writer writer;
     struct buf text, last; /* output not yet written; the last key exported */
     uint64_t rows;
     mode_t closed;   /* by the modes of those rows; see privacy.h */
@@ -89,10 +89,11 @@ static void describe_settings(struct export *export)
         cairn_commit_format((struct cairn_commit){ .time = export->time }, point);
     }
     /* Up to 0.7.0, plain "csv" meant a part without the column "escaped", which cannot be
-     * resumed. */
-    snprintf(export->settings, sizeof export->settings, "%s%s%s",
-             export->format == TABLE_CSV ? "csv --escape-formulas" : "jsonl",
-             point[0] ? " --at " : "", point);
+     * resumed. A private directory adds a column too. */
+    bool is_csv = export->writer.format == TABLE_CSV;
+    snprintf(export->settings, sizeof export->settings, "%s%s%s%s",
+             is_csv ? "csv --escape-formulas" : "jsonl", point[0] ? " --at " : "", point,
+             is_csv && export->writer.closed_above ? " below a private directory" : "");
 }
 
 static int write_note(const struct export *export)
@@ -134,7 +135,7 @@ static uint64_t read_rows(struct export *export, FILE *file)
     struct err err;
     uint64_t good = 0;
     export->rows = 0;
-    int code = table_open(&reader, file, export->format, &err);
+    int code = table_open(&reader, file, export->writer.format, &err);
     good = table_position(&reader);
     while (code == 0 && table_next(&reader, &row, &err) == 1) {
         uint64_t position = table_position(&reader);
@@ -303,7 +304,7 @@ static int add_row(struct export *export, struct cairn_entry *entry)
     status =
         status ? status : xattrs_read(export->ctl, &entry->meta, export->ctl->snapshot, &xattrs);
     if (status == 0) {
-        table_write(export->format, &export->text, entry, xattrs, link);
+        table_write(&export->writer, &export->text, entry, xattrs, link);
     }
     cairn_result_free(&found[0]);
     cairn_result_free(&found[1]);
@@ -318,15 +319,34 @@ static int add_row(struct export *export, struct cairn_entry *entry)
     return 0;
 }
 
-/* Adds the directories above the prefix to export->closed, as they are in the snapshot, or now if
- * that is NULL. If in doubt, the file is private. */
-static void close_like_parents(struct export *export, struct cairn_snapshot *snapshot)
+/* Adds the closed bits of the directories above the prefix to *closed, as they are in the snapshot,
+ * or now if that is NULL. Returns 0 or a status. */
+static int add_parents(const struct export *export, struct cairn_snapshot *snapshot, mode_t *closed)
 {
     size_t denied_size = 0;
-    mode_t closed;
+    mode_t found = 0;
     int status = privacy_read_above(ctl_open(export->ctl), snapshot, span_of_string(export->prefix),
-                                    0, &denied_size, &closed);
-    export->closed |= status == 0 ? closed : PRIVACY_ALL_CLOSED;
+                                    0, &denied_size, &found);
+    *closed |= found;
+    return status;
+}
+
+/* Sets writer.closed_above. Returns 0 or a status. */
+static int read_parents(struct export *export)
+{
+    struct ctl *ctl = export->ctl;
+    int status = add_parents(export, NULL, &export->writer.closed_above);
+    if (status != 0 || export->time == 0) {
+        return status;
+    }
+    /* A directory may have been opened or removed since. */
+    status = past_open_time(ctl, export->time);
+    if (status == 0) {
+        status = add_parents(export, ctl->snapshot, &export->writer.closed_above);
+    }
+    cairn_snapshot_close(ctl->snapshot);
+    ctl->snapshot = NULL;
+    return status;
 }
 
 /* Returns 0 or an error of the cluster. An error of the output file is returned in *exit_code. */
@@ -350,9 +370,6 @@ static int write_rows(struct export *export, int *exit_code)
         cairn_snapshot_close(export->ctl->snapshot);
         export->ctl->snapshot = NULL;
         return status;
-    }
-    if (export->part && export->time) { /* a directory may have been opened or removed since */
-        close_like_parents(export, export->ctl->snapshot);
     }
     while (*exit_code == 0 && (status = cairn_scan_next(scan, &entry)) == 1) {
         struct span key = span_of(entry.key, entry.key_size);
@@ -484,7 +501,10 @@ static int finish_part(struct export *export, int exit_code)
         return ctl_fail(CAIRN_CANCELLED, "%s is unchanged", export->path);
     }
     if (exit_code == 0) {
-        close_like_parents(export, NULL);
+        export->closed |= export->writer.closed_above;
+        if (add_parents(export, NULL, &export->closed) != 0) { /* one may have been closed since */
+            export->closed = PRIVACY_ALL_CLOSED;
+        }
         set_permissions(export);
     }
     int store_code = store_part(export);
@@ -509,13 +529,18 @@ static int fail_read(const struct export *export, int status)
 
 static int run(struct export *export)
 {
-    int exit_code = open_file(export), status;
+    int status = read_parents(export);
+    if (status != 0) {
+        return fail_read(export, status);
+    }
+    describe_settings(export);
+    int exit_code = open_file(export);
     if (exit_code) {
         return exit_code;
     }
     uint64_t resumed_rows = export->rows;
     if (resumed_rows == 0) {
-        table_write_head(export->format, &export->text);
+        table_write_head(&export->writer, &export->text);
     } else if (export->time == 0) {
         fprintf(stderr, "cairn: the keys after the first %llu come from a later snapshot\n",
                 (unsigned long long)resumed_rows);
@@ -540,11 +565,11 @@ int ctl_export(struct ctl *ctl)
     struct export export = {
         .ctl = ctl, .path = ctl->argv[0], .lock = -1, .prefix = ctl->argc > 1 ? ctl->argv[1] : ""
     };
-    if (!table_choose(ctl_option(ctl, "format"), export.path, &export.format)) {
+    if (!table_choose(ctl_option(ctl, "format"), export.path, &export.writer.format)) {
         return CTL_USAGE_EXIT;
     }
-    export.format = export.format ? export.format : TABLE_JSONL;
-    if (ctl_flag(ctl, "escape-formulas") && export.format != TABLE_CSV) {
+    export.writer.format = export.writer.format ? export.writer.format : TABLE_JSONL;
+    if (ctl_flag(ctl, "escape-formulas") && export.writer.format != TABLE_CSV) {
         return ctl_usage("--escape-formulas needs CSV: add --format csv");
     }
     const char *when = ctl_option(ctl, "at");
@@ -554,7 +579,6 @@ int ctl_export(struct ctl *ctl)
         return exit_code;
     }
     export.time = point.time;
-    describe_settings(&export);
     follow_until_signal();
     exit_code = run(&export);
     if (exit_code == 0 && ctl->is_past_ruled) {

@@ -26,6 +26,18 @@ mode_t privacy_of_key(const struct cairn_attributes *attributes)
     return find_lacking(attributes->mode, is_directory(attributes) ? S_IROTH | S_IXOTH : S_IROTH);
 }
 
+void privacy_close(struct cairn_attributes *attributes, mode_t closed)
+{
+    if (closed == 0 || S_ISLNK(attributes->mode)) {
+        return;
+    }
+    if (!(attributes->mask & CAIRN_ATTR_MODE)) {
+        attributes->mask |= CAIRN_ATTR_MODE;
+        attributes->mode = is_directory(attributes) ? 0700 : 0600;
+    }
+    attributes->mode &= ~closed;
+}
+
 bool privacy_is_directory_mode(struct span key, const struct cairn_attributes *attributes)
 {
     return is_directory(attributes) && (attributes->mask & CAIRN_ATTR_MODE) && key.size > 0 &&

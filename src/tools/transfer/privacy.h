@@ -18,6 +18,9 @@ mode_t privacy_of_entering(mode_t mode);
 /* Returns the closed bits of the classes that cannot read the file, or cannot enter and list the
  * directory. A key without a mode is open. */
 mode_t privacy_of_key(const struct cairn_attributes *attributes);
+/* Clears the closed bits in the key's mode. A key without a mode gets one, and is then open only to
+ * its owner. */
+void privacy_close(struct cairn_attributes *attributes, mode_t closed);
 /* Returns whether the key is a directory's marker, and has a mode. */
 bool privacy_is_directory_mode(struct span key, const struct cairn_attributes *attributes);
 

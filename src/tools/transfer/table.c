@@ -14,13 +14,14 @@
 #include "tools/cli/iso_time.h"
 #include "tools/cli/json_line.h"
 
-static const char *const columns[] = { "key",  "value",  "version", "modified_at", "mode",
-                                       "uid",  "gid",    "mtime",   "expires_at",  "directory",
-                                       "type", "size",   "key_b64", "value_b64",   "xattrs",
-                                       "link", "escaped" };
+static const char *const columns[] = { "key",          "value",     "version", "modified_at",
+                                       "mode",         "uid",       "gid",     "mtime",
+                                       "expires_at",   "directory", "type",    "size",
+                                       "key_b64",      "value_b64", "xattrs",  "link",
+                                       "closed_above", "escaped" };
 enum {
     COLUMN_COUNT = sizeof columns / sizeof *columns,
-    WRITTEN_COUNT = COLUMN_COUNT - 2, /* CSV omits "link", and "escaped" is no field of a key */
+    WRITTEN_COUNT = COLUMN_COUNT - 3, /* CSV omits "link", and the others are no fields of a key */
 };
 
 static bool has_end(const char *text, const char *end)
@@ -45,15 +46,15 @@ bool table_choose(const char *option, const char *path, enum table_format *out)
 
 /* --- Writing */
 
-void table_write_head(enum table_format format, struct buf *out)
+void table_write_head(const struct table_writer *writer, struct buf *out)
 {
-    if (format != TABLE_CSV) {
+    if (writer->format != TABLE_CSV) {
         return;
     }
     for (size_t i = 0; i < WRITTEN_COUNT; i++) {
         buf_printf(out, "%s%s", i ? "," : "", columns[i]);
     }
-    buf_printf(out, ",escaped\r\n");
+    buf_printf(out, "%s,escaped\r\n", writer->closed_above ? ",closed_above" : "");
 }
 
 /* Returns true if the cell was escaped. */
@@ -98,6 +99,10 @@ static void write_cells(struct buf *out, const json_t *row)
         }
         is_escaped |= write_cell(out, json_object_get(row, columns[i]));
     }
+    const char *closed_above = json_string_value(json_object_get(row, "closed_above"));
+    if (closed_above) {
+        buf_printf(out, ",%s", closed_above);
+    }
     buf_printf(out, ",%s\r\n", is_escaped ? "true" : "");
 }
 
@@ -107,8 +112,8 @@ static int append_piece(const char *text, size_t size, void *out)
     return 0;
 }
 
-void table_write(enum table_format format, struct buf *out, const struct cairn_entry *entry,
-                 json_t *xattrs, uint64_t link)
+void table_write(const struct table_writer *writer, struct buf *out,
+                 const struct cairn_entry *entry, json_t *xattrs, uint64_t link)
 {
     json_t *row = json_object();
     ctl_json_bytes(row, "key", entry->key, entry->key_size);
@@ -120,7 +125,10 @@ void table_write(enum table_format format, struct buf *out, const struct cairn_e
     if (link) {
         json_object_set_new(row, "link", json_sprintf("%016llx", (unsigned long long)link));
     }
-    if (format == TABLE_CSV) {
+    if (writer->closed_above) {
+        json_object_set_new(row, "closed_above", json_sprintf("%04o", writer->closed_above));
+    }
+    if (writer->format == TABLE_CSV) {
         write_cells(out, row);
     } else {
         json_line_dump(row, append_piece, out);
@@ -558,6 +566,11 @@ static int take_row(struct table_reader *reader, const json_t *object, struct ta
     json_incref(row->xattrs);
     if (code == 0 && !take_link(object, &row->link)) {
         return refuse(reader, err, "link must be 16 hexadecimal digits, as export writes it");
+    }
+    const json_t *closed = find_field(object, "closed_above");
+    if (code == 0 && closed &&
+        (!take_number(closed, 8, &row->closed_above) || row->closed_above > 077)) {
+        return refuse(reader, err, "closed_above is not an octal number such as 0077");
     }
     return code ? refuse(reader, err, wrong.text) : 1;
 }

@@ -8,6 +8,8 @@
 #ifndef TOOLS_TABLE_H
 #define TOOLS_TABLE_H
 
+#include <sys/types.h>
+
 #include "tools/transfer/csv.h"
 #include "tools/cli/ctl.h"
 
@@ -19,13 +21,20 @@ bool table_choose(const char *option, const char *path, enum table_format *out);
 
 /* --- Writing. These functions append to `out`. */
 
+struct table_writer {
+    enum table_format format;
+    /* The closed bits (privacy.h) of the directories above the exported keys, which have no rows.
+     * Unless it is 0, each row has it as the field "closed_above". */
+    mode_t closed_above;
+};
+
 /* CSV cells that a spreadsheet would run are escaped (csv_formula.h). The last column, "escaped",
  * marks the rows that have such a cell, so the reader changes no row of another program's file. */
-void table_write_head(enum table_format format, struct buf *out);
+void table_write_head(const struct table_writer *writer, struct buf *out);
 /* `xattrs` holds the file's extended attributes (xattrs.h), or is NULL. `link` is equal for all
  * hard links of a file, and 0 for a file with one name. CSV omits it. */
-void table_write(enum table_format format, struct buf *out, const struct cairn_entry *entry,
-                 json_t *xattrs, uint64_t link);
+void table_write(const struct table_writer *writer, struct buf *out,
+                 const struct cairn_entry *entry, json_t *xattrs, uint64_t link);
 
 /* --- Reading */
 
@@ -48,6 +57,7 @@ struct table_row {
     char *key, *value;
     json_t *xattrs; /* for xattrs_store; NULL if there are none */
     uint64_t link;  /* as passed to table_write */
+    mode_t closed_above; /* see struct table_writer */
 };
 
 /* With TABLE_UNKNOWN, detects the format from the content. Set key_name, value_name, encoding and
