@@ -15,6 +15,9 @@ enum { STEP_DOWN_TIMEOUTS = 4, STAND_IN_TIMEOUTS = 2 /* until somebody has caugh
  * part stay below twice the timeout. */
 enum { SUCCESSION_STEP = 4, SUCCESSION_SPREAD = 8, SUCCESSION_RANKS = 4 };
 
+/* See leaderless_timeout_ms. */
+enum { BACKOFF_FREE_TERMS = 2, BACKOFF_DOUBLINGS = 3 };
+
 /* Hurried followers campaign this part of a heartbeat's time apart (I28). */
 enum { HURRIED_STEP = 4 };
 
@@ -37,6 +40,16 @@ static uint32_t succession_rank(const struct raft *raft)
     return rank < SUCCESSION_RANKS ? rank : SUCCESSION_RANKS - 1;
 }
 
+/* An election takes two syncs and two round trips. If that is longer than the timeout, each campaign
+ * cancels the one before it. So the timeout doubles with each further term that has had no leader.
+ * A term begins only after a majority's pre-votes, so an outage does not prolong the timeout. */
+static uint64_t leaderless_timeout_ms(const struct raft *raft)
+{
+    unsigned terms = raft->private->leaderless_terms;
+    return (uint64_t)raft->config.election_timeout_ms
+           << (terms > BACKOFF_FREE_TERMS ? terms - BACKOFF_FREE_TERMS : 0);
+}
+
 /* Nobody campaigns before T has passed since it heard a leader, unless it is hurried (I28):
  * stickiness (raft_is_sticky) would refuse it, and leases rest on that. Behind T, the followers of
  * a leader that falls silent come in the order of the list of members, a quarter of T apart: so
@@ -53,6 +66,7 @@ void raft_reset_election_timer(struct raft *raft)
         behind = timeout * succession_rank(raft) / SUCCESSION_STEP +
                  raft_random(raft) % (timeout / SUCCESSION_SPREAD + 1);
     } else {
+        timeout = leaderless_timeout_ms(raft);
         behind = raft_random(raft) % timeout;
     }
     if (raft->hole != 0) {
@@ -86,6 +100,7 @@ static void enter_term(struct raft *raft, uint64_t term, uint64_t vote)
     raft->vote = vote;
     raft->leader = 0;
     raft->noop_index = 0;
+    p->leaderless_terms += p->leaderless_terms < BACKOFF_FREE_TERMS + BACKOFF_DOUBLINGS;
     p->state_durable = false;
     p->verified = p->acked = p->ack_sequence = 0;
     p->ack_due = false;
@@ -173,6 +188,7 @@ static void become_leader(struct raft *raft)
     raft->role = RAFT_LEADER;
     raft->leader = raft->config.self;
     raft_note_change(raft);
+    p->leaderless_terms = 0;
     p->read_round_closed = true;
     p->hole_since_ms = p->now_ms;
     p->stand_in_until_ms =
@@ -348,6 +364,7 @@ bool raft_follow(struct raft *raft, uint64_t leader)
     }
     raft_become_follower(raft, raft->term, leader);
     raft->private->passed_over = 0;
+    raft->private->leaderless_terms = 0;
     raft_heard_leader(raft);
     raft_reset_election_timer(raft);
     return true;

@@ -20,6 +20,7 @@ struct raft_private {
     uint64_t loyal_until_ms; /* no vote for another before, unless the leader's connection closes */
     uint64_t campaign_sent_ms;
     uint8_t passed_over;          /* election timeouts without a leader in which it could not campaign */
+    uint8_t leaderless_terms;     /* terms that it has entered since it last knew a leader */
     uint64_t stand_in_until_ms;   /* of a leader that needs an image */
     bool campaign_order; /* the campaign is by order of the leader */
     bool state_durable;  /* (term, vote) are durable as they stand */
