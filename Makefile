@@ -164,13 +164,11 @@ unit: $(UNIT_TESTS) ## test: run the unit tests
 
 include $(filter-out mk/layers.mk mk/parts.mk mk/toolchain.mk,$(wildcard mk/*.mk))
 
-# Other releases take long to build, so only slow tests may use them. The short tier has the latest.
-OTHER_RELEASES := $(filter $(BUILD)/released/% $(NEXT_BINARY),$(TEST_PROGRAMS))
-TEST_PROGRAMS  := $(filter-out $(OTHER_RELEASES),$(TEST_PROGRAMS))
+# The latest release and the simulated next one take long to build, so `make check` uses neither.
 .PHONY: check-programs short-programs test-programs
 check-programs: programs $(UNIT_TESTS) $(TEST_PROGRAMS) $(SIM_BINARY) $(SIMFS_BINARY) $(LINEAR_BINARY)
-short-programs: check-programs $(BUILD)/released/$(LATEST_COMMIT)/build/bin/cairnd
-test-programs: short-programs $(OTHER_RELEASES) ## build: build everything that the tests need
+short-programs: check-programs $(RELEASED_BINARY)
+test-programs: short-programs $(NEXT_BINARY) ## build: build everything that the tests need
 
 .PHONY: lint-layers
 lint-layers: programs ## lint: check the includes between layers, and that only src/env calls the operating system

@@ -15,5 +15,4 @@ $(NEXT_BINARY): $(BUILD)/obj/src/daemon/daemon.o $(NEXT_OBJECTS) $(call links,da
 	@echo "  LINK    $@"
 	@$(CC) $(ALL_LDFLAGS) -o $@ $(filter %.o,$^) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS) $(HTTP_LIBS)
 
-TEST_PROGRAMS += $(NEXT_BINARY)
 -include $(NEXT_OBJECTS:.o=.d)

@@ -4,8 +4,7 @@
 # always come from BUILD.
 MINUTES    ?= 40
 SOAK_BUILD ?= $(BUILD)/release
-SOAK_HELPERS = $(BUILD)/t/shim.so $(BUILD)/t/linear $(BUILD)/bench/relay \
-               $(BUILD)/released/$(LATEST_COMMIT)/build/bin/cairnd
+SOAK_HELPERS = $(BUILD)/t/shim.so $(BUILD)/t/linear $(BUILD)/bench/relay $(RELEASED_BINARY)
 
 .PHONY: soak soak-programs
 soak-programs: programs $(SOAK_HELPERS)

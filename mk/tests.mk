@@ -42,7 +42,7 @@ prepare-check:
 prepare-tests:
 	@mk/deps.sh check tests
 	@$(MAKE) --no-print-directory every-part
-	@mk/build.sh 'building the tests and the earlier releases' $(MAKE) test-programs
+	@mk/build.sh 'building the tests and the latest release' $(MAKE) test-programs
 
 prepare-short: prepare-check
 	@mk/deps.sh gate
@@ -74,7 +74,7 @@ check-full: prepare-slow sanitized-programs ## main: run the linters and all tes
 	@$(call prove_with_sanitizers,$(CHECK_TESTS) $(SHORT_JOBS) $(SLOW_JOBS))
 
 .PHONY: check-mount
-check-mount: prepare-check $(BENCH_RELAY) ## test: run the tests in t/mount; a missing tool or earlier release skips its test
+check-mount: prepare-check $(BENCH_RELAY) ## test: run the tests in t/mount; a missing tool or released build skips its test
 	@$(PROVE) -j$(TEST_JOBS) $(filter t/mount/%,$(SYSTEM_TESTS))
 
 .PHONY: check-origins

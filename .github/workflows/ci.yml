@@ -44,7 +44,7 @@ jobs:
           apt-get install -qy --no-install-recommends bzip2 ca-certificates curl git make
       - uses: actions/checkout@v4
         with:
-          # The tests build the earlier releases from the history.
+          # The tests build the latest release from the history.
           fetch-depth: 0
           persist-credentials: false
       - name: Let git use a checkout that belongs to the runner's user

@@ -105,7 +105,7 @@ subtest 'missing packages, for an ordinary user without a terminal' => sub {
     like(read_page("$dir/calls"), qr/ postgresql\n.* postgresql-77-pgaudit\n\z/s, 'and gets the pgaudit of the one that it installs');
 };
 
-subtest 'make check builds no earlier release' => sub {
+subtest 'make check builds no release from the history' => sub {
     my ($exit, $steps, $err) = make('--dry-run', "BUILD=$dir/empty", 'check');
     is($exit, 0, 'a dry run succeeds in an unbuilt tree') or diag $err;
     like($steps, qr{LINK +\Q$dir\E/empty/t/sim\b}, 'the steps are listed');

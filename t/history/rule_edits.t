@@ -9,7 +9,7 @@ use Test::More;
 use Cairn::Cluster;
 use Cairn::HistoryAdmin qw(fails json_of must);
 use Cairn::Typed;
-use Cairn::Upgrade qw(latest_release released_path);
+use Cairn::Upgrade qw(released_path);
 
 my $cluster = Cairn::Cluster->new(args => [qw(--partitions 4)]);
 
@@ -71,7 +71,7 @@ subtest 'overlapping rules' => sub {
 };
 
 subtest 'on the latest release' => sub {
-    my $released = released_path(latest_release(), 'bin/cairnd');
+    my $released = released_path('bin/cairnd');
     plan skip_all => 'it is not built, because the git history is missing' if !-x $released;
     $cluster = Cairn::Cluster->new(standalone => 1, start => 0, args => [qw(--partitions 4)]);
     $cluster->program(1, $released);

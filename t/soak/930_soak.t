@@ -31,7 +31,7 @@ BEGIN {
 use Cairn::Follow qw(state_under);
 use Cairn::Pki qw(files);
 use Cairn::Seed;
-use Cairn::Upgrade qw(latest_release released_build);
+use Cairn::Upgrade qw(released_build);
 use Soak::Faults;
 use Soak::Resources;
 use Soak::Site;
@@ -42,7 +42,7 @@ use constant ROUNDS_MIN => 3;
 
 my ($begin, $owner) = (time, $$);
 my $seconds = 60 * ($ENV{MINUTES} // 0);
-my $site    = Soak::Site->new(released_build(latest_release()), $seconds > 0);
+my $site    = Soak::Site->new(released_build(), $seconds > 0);
 my ($workloads, $resources, $mixed_time, $has_passed);
 
 END {

@@ -30,10 +30,12 @@ is(join(' ', grep { !m{^[\w/]+\.t$} } @tests), '', 'its path has only letters, d
 my %names;
 is(join(' ', grep { $names{ test_name($_) }++ } @tests), '', 'no two have the same name');
 
-# The gate builds those releases only after the short tier, but a developer's build may have them.
-my $OLDER_RELEASE = qr/\breleased_(?:build|path)\((?!latest_release)|cairnd-next/;
-is(join(' ', grep { $tier{$_} ne 'slow' && !m{^t/source/} && read_page($_) =~ $OLDER_RELEASE } @tests), '',
-    'only slow tests use an older release');
+# The gate builds these programs only after the earlier tiers, but a developer's build may have them.
+my @using = grep { !m{^t/source/} } @tests;
+is(join(' ', grep { $tier{$_} eq 'check' && read_page($_) =~ /\breleased_(?:build|path)\b/ } @using), '',
+    'no test of `make check` uses the released build');
+is(join(' ', grep { $tier{$_} ne 'slow' && read_page($_) =~ /cairnd-next/ } @using), '',
+    'only slow tests use the simulated next release');
 
 sub run_by {
     my (undef, $recipe) = run_command([ 'env', (map { ('-u', $_) } qw(BUILD MAKEFLAGS MFLAGS MAKELEVEL)),

@@ -13,7 +13,7 @@ use Cairn::Invited;
 use Cairn::Pki qw(files);
 use Cairn::Upgrade qw(released_build wait_level);
 
-my $old     = released_build('0.7.0') . '/bin/cairn';
+my $old     = released_build() . '/bin/cairn';
 my $pki     = Cairn::Pki::directory();
 my $site    = Cairn::Invited->new(args => [qw(--replicas 1 --feature-level-max 18)]);
 my $cluster = $site->cluster;

@@ -1,14 +1,15 @@
 package Cairn::Releases;
 
 # Reads the table of releases, mk/releases.txt. A release is named by its version, and lists begin
-# with the oldest. Tests can import these functions from Cairn::Upgrade, which also finds the builds.
+# with the oldest. Tests can import these functions from Cairn::Upgrade, which also finds the
+# build of the latest release.
 use strict;
 use warnings;
 use Carp;
 use Exporter 'import';
 use File::Basename qw(dirname);
 
-our @EXPORT_OK = qw(latest_release release_of releases releases_since);
+our @EXPORT_OK = qw(latest_release release_of releases);
 
 my (@versions, %rows);
 my $path = dirname(__FILE__) . '/../../../mk/releases.txt';
@@ -29,14 +30,6 @@ sub latest_release { return $versions[-1] }
 sub release_of {
     my ($version) = @_;
     return { %{ $rows{$version} // croak "$version is none of the releases: @versions" } };
-}
-
-# Returns this release and all later ones.
-sub releases_since {
-    my $first = release_of(@_);
-    my @since = @versions;
-    shift @since while $since[0] ne $first->{version};
-    return @since;
 }
 
 1;

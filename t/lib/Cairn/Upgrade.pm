@@ -1,7 +1,7 @@
 package Cairn::Upgrade;
 
-# Finds the programs of the releases, and has helpers for the tests of feature levels. Most of those
-# take a Cairn::Cluster first.
+# Finds the programs of the latest release, and has helpers for the tests of feature levels. Most of
+# those take a Cairn::Cluster first.
 use strict;
 use warnings;
 use Cwd qw(abs_path);
@@ -13,27 +13,28 @@ use Test::More;
 use Cairn::Bytes qw(file_digest);
 use Cairn::Cluster qw(wait_until);
 use Cairn::HistoryAdmin qw(json_of);
-use Cairn::Releases qw(latest_release release_of releases releases_since);
+use Cairn::Releases qw(latest_release release_of releases);
 
-our @EXPORT_OK = qw(latest_release release_of releases releases_since released_build released_path
+our @EXPORT_OK = qw(latest_release release_of releases released_build released_level released_path
     checksums counters_of level_of wait_level start_refused rechunk);
 
-# Returns the build directory of a release (mk/released.mk), or a path in it. Without the git
-# history it does not exist, and the caller skips the checks that need it.
+# Returns the build directory of the latest release (mk/released.mk), or a path in it. Without the
+# git history it does not exist, and the caller skips the checks that need it.
 sub released_path {
-    my ($version, @path) = @_;
-    my $commit = release_of($version)->{commit};
-    return join '/', abs_path($ENV{BUILD} // 'build'), "released/$commit/build", @path;
+    my $commit = release_of(latest_release())->{commit};
+    return join '/', abs_path($ENV{BUILD} // 'build'), "released/$commit/build", @_;
 }
 
-# Returns the build directory of a release, or skips the whole test.
+# Returns the build directory of the latest release, or skips the whole test.
 sub released_build {
-    my ($version) = @_;
-    my $build = released_path($version);
-    plan skip_all => "$version is not built, because the git history is missing"
+    my $build = released_path();
+    plan skip_all => latest_release() . ' is not built, because the git history is missing'
         if !-x "$build/bin/cairnd";
     return $build;
 }
+
+# Returns the feature level of the latest release, which is the lowest that this build runs at.
+sub released_level { return release_of(latest_release())->{level} }
 
 sub counters_of { return decode_json($_[0]->node_status($_[1]))->{counters} }
 
