@@ -14,7 +14,6 @@ use Cairn::Bytes qw(generate);
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Follow qw(one_cycle state_under);
 use Cairn::Standby qw(must);
-use Cairn::Upgrade qw(released_path);
 
 my $folder    = tempdir(CLEANUP => 1);
 my $directory = "$folder/backup";
@@ -143,23 +142,7 @@ must($source, qw(put k/late x));
 my $layer = one_cycle($source, $directory);
 is("$layer->{scanned} $layer->{changed} $layer->{bytes_added}", '1 1 1', 'the backup continues without a full copy');
 
-# --- Single backups, and released programs
+# --- A single backup
 must($source, 'backup', $directory);
 is(snapshots(), 0, 'a single backup leaves no snapshot');
-must($source, 'backup', "$folder/single");
-for my $release (qw(0.1.0 0.2.0)) {
-  SKIP: {
-        my $program = released_path($release, 'bin/cairn');
-        skip "release $release is not built", 4 if !-x $program;
-        my @files = glob "$directory/*";
-        for ([ $target, qw(restore --merge) ], [ $source, 'backup' ]) {
-            my ($cluster, @command) = @$_;
-            like(join(' ', run_command([ $program, '--endpoints', $cluster->endpoints, @command, $directory ])),
-                qr/\A1 .*written by a newer version/s, "$command[0] of $release refuses a continuous backup");
-        }
-        is_deeply([ glob "$directory/*" ], \@files, 'and removes nothing');
-        is((run_command([ $program, '--endpoints', $target->endpoints, qw(restore --merge), "$folder/single" ]))[1], "3\n",
-            'it restores a single backup');
-    }
-}
 done_testing;

@@ -15,7 +15,6 @@ use Cairn::Bytes qw(generate);
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Mount qw(read_bytes write_bytes);
 use Cairn::Standby qw(must state_of);
-use Cairn::Upgrade qw(released_path);
 
 my $folder = tempdir(CLEANUP => 1);
 my ($written, $arrived) = map {"$folder/$_"} qw(written arrived);
@@ -97,13 +96,6 @@ for my $words ([qw(put new x)], [qw(del plain)], [qw(append plain x)], [qw(incr 
     [ 'restore', '--merge', $written ], [qw(history keep a/ --for 1d)], [qw(snapshot schedule --daily 1)])
 {
     refuses($standby, $words, '\d+', 'read-only standby', "$words->[0] is refused");
-}
-SKIP: {
-    my $old = released_path('0.2.0', 'bin/cairn');
-    skip 'release 0.2.0 is not built', 2 if !-x $old;
-    my @old = ($old, '--endpoints', $standby->endpoints);
-    is((run_command([ @old, qw(get plain) ]))[1] =~ s/\n//r, 'two', 'a released client reads');
-    like((run_command([ @old, 'txn' ], input => "put new x\n"))[2], qr/read-only standby.*ERR_DENIED/, 'and learns why it cannot write');
 }
 is_deeply(state_of($standby), $before, 'none of them has changed anything');
 

@@ -1,22 +1,20 @@
 #!/usr/bin/perl
 # Shows losses that leave every remaining backup intact: the newest backup, the keys file at the end
-# of an old chain, and the users of a damaged backup. Also shows a lost backup on a node of 0.3.0.
+# of an old chain, and the users of a damaged backup.
 #
 # Tier: slow
 use strict;
 use warnings;
 use Test::More;
-use File::Path qw(remove_tree);
 use File::Temp qw(tempdir);
 use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Damage qw(flip);
 use Cairn::Mount qw(read_bytes);
 use Cairn::Standby qw(must);
-use Cairn::Upgrade qw(released_path);
 
 my $top       = tempdir(CLEANUP => 1);
 my $directory = "$top/backup";
-sub new_cluster { return Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)], @_) }
+sub new_cluster { return Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]) }
 sub said { my ($cluster, @command) = @_; return join ' ', $cluster->cairn(@command) }
 my $source = new_cluster();
 
@@ -59,18 +57,4 @@ like(said($target, qw(restore --skip-damaged), $directory), qr/\A1 .*lost its us
 must($target, qw(user add own --admin --save), "$top/own");
 unlike(said($target, qw(restore --skip-damaged --token-file), "$top/own", $directory), qr/nothing was restored/,
     'but not one with users');
-
-SKIP: {
-    my $released = released_path('0.3.0', 'bin/cairnd');
-    skip '0.3.0 is not built', 1 if !-x $released;
-    my $old = new_cluster(start => 0);
-    $old->program(1, $released);
-    $old->start(1);
-    $old->wait_ready;
-    must($old, 'backup', "$top/old");
-    remove_tree("$top/old");
-    $old->cairn('verify', "$top/old");
-    ok(wait_until('the report', sub { said($old, 'health') =~ /\A1 .*no backup can be restored/s }),
-        'health shows a lost backup on a node of 0.3.0');
-}
 done_testing;

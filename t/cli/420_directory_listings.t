@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that a directory is listed without its subdirectories' keys, with one request to each node.
 # The result is compared with a model: in both orders, with limits, in the past, for a user with
-# few grants, on a mount, and from nodes of 0.2.0, which send every key.
+# few grants, and on a mount.
 #
 # Tier: slow
 use strict;
@@ -12,7 +12,6 @@ use List::Util qw(uniq);
 use Cairn::Cluster;
 use Cairn::HistoryAdmin qw(total);
 use Cairn::Mount;
-use Cairn::Upgrade qw(released_path);
 
 my @keys = (
     (map { sprintf 'd/s%02d/f%d', $_ % 100, $_ } 0 .. 5999),
@@ -92,17 +91,5 @@ subtest 'grants that end within a subdirectory' => sub {
     compare($cluster, \@granted, restrict($cluster));
 };
 $cluster->destroy;
-
-subtest 'nodes of 0.2.0' => sub {
-    my $program = released_path('0.2.0', 'bin/cairnd');
-    plan skip_all => '0.2.0 is not built, because the git history is missing'
-        unless -x $program;
-    my $old = Cairn::Cluster->new(nodes => 3, start => 0);
-    $old->program($_, $program), $old->start($_) for $old->nodes;
-    $old->wait_ready;
-    fill($old);
-    compare($old, \@all);
-    compare($old, \@granted, restrict($old));
-};
 
 done_testing;

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Every command with a prefix takes a path on a mount, at a prompt or with --path. One that changes or
 # grants keys needs an answer. A prefix that only looks like a path stays what it is, above all in a
-# script that was written for 0.3.0.
+# script.
 #
 # Tier: short
 use strict;
@@ -75,7 +75,7 @@ subtest 'a change needs an answer or --path' => sub {
     is(sh('cairn index remove --path team n_idx'), "removed the index n_idx\n", 'index remove');
 };
 
-subtest 'a script gets what 0.3.0 gave it' => sub {
+subtest "a script's arguments stay prefixes" => sub {
     my $warning = qr{cairn: warning: \S+ is taken as a prefix of keys; .* --path\n};
     my @cases   = (
         [ "ls $root/old/", '' ], [ "scan $root/never/", '' ], [ 'ls .', '' ], [ 'export - ./old', '' ],

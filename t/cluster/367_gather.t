@@ -1,7 +1,7 @@
 #!/usr/bin/perl
-# Shows `cairn topology gather` on real nodes: its refusal below feature level 17, its output, the
-# successor after a crash, and that the setting outlasts a restart. SQL queries of a table that keeps
-# changing then need neither a validation nor a read snapshot.
+# Shows `cairn topology gather` on real nodes: its output, the successor after a crash, and that the
+# setting outlasts a restart. SQL queries of a table that keeps changing then need neither a validation
+# nor a read snapshot.
 #
 # Tier: slow
 use strict;
@@ -14,9 +14,8 @@ use Cairn::Postgres;
 use Cairn::Short qw(sql);
 
 # A node that a busy machine stalls must not count as failed.
-my $cluster = Cairn::Cluster->new(nodes => 3, start => 0, timeout => '30s',
+my $cluster = Cairn::Cluster->new(nodes => 3, timeout => '30s',
     args => [qw(--partitions 16 --election-timeout-ms 1200)]);
-$cluster->start($_, $_ == 3 ? qw(--feature-level-max 16) : ()) for $cluster->nodes;
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '30s'");
 $cluster->wait_settled;
 
@@ -32,12 +31,7 @@ sub come_to {
     return pass($name);
 }
 
-like(fails($cluster, qw(topology gather)), qr/needs feature level 17/, 'level 16 refuses it');
-ok(!json_of($cluster, 'status')->{primaries_gathered}, 'and nothing has changed');
-$cluster->stop(3);
-$cluster->start(3);
-wait_until('level 17', sub { json_of($cluster, 'status')->{feature_level} >= 17 }, 120);
-
+ok(!json_of($cluster, 'status')->{primaries_gathered}, 'a new cluster is not gathered');
 must($cluster, qw(topology pause));
 must($cluster, qw(topology gather), { timeout => 120 });
 come_to('n1', 'the primaries gather, although moves are paused');

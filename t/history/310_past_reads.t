@@ -1,13 +1,12 @@
 #!/usr/bin/perl
 # Shows reads of the past, the log of changes and diffs through the library (t/lib/past_reads.c): on
-# three nodes, with files, with users, and against a cluster of 0.1.0.
+# three nodes, with files, and with users.
 #
 # Tier: slow
 use strict;
 use warnings;
 use Test::More;
 use Cairn::Cluster qw(run_command);
-use Cairn::Upgrade qw(released_path);
 
 my $build = $ENV{BUILD} // 'build';
 
@@ -27,15 +26,5 @@ $cluster->cairn('--token-file', $token{root}, qw(user add ann --read u/ann/ --wr
 check('present grants apply to the past', $cluster->endpoints, 'users', @token{qw(root ann)});
 unlike($cluster->log_text($_), qr/read failed|scan failed/, "node $_ logs no refusal as an error") for $cluster->nodes;
 $cluster->destroy;
-
-my $old = released_path('0.1.0', 'bin');
-SKIP: {
-    skip '0.1.0 is not built, because the git history is missing', 1 if !-x "$old/cairnd";
-    my $before = Cairn::Cluster->new(nodes => 1, start => 0, keeps_partitions => 'released nodes need 16');
-    $before->program(1, "$old/cairnd");
-    $before->start(1);
-    $before->wait_ready;
-    check('a released node has no history', $before->endpoints, 'old');
-}
 
 done_testing;

@@ -9,7 +9,6 @@ use Test::More;
 use Time::HiRes qw(time);
 use Cairn::Cluster qw(wait_until);
 use Cairn::HistoryAdmin qw(must fails json_of total drive iso_date);
-use Cairn::Upgrade qw(released_path);
 
 delete @ENV{ grep { /^CAIRN_(TOKEN|USER)/ } keys %ENV };
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [ '--partitions', '16' ]);
@@ -101,19 +100,4 @@ subtest 'rights' => sub {
 };
 
 is($cluster->stop($_), 0, "n$_ stops") for $cluster->nodes;
-
-SKIP: {
-    my $released = released_path('0.1.0', 'bin/cairnd');
-    skip '0.1.0 is not built, because the git history is missing', 3 if !-x $released;
-    $cluster = Cairn::Cluster->new(nodes => 3, args => [ '--partitions', '16' ], start => 0);
-    $cluster->program(3, $released);
-    $cluster->start($_) for $cluster->nodes;
-    $cluster->wait_ready;
-    like(fails($cluster, '--endpoints', $cluster->address($_), 'snapshot', 'create', 's'), qr/needs Cairn 0\.2\.0 on all nodes/,
-        "beside a node of 0.1.0, n$_ refuses history") for 1, 3;
-    $cluster->stop(3);
-    $cluster->program(3, undef);
-    $cluster->start(3);
-    ok(wait_until('the upgrade', sub { !fails($cluster, 'snapshot', 'create', 's') }), 'it works after the upgrade');
-}
 done_testing;

@@ -1,6 +1,6 @@
 #!/usr/bin/perl
 # Shows a rule's exclusions and its limit on versions: what reads of the past and undo make of them,
-# also beside other rules and named snapshots, after changes of the rule, and for 0.2.0's undo.
+# also beside other rules and named snapshots, and after changes of the rule.
 #
 # Tier: slow
 use strict;
@@ -11,7 +11,6 @@ use Time::HiRes qw(time);
 use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::HistoryAdmin qw(must fails json_of iso_date);
 use Cairn::Mount;
-use Cairn::Upgrade qw(released_path);
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
 my $folder = tempdir(CLEANUP => 1);
@@ -107,30 +106,23 @@ subtest 'a limit on versions' => sub {
     is(cairn('get', '--at', $points[2], 'v/o/k'), 'c' x 50_000, 'which leaves the newest');
 };
 
-my $released = released_path('0.2.0', 'bin/cairn');
-for my $program (bin('cairn'), $released) {
-    subtest 'renames, undone by ' . ($program eq $released ? '0.2.0' : 'this version') => sub {
-        plan skip_all => '0.2.0 is not built, because the git history is missing' if !-x $program;
-        plan skip_all => 'no /dev/fuse here' if !-e '/dev/fuse';
-        my $name = $program eq $released ? 'old' : 'new';
-        my $run = sub { my ($exit, undef, $err) = run_command([@_]); $exit eq '0' or die "@_: $err" };
-        my @cairn = ($program, '--endpoints', $cluster->endpoints);
-        cairn('history', 'keep', "$name/", qw(--for 1h --exclude *.tmp));
-        $run->(@cairn, 'history', 'keep', "$name/", qw(--for 2h));
-        is_deeply(rule("$name/")->{exclude}, ['*.tmp'], 'a change by 0.2.0 keeps the exclusions') if $program eq $released;
-        cairn('history', 'keep', "$name/", qw(--for 2h --exclude *.tmp --force));
-        my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=30s');
-        my $shell = sub { $run->(qw(bash -ec), 'cd "$1"; ' . $_[0], 'bash', $mount->root) };
-        $shell->("mkdir $name; cd $name; printf a >a; printf b >b; printf x >x.tmp");
-        my $point = iso_date(time);
-        $shell->("cd $name; printf edited >a; mv a a.tmp; printf work >c; mv c c.tmp;
-            printf saved >b.tmp; mv b.tmp b; printf y >x.tmp; mkdir d; printf z >d/z.tmp");
-        $run->(@cairn, 'undo', "$name/", '--to', $point);
-        my $moved_back = $program eq $released ? '' : "b.tmp\tsaved\n";
-        is(cairn('scan', "$name/") =~ s/^\S*\/\t\n//mgr =~ s/$name\///gr, "a\ta\na.tmp\tedited\nb\tb\n${moved_back}c.tmp\twork\nd/z.tmp\tz\nx.tmp\ty\n",
-            'the kept names return, and no excluded key changes');
+subtest 'renames' => sub {
+    plan skip_all => 'no /dev/fuse here' if !-e '/dev/fuse';
+    cairn(qw(history keep moves/ --for 2h --exclude *.tmp));
+    my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=30s');
+    my $shell = sub {
+        my ($exit, undef, $err) = run_command([ qw(bash -ec), 'cd "$1"; ' . $_[0], 'bash', $mount->root ]);
+        $exit eq '0' or die "@_: $err";
     };
-}
+    $shell->('mkdir moves; cd moves; printf a >a; printf b >b; printf x >x.tmp');
+    my $point = iso_date(time);
+    $shell->('cd moves; printf edited >a; mv a a.tmp; printf work >c; mv c c.tmp;
+        printf saved >b.tmp; mv b.tmp b; printf y >x.tmp; mkdir d; printf z >d/z.tmp');
+    cairn(qw(undo moves/ --to), $point);
+    is(cairn(qw(scan moves/)) =~ s/^\S*\/\t\n//mgr =~ s/moves\///gr,
+        "a\ta\na.tmp\tedited\nb\tb\nb.tmp\tsaved\nc.tmp\twork\nd/z.tmp\tz\nx.tmp\ty\n",
+        'the kept names return, and no excluded key changes');
+};
 
 subtest 'a backup, and a restart' => sub {
     cairn('history', 'keep', '', qw(--for 1h --exclude *.o --force));

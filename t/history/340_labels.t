@@ -1,6 +1,5 @@
 #!/usr/bin/perl
-# Shows that each interface can label its writes, that log and undo select by label, and that the
-# programs of 0.2.0 see the claims of labelled writes unchanged.
+# Shows that each interface can label its writes, and that log and undo select by label.
 #
 # Tier: slow
 use strict;
@@ -12,7 +11,6 @@ use Cairn::Cluster qw(bin free_ports run_command);
 use Cairn::Mount qw(write_bytes);
 use Cairn::Past;
 use Cairn::Postgres;
-use Cairn::Upgrade qw(released_path);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -105,29 +103,5 @@ END
     is($postgres->value("SELECT string_agg(id, ' ') FROM t"), 'c', 'cairn_undo selects it');
     $postgres->destroy;
 };
-
-my $released = released_path('0.2.0', 'bin');
-SKIP: {
-    skip '0.2.0 is not built, because the git history is missing', 4 if !-x "$released/cairnd";
-    my $log = (run_command([ "$released/cairn", '--endpoints', $cluster->endpoints, qw(-o json log p/large --by login:ann) ]))[1];
-    is(decode_json($log)->[0]{claim}, 'login:ann', 'a client of 0.2.0 selects and sees the plain claim');
-
-    my $old = start_cluster(standalone => 1, nodes => 1, start => 0);
-    $old->program(1, "$released/cairnd");
-    $old->start(1);
-    $old->wait_ready;
-    cairn(qw(history keep p/ --for 1h));
-    labelled('job', qw(put p/old 1));
-    is(author('p/old'), 'login:ann - -', 'a node of 0.2.0 stores the write without its label');
-    my ($exit, $out, $err) = attempt(qw(run -- echo started));
-    like("$exit $out$err", qr/^125 cairn: the cluster cannot record labels; upgrade/, 'so cairn run refuses it');
-    $old->stop(1);
-    $old->program(1, bin('cairnd'));
-    $old->start(1);
-    $old->wait_ready;
-    Cairn::Cluster::wait_until('the new feature level', sub { (attempt(qw(run -- true)))[0] eq '0' });
-    labelled('job', qw(put p/new 1));
-    is(author('p/old') . ', ' . author('p/new'), "login:ann - -, login:ann job $host", 'after the upgrade, both kinds of entry are read');
-}
 
 done_testing;

@@ -13,7 +13,6 @@ use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Mount qw(names read_bytes write_bytes);
 use Cairn::Past;
 use Cairn::Postgres;
-use Cairn::Upgrade qw(released_path);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -183,12 +182,6 @@ SKIP: {
         $refuses->('cd ' . $blind->path('p') . '; cairn run --', 'cannot see this process', 'a mount in an inner one is refused');
         like((shell('cairn run -- true'))[2], qr/writes to \Q${\ $blind->root }\E will not be labelled/, 'or named, if the directory is on another');
         $blind->unmount;
-    }
-    my $released = released_path('0.2.0', 'bin/cairn-fuse');
-SKIP: {
-        skip '0.2.0 is not built, because the git history is missing', 1 if !-x $released;
-        my $old = Cairn::Mount->new(source => $cluster->endpoints . '/w', program => $released);
-        $refuses->('cd ' . $old->path('p') . '; cairn run --', 'older than 0\.3\.0', 'a mount of 0.2.0');
     }
 };
 

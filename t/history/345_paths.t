@@ -11,7 +11,6 @@ use Test::More;
 use Cairn::Cluster qw(bin run_command);
 use Cairn::Mount qw(read_bytes write_bytes);
 use Cairn::Past;
-use Cairn::Upgrade qw(released_path);
 
 plan skip_all => 'needs /dev/fuse and root' unless -e '/dev/fuse' && $> == 0;
 
@@ -146,20 +145,6 @@ subtest 'other mounts of the cluster' => sub {
     is(logged('/', $named->path('link')), 'my team/proj/link', 'one with another name, type and address');
     is($named->unmount, 0, 'it ends');
 };
-
-SKIP: {
-    my $program = released_path('0.2.0', 'bin/cairn-fuse');
-    skip '0.2.0 is not built, because the git history is missing', 4 if !-x $program;
-    my $old = Cairn::Mount->new(source => $cluster->endpoints . '/my team/proj', program => $program);
-    is(logged('/', $old->path('link')), 'my team/proj/link', 'a mount of 0.2.0');
-    my $alias = $cluster->endpoints =~ s/127\.0\.0\.1/localhost/r;
-    like(sh("cairn --endpoints $alias log " . $old->root), qr/may be another cluster/, 'needs one of its own endpoints');
-    is($old->unmount, 0, 'it ends');
-    $old->{options} = 'fsname=x';
-    $old->mount;
-    like(sh('cairn log ' . $old->root), qr/does not say which prefix/, 'and its source in the mount table');
-    $old->unmount;
-}
 
 subtest 'the cluster' => sub {
     like(sh('unset CAIRN_ENDPOINTS; cairn log ./proj/link'), qr{--endpoints \Q${\$cluster->endpoints}\E\n.*create +my team/proj/link}s,

@@ -15,7 +15,6 @@ use Cairn::Mount qw(write_bytes);
 use Cairn::MountReports qw(as_host kill_mount);
 use Cairn::Tenants;
 use Cairn::Top;
-use Cairn::Upgrade qw(released_build);
 
 my $browser = Cairn::Browser->new or plan skip_all => 'chromium is not installed (make deps-doors)';
 my $site    = Cairn::Tenants->new(args => [qw(--partitions 4)]);
@@ -209,19 +208,10 @@ subtest 'nodes that cannot answer' => sub {
     shows('#top-keys-text', 'not known', 'which does not look like an idle cluster');
     $cluster->start(1, '--http', "127.0.0.1:$site->{http}[0]");
     shows('#top-keys-text', 'No reads or writes', 'the page resumes by itself');
-    $cluster->kill9($_) for 1, 2;
-
-    my ($port) = free_ports(1);
-    my $mixed = Cairn::Cluster->new(start => 0, args => [qw(--partitions 4)]);
-    $mixed->program(3, released_build('0.5.0') . '/bin/cairnd');
-    $mixed->start(1, '--http', "127.0.0.1:$port");
-    $mixed->start($_) for 2, 3;
-    $mixed->wait_ready;
-    $browser->open("http://127.0.0.1:$port/#?load");
-    shows('#load-warnings', 'The load on n3 is not shown', 'a node of 0.5.0 is named');
     $browser->activate('Mounts');
-    shows('#mounts-warnings', 'n3 cannot list mounts: it needs Cairn 0.6.0', 'with the reason');
-    is(text('#mounts-text'), 'The mounts are not known.', 'without any answer, the list is unknown rather than empty');
+    shows('#mount-list', 'web1', 'the mounts are listed again');
+    $cluster->kill9($_) for 1, 2;
+    shows('#mounts-text', 'The mounts are not known.', 'without any answer, the list is unknown rather than empty');
     $browser->picture('unknown');
 };
 

@@ -74,7 +74,7 @@ like(curl($_, qw(--http2-prior-knowledge -H content-type:application/grpc --data
         "\@$directory/request"), qr/^grpc-message: .*$BY_GATEWAY/m, "gRPC: $_")
     for qw(api.Cluster/Get cairn.v1.KV/Get);
 
-# --- With the option set, clients read all values whole, as in earlier releases.
+# --- With the option set, clients read all values whole.
 make_file('d/image', ' ' x 5000 . 'x', (1 << 30) + 1);
 is($mount->unmount, 0, 'unmounted');
 is((try_cairn(qw(scan d/ --where a=1)))[0], 1, 'one byte over 1 GiB is refused');

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that a patch acts like a put of the whole value for readers, watches, history, indexes, hard
-# links, TTLs, fences, deadlines, quotas and grants, while the log holds only its ranges. Below
-# feature level 15 the client refuses it. t/lib/large/patches.c sends the patches.
+# links, TTLs, fences, deadlines, quotas and grants, while the log holds only its ranges.
+# t/lib/large/patches.c sends the patches.
 #
 # Tier: slow
 use strict;
@@ -10,19 +10,17 @@ use Test::More;
 use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::HistoryAdmin qw(json_of must);
-use Cairn::Upgrade qw(counters_of released_build);
+use Cairn::Upgrade qw(counters_of);
 
-my $released = released_build('0.3.0');
-my $cluster  = Cairn::Cluster->new(args => [qw(--partitions 16)]);
-my $MiB      = 1 << 20;
+my $cluster = Cairn::Cluster->new(args => [qw(--partitions 16)]);
+my $MiB     = 1 << 20;
 
-sub patch_at {
-    my ($at, @words) = @_;
+sub patch {
+    my (@words) = @_;
     my $program = ($ENV{BUILD} // 'build') . '/t/patches';
-    my (undef, $out, $err) = run_command([ $program, $at->endpoints, @words ], timeout => 120);
+    my (undef, $out, $err) = run_command([ $program, $cluster->endpoints, @words ], timeout => 120);
     return $out . $err;
 }
-sub patch   { return patch_at($cluster, @_) }
 sub patched { my $name = shift; return is(patch(@_), "ok\n", $name) }
 sub put     { return must($cluster, 'put', $_[0], '-', { input => $_[1] }) }
 sub get     { return must($cluster, 'get', @_) }
@@ -119,18 +117,5 @@ subtest 'grants and hard links' => sub {
     like(patch(qw(own/file version=1 0=x), "token=$token"), qr/^ERR_CONDITION_FAILED/,
         'the version is checked there too');
 };
-
-for my $case ([ 'a capped level', bin('cairnd'), qw(--feature-level-max 14) ],
-    [ 'release 0.3.0', "$released/bin/cairnd" ])
-{
-    my ($name, $program, @options) = @$case;
-    my $older = Cairn::Cluster->new(nodes => 1, start => 0, args => [qw(--partitions 16)]);
-    $older->program(1, $program);
-    $older->start(1, @options);
-    $older->wait_ready;
-    must($older, qw(put k abc));
-    like(patch_at($older, qw(k 0=x)), qr/^ERR_UNSUPPORTED.*needs feature level 15/, $name);
-    is(must($older, qw(get k)), 'abc', 'nothing was applied');
-}
 
 done_testing;

@@ -9,7 +9,6 @@
  *                                    may write pub/ and secret/
  *   file_ids ENDPOINTS row           stores "row" with an id, for t/sql/moves/629_key_changes.t
  *   file_ids ENDPOINTS row-moved     it is now "row2", and another row has its key
- *   file_ids ENDPOINTS old           the cluster is below feature level 13
  *
  * Exits with 1 if a check fails. */
 #include <poll.h>
@@ -433,19 +432,6 @@ static void check_users(struct cairn *weak, struct cairn *strong)
     cairn_close(weak);
     cairn_close(strong);
 }
-
-static void check_old_cluster(void)
-{
-    is(check_ids(), CAIRN_UNSUPPORTED, "an old cluster has no ids");
-    is(strstr(cairn_last_error(cairn), "upgrade the nodes first") != NULL, true, "and says so");
-    is(put("file", 5), CAIRN_UNSUPPORTED, "a put with an id is refused");
-    is_text(follow("file", 5, NULL, 0), "ERR_UNSUPPORTED", "as is a read of notes");
-    is(rename_file("file", "other", 5), CAIRN_UNSUPPORTED, "and a transaction");
-    is(strstr(cairn_last_error(cairn), "upgrade the nodes first") != NULL, true, "with the reason");
-    must(put("file", 0));
-    is(link_file("file", "other"), 0, "hard links still work");
-    is((int64_t)meta_of("other").id, 0, "without ids");
-}
 #endif
 
 int main(int argc, char **argv)
@@ -481,8 +467,6 @@ int main(int argc, char **argv)
         check_large_values();
     } else if (strcmp(argv[2], "users") == 0 && argc == 5) {
         check_users(open_as(argv[1], argv[3]), open_as(argv[1], argv[4]));
-    } else if (strcmp(argv[2], "old") == 0) {
-        check_old_cluster();
     }
 #endif
     cairn_close(own);

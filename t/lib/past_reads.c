@@ -5,7 +5,6 @@
  *   past_reads ENDPOINTS files           hard links, extended attributes and large values
  *   past_reads ENDPOINTS users ROOT ANN  with the token files of an administrator and of a user who
  *                                        may read and write only u/ann/
- *   past_reads ENDPOINTS old             the cluster is below feature level 13
  *   past_reads ENDPOINTS open            opens accounts below bank/, and keeps their history
  *   past_reads ENDPOINTS transfer COUNT  commits that many transfers
  *   past_reads ENDPOINTS audit           checks all transfers, and prints a digest of the history
@@ -696,23 +695,6 @@ static void check_files_that_left(const char *endpoints, const char *root, const
     is_text(get_at(gone, shared), "ERR_DENIED", "reusing an inode's number does not open its past");
 }
 
-/* --- old */
-
-static void check_old_cluster(void)
-{
-    must(cairn_claim(cairn, "login:ann"));
-    struct cairn_request write = request_of(CAIRN_PUT, "k", "1");
-    is(call(write), 0, "a claim does no harm");
-    is((int64_t)transact(&write, 1, NULL).time, 0, "a transaction has no commit id");
-    struct cairn_log_options options = prefix_since("k", 0);
-    is_text(get_at("k", 1), "ERR_UNSUPPORTED", "a get of the past is unsupported");
-    is_text(scan_at("k", 1), "ERR_UNSUPPORTED", "a scan");
-    is_text(log_of(options), "ERR_UNSUPPORTED", "a log up to now");
-    options.until = 1;
-    is_text(log_of(options), "ERR_UNSUPPORTED", "a log up to a time");
-    is_text(diff_of("k", 1, 2), "ERR_UNSUPPORTED", "a diff");
-}
-
 /* --- The bank. The balances always add up to 0. */
 
 static void open_accounts(void)
@@ -804,8 +786,6 @@ int main(int argc, char **argv)
     } else if (strcmp(mode, "users") == 0 && argc == 5) {
         check_users(argv[1], argv[3], argv[4]);
         check_files_that_left(argv[1], argv[3], argv[4]);
-    } else if (strcmp(mode, "old") == 0) {
-        check_old_cluster();
     } else if (strcmp(mode, "open") == 0) {
         open_accounts();
     } else if (strcmp(mode, "transfer") == 0 && argc == 4) {

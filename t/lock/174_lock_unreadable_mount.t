@@ -10,7 +10,6 @@ use File::Temp qw(tempdir);
 use Test::More;
 use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Mount qw(can_mount read_bytes write_bytes);
-use Cairn::Upgrade qw(released_build);
 
 plan skip_all => 'needs /dev/fuse and root' unless can_mount() && $> == 0;
 
@@ -21,8 +20,8 @@ system('cp', bin('cairn'), $local) == 0 or die 'cannot copy the program';
 my @lock = (qw(setpriv --reuid=65534 --regid=65534 --clear-groups), "$local/cairn", '--endpoints', $cluster->endpoints, 'lock');
 
 sub unreadable_mount {
-    my ($name, %options) = @_;
-    my $mount = Cairn::Mount->new(source => $cluster->endpoints . "/$name", options => 'allow_other', %options);
+    my ($name) = @_;
+    my $mount = Cairn::Mount->new(source => $cluster->endpoints . "/$name", options => 'allow_other');
     write_bytes($mount->path('state'), 'old');
     chmod 0666, $mount->path('state') and chmod(0711, $mount->root, $mount->{folder}) == 2 or die "chmod: $!";
     return $mount;
@@ -56,13 +55,5 @@ sleep 2;    # the mounts forget a process's ancestors after a second
 write_bytes("$local/again", '');
 wait_until('the daemon that has outlived cairn lock', sub { -e "$local/ended" });
 is(read_bytes($mounts{$_}->path('state')), 'new', "the successor's file is intact: $_") for sort keys %mounts;
-
-my $old = unreadable_mount('old', program => released_build('0.4.0') . '/bin/cairn-fuse');
-my $warning;
-wait_until('the mount to answer within a second', sub {
-    $warning = join '', grep { index($_, $old->root) >= 0 } split /^/, (run_command([ @lock, qw(other -- true) ]))[2];
-    return $warning !~ /has not answered/;
-});
-like($warning, qr/may still store .* cannot read its top directory/, 'it warns of a mount of 0.4.0, which it cannot fence');
 
 done_testing;

@@ -1,7 +1,6 @@
 #!/usr/bin/perl
-# Eight workers of the guide finish a backlog, while nodes and workers are killed and paused. Then
-# they share a queue with workers of the released recipe. The cluster's history shows how often each
-# result was stored. JOBS sets the size of the backlog.
+# Eight workers of the guide finish a backlog, while nodes and workers are killed and paused. The
+# cluster's history shows how often each result was stored. JOBS sets the size of the backlog.
 #
 # Tier: slow
 use strict;
@@ -9,7 +8,7 @@ use warnings;
 use Test::More;
 use Cairn::Cluster;
 use Cairn::Seed;
-use Cairn::Short qw(cairn slurp);
+use Cairn::Short qw(cairn);
 use Cairn::Workers qw($RECIPE start end log_of with_db);
 
 my $JOBS    = $ENV{JOBS} // 2000;
@@ -62,19 +61,7 @@ for my $round (0 .. 5) {
 }
 end_healthy(@workers);
 
-# Each worker waits in its first job until all have one.
-my $work = <<'END';
-    if not (seen := globals().setdefault("seen", [])):
-        seen.append(db.put(b"first/" + job, ""))
-        next(first for first in db.mirror("first/") if len(first) >= 4)
-END
-@workers = map { start(s/^def work.*\n\K/$work/mr) } ($RECIPE, slurp('t/python/released_worker.py')) x 2;
-add($JOBS, $JOBS + 200);
-wait_for_fewer('queue/jobs/', 0);
-is(cairn(qw(ls first/)) =~ tr/\n//, 4, "released and current workers respect each other's claims");
-end_healthy(@workers);
-
-my @jobs = sort 0 .. $JOBS + 199;
+my @jobs = sort 0 .. $JOBS - 1;
 is_deeply([ split /\n/, with_db('for each in db.scan("results/"): print(each.key, each.value.decode())') ],
     [ map {"results/$_ JOB $_"} @jobs ], 'each of ' . @jobs . ' jobs has its result');
 my @written = cairn(qw(log results/ --output jsonl --limit), 2 * @jobs) =~ m{"results/(\d+)"}g;

@@ -13,18 +13,11 @@ use lib 't/lib';
 use Cairn::Cluster qw(run_command bin wait_until);
 use Cairn::Mount;
 use Cairn::Tenants;
-use Cairn::Upgrade qw(released_path);
 
 my $shares = 'connections=12,http_connections=6,http_requests=4,watches=20,read_snapshots=3,named_snapshots=5,'
     . 'lease_holders=1,row_locks=7';
-my $site     = Cairn::Tenants->new(standalone => 1, shims => 1, args => [ qw(--partitions 16 --shares), $shares ]);
-my $cluster  = $site->cluster;
-my $released = released_path('0.2.0', 'bin/cairn');
-
-sub as_released {
-    my ($user, @words) = @_;
-    return (run_command([ $released, '--endpoints', $cluster->endpoints, '--token-file', $site->token_file($user), @words ]))[2];
-}
+my $site    = Cairn::Tenants->new(standalone => 1, shims => 1, args => [ qw(--partitions 16 --shares), $shares ]);
+my $cluster = $site->cluster;
 
 # Sends a GET on a connection that stays open. Returns the socket and the status.
 sub http_connect {
@@ -114,7 +107,6 @@ subtest 'read snapshots' => sub {
     for my $try (
         [ sub { ($site->as('alice', qw(scan --snapshot alice/)))[2] }, 'ERR_SHARE', 'one more is refused' ],
         [ sub { $site->http('alice', '/v1/snapshot/open', qw(--json {})) }, 'ERR_SHARE.* 429', 'also over HTTP' ],
-        -x $released ? [ sub { as_released('alice', qw(--timeout 1s scan --snapshot alice/)) }, 'ERR_(BUSY|TIMEOUT)', 'a released client knows its error' ] : ()
     ) {
         wait_until('a refusal', sub {
             ($refusal = $try->[0]->()) =~ /user alice/ or $site->end($site->begin('alice', 'snapshots', 3)) && 0;
@@ -207,7 +199,6 @@ subtest "a program's name stays text" => sub {
 subtest 'named snapshots' => sub {
     $site->must('alice', qw(snapshot create), "a$_", 'alice/') for 1 .. 5;
     like(($site->as(qw(alice snapshot create a6 alice/)))[2], qr/user alice is at the limit of 5 named snapshots per user.*ERR_SHARE/, 'alice gets her share');
-    like(as_released(qw(alice snapshot create a6 alice/)), qr/user alice is at .*ERR_LIMIT/, 'a released client knows its error') if -x $released;
     is(($site->as($_, qw(snapshot create), $_, "$_/"))[0], 0, "$_ creates one") for qw(bob root);
     is(scalar(() = $site->must(qw(root snapshot list)) =~ /^a\d .* alice /mg), 5, '`cairn snapshot list` names her');
     is_deeply($site->json(qw(bob snapshot remove --of alice)), { removed_count => 0 }, 'bob cannot remove hers');

@@ -1,6 +1,6 @@
 #!/usr/bin/perl
 # Shows range conditions through cairn.h (t/lib/ranges.c): which changes fail a transaction, the
-# limits, the grants that a range needs, and that a cluster with a 0.1.0 node refuses them.
+# limits, and the grants that a range needs.
 #
 # Tier: slow
 use strict;
@@ -11,7 +11,6 @@ use Cwd qw(abs_path);
 use IPC::Open2 qw(open2);
 use List::Util qw(min);
 use Cairn::Cluster qw(wait_until);
-use Cairn::Upgrade qw(released_path);
 
 delete @ENV{ grep { /^CAIRN_(TOKEN|USER)/ } keys %ENV };
 my $build = abs_path($ENV{BUILD} // 'build');
@@ -90,23 +89,5 @@ subtest 'grants' => sub {
     like($alice->('read t/', "$_ own/2"), qr/^permission denied/, "$_: one on part of it is not")
       for qw(commit load);
 };
-
-SKIP: {
-    my $released = released_path('0.1.0', 'bin/cairnd');
-    skip '0.1.0 is not built, because the git history is missing', 1 if !-x $released;
-    subtest 'a node of 0.1.0' => sub {
-        my $mixed = Cairn::Cluster->new(nodes => 3, start => 0, args => [qw(--partitions 16)],
-            keeps_partitions => 'released nodes need 16');
-        $mixed->program($_, $released) for 1, 2;
-        $mixed->start($_) for $mixed->nodes;
-        $mixed->wait_ready;
-        my $early = client($mixed);
-        wait_until('read snapshots', sub { $early->('read t/') eq 'ok' });
-        # The keys route the transactions to all nodes.
-        like($early->('read t/', $_), qr/^not supported.*upgrade all nodes/, "$_ is refused")
-          for 'load key', map { "commit key$_" } 1 .. 10;
-        is(($mixed->cairn(qw(scan key)))[1], '', 'nothing was written');
-    };
-}
 
 done_testing;

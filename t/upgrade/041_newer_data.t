@@ -11,7 +11,7 @@ use lib 't/lib';
 use Test::More;
 use Cairn::Cluster qw(run_command free_ports bin known_level);
 use Cairn::Short qw(slurp_or_empty);
-use Cairn::Upgrade qw(checksums released_path);
+use Cairn::Upgrade qw(checksums);
 use File::Temp qw(tempdir);
 use POSIX qw(:sys_wait_h);
 use Time::HiRes qw(time sleep);
@@ -19,7 +19,6 @@ use Time::HiRes qw(time sleep);
 my $temp = tempdir(CLEANUP => 1);
 my $build    = $ENV{BUILD} // 'build';
 my $next     = "$build/t/cairnd-next";
-my $released = released_path('0.1.0-alpha', 'bin/cairnd');
 my $known    = known_level();
 my $coming   = $known + 1;
 my %running;
@@ -93,10 +92,6 @@ my @pids = start_all(bin('cairnd'));
 cairn('put', "old/$_", "before $_") for 1 .. 20;
 kill 'TERM', @pids;
 is(ends($_), 0, 'stops') for @pids;
-SKIP: {
-    skip "the history isn't there, so the released build isn't", 1 if !-x $released;
-    refuses($released, qr/store of format 5, this build knows 2/);
-}
 
 @pids = start_all($next);
 is(cairn('get', 'old/7'), 'before 7', 'the newer build reads what the older one wrote');

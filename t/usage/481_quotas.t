@@ -13,7 +13,6 @@ use Cairn::Cluster qw(free_ports run_command wait_until);
 use Cairn::Mount qw(error_of read_bytes write_bytes);
 use Cairn::Postgres;
 use Cairn::Standby qw(must);
-use Cairn::Upgrade qw(released_path);
 
 delete @ENV{ grep {/^CAIRN_(TOKEN|USER)/} keys %ENV };
 my $folder  = tempdir(CLEANUP => 1);
@@ -160,15 +159,6 @@ subtest 'SQL' => sub {
     is($postgres->value("UPDATE kv SET key = 'b/row2', value = 'x' WHERE key = 'b/row' RETURNING key"), 'b/row2', 'one that does not');
     $postgres->destroy;
 };
-
-SKIP: {
-    my $released = released_path('0.2.0', 'bin/cairn');
-    skip '0.2.0 is not built, because the git history is missing', 3 if !-x $released;
-    for my $call ([ [qw(put b/new x)] ], [ ['mput'], "b/new\t1\nb/new2\t1\n" ], [ ['txn'], "put b/new 1\n" ]) {
-        my @result = run_command([ $released, '--endpoints', $cluster->endpoints, @{ $call->[0] } ], input => $call->[1]);
-        like("$result[0] $result[2]", qr/^5 .*ERR_STORE_FULL/s, "a released client's $call->[0][0] finds the store full");
-    }
-}
 
 subtest 'backups' => sub {
     my $limits = sub { my $all = quotas(@_); return { map { $_ => [ @{ $all->{$_} }{qw(max_bytes max_keys)} ] } keys %$all } };

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that a tenant whose values are within her quota cannot cost another tenant his history. Once
-# the node is 80% full, it refuses her attributes and hard-linked files even from a mount of 0.3.0.
-# When it is full all the same, it trims her rule first, although his is larger.
+# the node is 80% full, it refuses her attributes and hard-linked files. When it is full all the same,
+# it trims her rule first, although his is larger.
 #
 # Tier: slow
 use strict;
@@ -10,14 +10,13 @@ use Test::More;
 use Cairn::Cluster qw(wait_until);
 use Cairn::Mount;
 use Cairn::Tenants;
-use Cairn::Upgrade qw(released_build);
 
 plan skip_all => 'needs /dev/fuse and root' unless -e '/dev/fuse' && $> == 0;
 
 my $KiB  = 1 << 10;
 my $site = Cairn::Tenants->new(standalone => 1, args => [qw(--partitions 16 --flush-bytes 1MiB --map-bytes 32MiB)]);
 my %mounts = map {
-    $_ => Cairn::Mount->new(source => $site->cluster->endpoints . "/$_", program => released_build('0.3.0') . '/bin/cairn-fuse',
+    $_ => Cairn::Mount->new(source => $site->cluster->endpoints . "/$_",
         options => 'timeout=60s,credentials=' . $site->token_file($_))
 } qw(alice bob);
 

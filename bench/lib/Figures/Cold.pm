@@ -20,7 +20,7 @@ use Figures::Results qw(number paragraph table);
 
 my ($MIB, $READS, $PROBE_RATE) = (1 << 20, 3000, 500);
 
-# 0.4.0 can need many minutes for a whole backup.
+# A whole backup can take many minutes.
 my $WHOLE_SECONDS = 45;
 
 # `kind` names the method work_KIND of a system, which gets `order`.

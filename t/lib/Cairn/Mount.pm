@@ -12,8 +12,8 @@ package Cairn::Mount;
 #   Cairn::Mount->new(source => $cluster->endpoints, without => 'hard: a call must time out');
 #   Cairn::Mount::all_without('inplace: the subject is drafts');
 #
-# No reason is needed where cairn-fuse itself excludes an option, or is too old to know it. Unless
-# `options` has nowait, `new` returns when the cluster has accepted the mount.
+# No reason is needed where cairn-fuse itself excludes an option. Unless `options` has nowait, `new`
+# returns when the cluster has accepted the mount.
 #
 # `program` names another cairn-fuse, and `launcher` is a command that runs it, such as unshare.
 #
@@ -38,7 +38,7 @@ use constant EXIT_UNAVAILABLE => 5;
 our @RECIPE = qw(hard inplace nowait recover);
 my %EXCLUDED_BY = (hard => qr/^(?:soft|stale)$/, nowait => qr/^at=/, recover => qr/^(?:at=|notify\b)/);
 
-my (@mounts, @all_without, %help_of);
+my (@mounts, @all_without);
 my $owner = $$;
 
 # A mount that a test starts by itself must not save files in the host's rescue directory either.
@@ -78,11 +78,9 @@ sub all_without { return push @all_without, left_out(@_) }
 sub recipe {
     my ($self, @own) = @_;
     my %is_out = map { $_ => 1 } @own, @all_without, $self->{without} ? left_out($self->{without}) : ();
-    my $program = $self->{program} // bin('cairn-fuse');    # BUILD can name an earlier release too
-    my $help = $help_of{$program} //= (run_command([ $program, '--help' ]))[1];
     return grep {
         my ($name, $rival) = ($_, $EXCLUDED_BY{$_});
-        !$is_out{$name} && !($rival && grep {/$rival/} @own) && !($help && $help !~ /^ +-o $name\b/m);
+        !$is_out{$name} && !($rival && grep {/$rival/} @own);
     } @RECIPE;
 }
 

@@ -1,7 +1,6 @@
 #!/usr/bin/perl
 # Shows that a lock stays with its file: a reader's first lock through renames and links, and a lock
 # on a removed file whose number the host has never seen, be it derived or random.
-# t/mount/locks/566_mount_reader_locks.t has the rules below feature level 15.
 #
 # Tier: short
 use strict;

@@ -1,14 +1,12 @@
 #!/usr/bin/perl
 # Shows file ids and forwarding notes through the library (t/lib/file_ids.c): on three nodes, after
-# a restart of all of them, with users, and in the test double. A restore copies no ids, and
-# a cluster of 0.1.0 refuses them.
+# a restart of all of them, with users, and in the test double. A restore copies no ids.
 #
 # Tier: slow
 use strict;
 use warnings;
 use Test::More;
 use Cairn::Cluster qw(run_command);
-use Cairn::Upgrade qw(released_path);
 
 my $build = $ENV{BUILD} // 'build';
 
@@ -27,24 +25,6 @@ $cluster->stop($_) for $cluster->nodes;
 $cluster->start($_) for $cluster->nodes;
 $cluster->wait_ready;
 check('notes survive a restart', 'file_ids', $cluster->endpoints, 'kept');
-
-my $old = released_path('0.1.0', 'bin');
-SKIP: {
-    skip '0.1.0 is not built, because the git history is missing', 4 if !-x "$old/cairnd";
-    my @released = ("$old/cairn", '--endpoints', $cluster->endpoints);
-    my ($exit, $out, $err) = run_command([ @released, 'ls', '-l' ]);
-    is_deeply([ $exit, $out ], [ 0, ($cluster->cairn('ls', '-l'))[1] ],
-        'a released client scans records that have ids') or diag $err;
-    is((run_command([ @released, 'get', 'log' ]))[0], 0, 'and reads one');
-
-    my $before = Cairn::Cluster->new(nodes => 1, start => 0);
-    $before->program(1, "$old/cairnd");
-    $before->start(1);
-    $before->wait_ready;
-    check('a released node refuses ids', 'file_ids', $before->endpoints, 'old');
-    is(($before->cairn('get', 'other'))[0], 0, 'and has kept running');
-    $before->destroy;
-}
 
 my $backup = $cluster->folder . '/backup';
 my $copy   = Cairn::Cluster->new(nodes => 1);

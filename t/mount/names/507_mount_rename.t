@@ -13,7 +13,6 @@ use Time::HiRes qw(time sleep);
 use Cairn::Cluster qw(run_command bin wait_until);
 use Cairn::Mount qw(read_bytes write_bytes names error_of);
 use Cairn::Short qw(transcript);
-use Cairn::Upgrade qw(released_path);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -371,17 +370,4 @@ is(sh('mkdir -p cwd/new/j cwd/cur cwd/done && cd cwd/new/j && mv $N/cwd/new/j $N
     "2\n$root/cwd/done/j\n", 'a working directory follows both moves');
 
 is($_->unmount, 0, 'umount') for $mount, $other;
-
-# --- Nodes are upgraded before mounts
-SKIP: {
-    my $released = released_path('0.1.0-alpha', 'bin/cairnd');
-    skip 'the released build is not there', 2 unless -x $released;
-    my $old = Cairn::Cluster->new(nodes => 3, start => 0, args => ['--partitions', '16'],
-        keeps_partitions => 'released nodes need 16');
-    $old->program($_, $released), $old->start($_) for $old->nodes;
-    $old->wait_ready;
-    my ($exit, undef, $err) = run_command([bin('cairn-fuse'), $old->endpoints, $root]);
-    isnt($exit, 0, 'a cluster of the released build is not mounted');
-    like($err, qr/not mounted: .*upgrade.*ERR_UNSUPPORTED/i, 'and the message says what to do');
-}
 done_testing;

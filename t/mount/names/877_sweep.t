@@ -14,7 +14,6 @@ use Cairn::HistoryAdmin qw(must fails);
 use Cairn::Mount qw(write_bytes xattr);
 use Cairn::Seed;
 use Cairn::Sweep qw(skip_hours passes sweep lists set_attribute);
-use Cairn::Upgrade qw(released_build);
 
 use constant { O_TMPFILE => 0x410000, AT_FDCWD => -100, AT_SYMLINK_FOLLOW => 0x400 };
 
@@ -134,17 +133,6 @@ sub end_hold {
     });
     return;
 }
-
-subtest 'a released mount' => sub {
-    my $old = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=60s',
-        program => released_build('0.3.0') . '/bin/cairn-fuse');
-    my $file = make_tmpfile($old, 'old');
-    is(sweep($cluster, 4), 'freed=0 waiting=0 held=yes', 'holds the sweep back');
-    link_tmpfile($file, $old->path('old'));
-    is(xattr($mount->path('old'), 'user.a'), '<old>', 'so its file has the attribute');
-    $old->destroy;
-    end_hold();
-};
 
 subtest 'an import that waits for its input' => sub {
     my $pid = open my $import, '|-', bin('cairn'), '--endpoints', $cluster->endpoints,

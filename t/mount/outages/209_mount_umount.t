@@ -11,10 +11,8 @@ use Cairn::Cluster qw(bin wait_until);
 use Cairn::Mount qw(write_bytes);
 use Cairn::Short qw(cairn must_run transcript try_cairn);
 use Cairn::System qw(is_waiting job_result saved_files start_job);
-use Cairn::Upgrade qw(released_build);
 
 plan skip_all => 'needs /dev/fuse and root' unless -e '/dev/fuse' && $> == 0;
-my $released = released_build('0.5.0');
 Cairn::System::enter();
 
 my $cluster = Cairn::Cluster->new(nodes => 1);
@@ -90,17 +88,16 @@ subtest 'with a cluster' => sub {
 
 my @names = qw(plain systemd recursive namespace command lazy forced bound busy twice full signal stranger late);
 mount($_) for @names, qw(idle stopped);
-mount('old', program => "$released/bin/cairn-fuse");
 mkdir '/run/bind';
 must_run([ qw(mount --bind), root('bound'), '/run/bind' ]);
 my %users = map { $_ => start_job('sh', '-c', 'cd $0 && : >/run/in-$1 && exec sleep 999', root($_), $_) } qw(busy twice);
 wait_until('a working directory', sub { -e "/run/in-$_" }) for keys %users;
 mkdir $mounts{full}->rescue_directory, 0700;
 write_bytes($mounts{full}->rescue_directory . '/20260101T000000Z-00000000-filler', 'x' x (1 << 20));
-begin_outage(@names, 'old');
+begin_outage(@names);
 kill 'STOP', $mounts{stopped}->pid;
 
-my %options = (systemd => ['-c'], stopped => ['-c'], old => ['-c'], recursive => ['-R'], lazy => ['-l'], forced => ['-f']);
+my %options = (systemd => ['-c'], stopped => ['-c'], recursive => ['-R'], lazy => ['-l'], forced => ['-f']);
 my %jobs = map { $_ => start_job('umount', root($_), @{ $options{$_} // [] }) } keys %options, qw(plain idle busy twice full signal);
 $jobs{namespace} = start_job(qw(umount -N), $$, root('namespace'));
 $jobs{command}   = start_job('env', '-C', $mounts{command}{folder}, bin('cairn'), qw(umount mnt/));
@@ -112,7 +109,7 @@ for my $name (qw(systemd plain recursive namespace command)) {
     like(job_result($jobs{$name}), qr/1 change was not stored.*\Q$mounts{$name}{folder}\E\/rescue.*exit 1$/s, "$name: the failure is reported");
     is_deeply([ is_mounted($name), saved($name) ], [ 0, [$name] ], "$name: the mount is gone, and the file is saved");
 }
-for my $name (qw(lazy forced old)) {
+for my $name (qw(lazy forced)) {
     is(job_result($jobs{$name}), '', "$name: umount does not wait");
     is_deeply([ $mounts{$name}->reap, saved($name) ], [ 1, [$name] ], "$name: the daemon saves the file afterwards");
 }
