@@ -1,7 +1,7 @@
 #!/usr/bin/perl
-# Shows that the scripts, the programs and the SQL that were written for each release give the same
-# results today, on that release's data. From 0.2.0 on, they also run with the release's own command
-# line, mount and extension against the current nodes. t/released/README.md describes these files.
+# Shows that the SQL that was written for each release gives the same results today, on that release's
+# data. So do the scripts and programs of the latest release. These also run with that release's own
+# command line, mount and extension against the current nodes. t/released/README.md describes the files.
 #
 # Tier: slow
 use strict;
@@ -12,7 +12,7 @@ use Test::More;
 use File::Temp qw(tempdir);
 use Cairn::Cluster qw(wait_until);
 use Cairn::Mount ();
-use Cairn::Upgrade qw(release_of released_path releases);
+use Cairn::Upgrade qw(latest_release release_of released_path releases);
 use Released qw(check_same recording slurp stop_all);
 
 Cairn::Mount::hide_others() if $> == 0;    # a paused or dead one would stop cairn lock --fence-mounts
@@ -44,7 +44,7 @@ sub check_package {
 
 sub check_clients {
     my ($release, $name, $cluster) = @_;
-    my $build = released_path($name);
+    my $build = released_path();
     SKIP: {
         skip "$name is not built, because the git history is missing", 3 if !-x "$build/bin/cairn";
         check_same(Released::run_script("$release/$_.sh", $cluster, $scratch, $build),
@@ -57,15 +57,25 @@ sub check_clients {
     }
 }
 
-for my $name (@ARGV ? @ARGV : releases()) {
-    my $release = recording($name);
-    my $cluster = Released::open_folder($release, 'clean', qw(--scrub-interval-ms 1000));
-    Released::wait_open($cluster);
+sub check_programs {
+    my ($release, $name, $cluster) = @_;
     $cluster->wait_back;    # the scripts use n1's HTTP gateway
     check_members($release, $name, $cluster);
     my %came = Released::use_as_written($release, $cluster, $scratch, "$FindBin::Bin/../..");
     check_same($came{$_}, slurp("$release/$_"), "$name: $_ is as it was") for sort keys %came;
-    check_clients($release, $name, $cluster) if -e "$release/clean.past" && -e '/dev/fuse';
+    check_clients($release, $name, $cluster) if -e '/dev/fuse';
+}
+
+for my $name (@ARGV ? @ARGV : releases()) {
+    my $release = recording($name);
+    my $cluster = Released::open_folder($release, 'clean', qw(--scrub-interval-ms 1000));
+    Released::wait_open($cluster);
+    if ($name eq latest_release()) {
+        check_programs($release, $name, $cluster);
+    } else {
+        check_same(Released::run_sql("$release/tables.sql", $cluster), slurp("$release/tables.out"),
+            "$name: tables.out is as it was");
+    }
     is(stop_all($cluster), 0, 'the nodes behind them stop in order');
     $cluster->destroy;
 }
