@@ -1,12 +1,12 @@
 package Cairn::GoingBack;
 
-# Checks that this build can be tried on all nodes and taken back. Three nodes go from an earlier
+# Checks that this build can be tried on all nodes and taken back. Three nodes go from the latest
 # release to this build with --feature-level-max, back, and forward again without the option. They
-# are restarted one by one under load, and every acknowledged write must be there at the end.
+# are restarted one by one under the load of Cairn::MixedLoad, which has clients of both builds.
 #
 # In each phase, that phase's own nodes and clients check all that earlier phases wrote, and then
 # write every stored format themselves. A new format needs an entry in @formats. If it belongs to a
-# higher level, its `write` must still succeed or be refused cleanly at every level from 14 on.
+# higher level, its `write` must still succeed or be refused cleanly at the release's level.
 use strict;
 use warnings;
 use Test::More;
@@ -14,26 +14,23 @@ use Cwd qw(abs_path);
 use Digest::MD5 qw(md5_hex);
 use Exporter 'import';
 use Fcntl;
-use Cairn::Json qw(decode_json);
-use POSIX ();
-use Time::HiRes qw(sleep);
-use Cairn::Cluster qw(known_level run_command wait_until);
+use Cairn::Cluster qw(known_level wait_until);
 use Cairn::Follow qw(one_cycle);
 use Cairn::HistoryAdmin qw(fails json_of must);
+use Cairn::MixedLoad;
 use Cairn::Mount qw(read_bytes write_bytes xattr);
 use Cairn::Postgres;
-use Cairn::Upgrade qw(counters_of level_of rechunk release_of released_build start_refused wait_level);
+use Cairn::Upgrade qw(counters_of level_of rechunk released_build released_level start_refused wait_level);
 
-our @EXPORT_OK = qw(try_from);
+our @EXPORT_OK = qw(try_and_go_back);
 
 my $current = abs_path($ENV{BUILD} // 'build');
 my $known   = known_level();
 my @small   = qw(--partitions 16 --reserve-bytes 1MiB);
 
-my ($cluster, $scratch);           # of the present release
-my ($level, $mount, $postgres);    # of the present phase
-my %level_in;                      # by the name of each phase so far
-my $is_gathered;
+my ($cluster, $scratch, $load);
+my ($mount, $postgres);    # of the present phase
+my %level_in;              # by the name of each phase so far
 
 # More than the 8 MiB that a record holds inline.
 sub large_value { return join '', map { "$_[0] $_ " . '.' x 1000 . "\n" } 1 .. 8600 }
@@ -94,28 +91,26 @@ my @formats = (
                 'all bytes');
         },
     },
-    {   name  => 'chunk files',    # from level 15, and with sums from 18, for the large value above
+    {   name  => 'chunk files',    # for the large value above
         write => sub {
             my @paths = map { ("$_/log/*.chunk", "$_/store/chunks/*/*") }
                 map { $cluster->folder($_) } $cluster->nodes;
             my @files = glob "@paths";
-            is(@files > 0, $level >= 15, 'there are chunk files only from level 15');
+            ok(scalar @files, 'there are chunk files');
         },
         check => sub { is(counters_of($cluster, 1)->{chunk_files_refused} // 0, 0, 'none refused') },
     },
-    {   name  => 'rechunked files, from level 16',    # the check of 'large values' reads them
+    {   name  => 'rechunked files',    # the check of 'large values' reads them
         write => sub {
-            return if $level < 16;
             my $path = $mount->path("$_[0]/large");
             ok(!rechunk($cluster, $path, 1), 'a write into the large value costs a full chunk');
             ok(rechunk($cluster, $path, 20), 'until it is rechunked');
         },
         check => sub {
-            return pass('none below level 16') if $level_in{ $_[0] } < 16;
             ok(rechunk($cluster, $mount->path("$_[0]/large"), 1), 'a write costs a small chunk');
         },
     },
-    {   name          => 'writes in place',    # from level 15, the log holds them as patches
+    {   name          => 'writes in place',    # the log holds them as patches
         is_in_backups => 1,
         write         => sub {
             my $path = $mount->path("$_[0]/edited");
@@ -127,7 +122,7 @@ my @formats = (
             is(md5_hex(must($at, 'get', "$p/edited")), md5_hex('edit' . 'x' x 99_996), 'all bytes');
         },
     },
-    {   name          => 'sparse files',    # below level 15, a backup stores their zeroes
+    {   name          => 'sparse files',
         is_in_backups => 1,
         write         => sub {
             my $path = $mount->path("$_[0]/sparse");
@@ -175,7 +170,7 @@ my @formats = (
         },
     },
 
-    # From level 15 such writes carry a deadline, and the primary judges the mount's session.
+    # Such writes carry a deadline, and the primary judges the mount's session.
     {   name  => 'writes under a lock',
         write => sub {
             open my $file, '>>', $mount->path($_[0], 'locked') or die "open: $!";
@@ -210,7 +205,7 @@ my @formats = (
         },
     },
 
-    # From level 15 history keeps only the overwritten bytes. A continuous backup does at any level.
+    # History keeps only the overwritten bytes, and so does a continuous backup.
     {   name  => 'small changes under a rule',
         write => sub {
             my ($p) = @_;
@@ -272,19 +267,11 @@ my @formats = (
             my ($p, $at) = @_;
             my $quota = listed($at, [qw(quota list)], prefix => "$p/rows/");
             is("@$quota{qw(max_bytes max_keys)}", '1073741824 1000', 'the limits');
-            ok(!$quota->{charge_bytes}, 'no charge below level 15') if level_of($at) < 15;
         },
     },
-    {   name  => 'gathered primaries, from level 17',
-        write => sub {
-            my ($exit) = $cluster->cairn(qw(--timeout 30s topology gather));
-            $is_gathered = $exit eq '0';
-            is($is_gathered, $level >= 17, 'gathering is refused exactly below level 17');
-        },
-        check => sub {
-            my ($p, $at) = @_;
-            is(!!json_of($at, 'status')->{primaries_gathered}, !!$is_gathered, 'the setting');
-        },
+    {   name  => 'gathered primaries',
+        write => sub { must($cluster, qw(--timeout 30s topology gather)) },
+        check => sub { ok(json_of($_[1], 'status')->{primaries_gathered}, 'the setting') },
     },
     {   name          => 'users',
         is_in_backups => 1,
@@ -312,8 +299,8 @@ my @formats = (
         },
     },
 
-    # From level 15 a definition can have a char(n), and the value of an absent member.
-    {   name  => 'SQL indexes of new kinds',
+    # A definition can have a char(n), and the value of an absent member.
+    {   name  => 'SQL indexes on added and padded columns',
         write => sub {
             my ($p) = @_;
             sql(<<"SQL");
@@ -324,9 +311,8 @@ ALTER TABLE ${p}_kinds ADD org int NOT NULL DEFAULT 1;
 CREATE UNIQUE INDEX ${p}_org ON ${p}_kinds (org, name);
 ALTER TABLE ${p}_kinds ALTER name TYPE varchar(9);
 INSERT INTO ${p}_kinds VALUES (2, 'b', 'longer');
+CREATE UNIQUE INDEX ${p}_char ON ${p}_kinds (code);
 SQL
-            like($postgres->value("CREATE UNIQUE INDEX ${p}_char ON ${p}_kinds (code)"),
-                $level >= 15 ? qr/^$/ : qr/0A000/, 'an index on char(n) needs level 15');
         },
         check => sub {
             my ($p) = @_;
@@ -340,7 +326,7 @@ ROLLBACK;
 SQL
         },
     },
-    {   name  => 'published SQL tables, and from level 15 their generations',
+    {   name  => 'published SQL tables and their generations',
         write => sub {
             my ($p) = @_;
             sql(<<"SQL");
@@ -364,10 +350,9 @@ DROP SCHEMA copy CASCADE;
 SQL
         },
     },
-    {   name  => 'owned SQL tables, from level 16',
+    {   name  => 'owned SQL tables',
         write => sub {
             my ($p) = @_;
-            return if $level < 16;
             as_owner($p, <<"SQL");
 CREATE FOREIGN TABLE items (id bigserial OPTIONS (key '1'), code text) SERVER app;
 CREATE UNIQUE INDEX items_code ON items (code);
@@ -377,7 +362,6 @@ SQL
         },
         check => sub {
             my ($p) = @_;
-            return pass('none below level 16') if $level_in{$p} < 16;
             is(as_owner($p, <<"SQL"), "1\n1|a|5\n2|b|5\n", 'a server joins, and obeys the index');
 SELECT cairn_join('app');
 INSERT INTO items (code) VALUES ('a') ON CONFLICT (code) DO NOTHING;
@@ -385,7 +369,7 @@ SELECT * FROM items ORDER BY id;
 SQL
         },
     },
-    {   name           => 'failed backups, from level 16',
+    {   name           => 'failed backups',
         is_overwritten => 1,
         write          => sub {
             must($cluster, 'backup', "$scratch/failing") if !-e "$scratch/failing";
@@ -396,8 +380,7 @@ SQL
         check => sub {
             my ($record) = grep { $_->{name} =~ /failing$/ } @{ json_of($cluster, qw(backups list)) };
             ok($record->{state_at}, 'the good backup stays on record');
-            like($record->{cause} // '', $level_in{ $_[0] } >= 16 ? qr/Is a directory/ : qr/^$/,
-                'the cause');
+            like($record->{cause}, qr/Is a directory/, 'the cause');
         },
     },
 
@@ -431,57 +414,7 @@ sub check_formats {
     }
 }
 
-# --- The load
-
-my $writer;
-END { kill 'TERM', -$writer if $writer }
-
-sub start_load {
-    $writer = fork // die "fork: $!";
-    return if $writer;
-    setpgrp;
-    open STDOUT, '>', "$scratch/answers" or POSIX::_exit(126);
-    for (my $round = 0; !-e "$scratch/end"; $round++) {
-        system("$current/t/writer", $cluster->endpoints, "load/$round/", 20, 4, 60_000) == 0
-            or POSIX::_exit(1);
-        sleep 0.02;
-    }
-    POSIX::_exit(0);
-}
-
-sub wait_for_load {
-    my $size = -s "$scratch/answers" || 0;
-    wait_until('more writes', sub { (-s "$scratch/answers" || 0) > $size }, 90);
-}
-
-sub check_load {
-    write_file("$scratch/end", '');
-    waitpid $writer, 0;
-    undef $writer;
-    is($?, 0, 'the writer ends well');
-    my @answers = grep { !/^gap / } split /\n/, read_bytes("$scratch/answers");
-    is(join("\n", grep { !/^ok / } @answers), '', 'all ' . @answers . ' writes were acknowledged');
-    my %stored = map { ("ok $_->{key} $_->{version}" => $_->{value} eq "value of $_->{key}") }
-        map { decode_json($_) } split /\n/, must($cluster, qw(-o jsonl scan load/));
-    is(join("\n", grep { !$stored{$_} } @answers), '', 'and each has its value and version');
-}
-
 # --- The phases
-
-sub phase_of {
-    my ($release, $name) = @_;
-    my %released = %$release{qw(build level)};
-    my %capped =
-        (%released, build => $current, options => [ '--feature-level-max', $release->{level} ]);
-    my %phases = (
-        before  => \%released,
-        trial   => \%capped,
-        back    => \%released,
-        again   => \%capped,
-        forward => { build => $current, level => $known },
-    );
-    return { name => $name, %{ $phases{$name} } };
-}
 
 sub start_node {
     my ($n, $phase) = @_;
@@ -493,13 +426,14 @@ sub start_node {
 sub restart_nodes {
     my ($phase) = @_;
     for my $n ($cluster->nodes) {
-        wait_for_load();
+        $load->wait_for_writes;
         $n == 2 ? $cluster->kill9($n) : is($cluster->stop($n), 0, "n$n stops");
-        wait_for_load();
+        $load->wait_for_writes;
         start_node($n, $phase);
         $cluster->wait_back;
         $cluster->wait_caught_up($n);
     }
+    $load->wait_for_writes;
 }
 
 # A node that cannot read its data would get it from the others, and no client would notice.
@@ -511,20 +445,12 @@ sub check_nothing_repaired {
     }
 }
 
-# The release must accept the options of `cairn mount --boot`, and disk_cache. For 0.5.0, the upgrade
-# guide first edits fstab.
+# The release must accept the options of `cairn mount --boot`, and disk_cache.
 sub check_fstab {
-    my ($release) = @_;
+    my ($released) = @_;
     my ($line) = (read_bytes('mk/man/cairn-fuse.1') =~ s/\\-/-/gr) =~ /^(\S+ \S+ cairn \S+) 0 0$/m or die 'no line';
-    write_file("$scratch/fstab", "$line,disk_cache=2GiB,uid=7 0 0\n");
-    if ($release->{version} eq '0.5.0') {
-        my ($edit) = read_bytes('docs/guides/upgrade.md') =~ m{^sudo (sed [^`]*) /etc/fstab$}m or die 'no edit';
-        run_command([ 'sh', '-c', "$edit $scratch/fstab" ]);
-        unlike(read_bytes("$scratch/fstab"), qr/x-systemd\.before/,
-            'the old mount, which waits for the cluster, does not hold up the boot');
-    }
-    my $options = (split ' ', read_bytes("$scratch/fstab"))[3];
-    local $ENV{BUILD} = $release->{build};
+    my $options = (split ' ', $line)[3] . ',disk_cache=2GiB,uid=7';
+    local $ENV{BUILD} = $released;
     my $old = Cairn::Mount->new(source => $cluster->endpoints, options => $options,
         without => 'hard,inplace,nowait,recover: it must have only the options of the line');
     is((stat $old->root)[4], 7, 'the old release mounts the line');
@@ -532,20 +458,18 @@ sub check_fstab {
 }
 
 sub run_phases {
-    my (@phases) = @_;
-    my (@written, %servers);
+    my ($servers, @phases) = @_;
+    my @written;
     for my $phase (@phases) {
         note "phase '$phase->{name}'";
         restart_nodes($phase) if @written;
-        $level = $level_in{ $phase->{name} } = $phase->{level};
+        my $level = $level_in{ $phase->{name} } = $phase->{level};
         wait_level($cluster, $known) if $level == $known;
 
         # This selects the command line, the mount and the extension.
         local $ENV{BUILD} = $phase->{build};
         $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=60s');
-        $servers{ $phase->{build} } //=
-            Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '60s'");
-        $postgres = $servers{ $phase->{build} }->select;
+        $postgres = $servers->{ $phase->{build} }->select;
 
         check_formats(@written) if @written;
         $_->{write}->($phase->{name}) for @formats;
@@ -556,16 +480,18 @@ sub run_phases {
         check_nothing_repaired();
         is($mount->unmount, 0, 'umount');
     }
-    $_->destroy for values %servers;
 }
 
-# Takes a release's version, and the names of the phases. A phase's name is also the prefix of its
-# keys. phase_of says what each one runs.
-sub try_from {
-    my ($version, @names) = @_;
+# A phase's name is also the prefix of its keys.
+sub try_and_go_back {
     plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
-    my $release = { %{ release_of($version) }, build => released_build($version) };
-    my @phases  = map { phase_of($release, $_) } @names;
+    my ($released, $level) = (released_build(), released_level());
+    my @phases = (
+        { name => 'before',  build => $released, level => $level },
+        { name => 'trial',   build => $current,  level => $level, options => [ '--feature-level-max', $level ] },
+        { name => 'back',    build => $released, level => $level },
+        { name => 'forward', build => $current,  level => $known },
+    );
 
     # With small flushes, a node that changes its build has data both in its store and in its log.
     $cluster = Cairn::Cluster->new(args => [ @small, qw(--flush-bytes 1MiB) ], start => 0);
@@ -578,16 +504,23 @@ sub try_from {
         wait_until("n$n to know root",
             sub { !fails($cluster, '--endpoints', $cluster->address($n), 'ls') });
     }
-    check_fstab($release) if $release->{level} >= release_of('0.5.0')->{level};
-    start_load();
-    run_phases(@phases);
-    check_load();
+    check_fstab($released);
+    my %servers = map {
+        local $ENV{BUILD} = $_;
+        $_ => Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '60s', commit_timeout '60s'");
+    } $released, $current;
+    $load = Cairn::MixedLoad->start($cluster,
+        released => { build => $released, postgres => $servers{$released} },
+        current  => { build => $current,  postgres => $servers{$current} });
+    run_phases(\%servers, @phases);
+    $load->stop_and_check;
+    $_->destroy for values %servers;
 
     for my $n ($cluster->nodes) {
         $n == 2 ? $cluster->kill9($n) : $cluster->stop($n);
-        $cluster->program($n, "$release->{build}/bin/cairnd");
+        $cluster->program($n, "$released/bin/cairnd");
         start_refused($cluster, $n,
-            qr/level $known, but this version of Cairn supports only up to $release->{level}/);
+            qr/level $known, but this version of Cairn supports only up to $level/);
     }
     $cluster->destroy;
 }
