@@ -8,14 +8,14 @@ use warnings;
 use Test::More;
 use File::Temp qw(tempdir);
 use Cairn::Json qw(decode_json);
-use Cairn::Cluster qw(run_command bin wait_until);
-use Cairn::Upgrade qw(released_path);
+use Cairn::Cluster qw(bin wait_until);
+use Cairn::Upgrade qw(recorded_backup);
 
 my $folder = tempdir(CLEANUP => 1);
 my $backup = "$folder/backup";
 my $source = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
 
-sub standalone { return Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 32)], @_) }
+sub standalone { return Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 32)]) }
 sub succeeds {
     my ($cluster, @command) = @_;
     my ($exit, $out, $err) = $cluster->cairn(@command);
@@ -50,7 +50,6 @@ my $bytes = 0;
 $bytes += -s for glob "$backup/0*";
 is($report->{bytes_written}, $bytes, 'backup reports the size of its files');
 ok($report->{has_fences}, 'and that it has the fences');
-system('cp', '-r', $backup, "$folder/unmerged") == 0 or die 'cp failed';
 succeeds($source, 'backup', '--keep', 1, $backup);
 succeeds($source, 'verify', $backup);    # rewritten as a full backup, with its hard links
 
@@ -87,20 +86,8 @@ has_fence($living, 'again', 9, 'a key that was deleted in the backup');
 has_fence($living, 'relinked', 30, 'a hard link that became a plain key');
 has_fence($living, 'two', 20, 'a plain key that became a hard link');
 
-# --- Release 0.1.0
-SKIP: {
-    my $released = released_path('0.1.0', 'bin');
-    skip 'release 0.1.0 is not built', 1 if !-x "$released/cairnd";
-    is((run_command(["$released/cairn", 'verify', "$folder/unmerged"]))[0], 0, '0.1.0 reads a backup with fences');
-    my $old = standalone(start => 0);
-    $old->program(1, "$released/cairnd");
-    $old->start(1);
-    $old->wait_ready;
-    succeeds($old, 'restore', $backup, 'l');
-    has_fence($old, 'live', 9, 'a key on a node of 0.1.0');
-    like((succeeds($old, 'backup', "$folder/old"))[1], qr/no fences.*upgrade/, 'which cannot list fences');
-    like((succeeds($empty, 'restore', '--merge', "$folder/old"))[1], qr/has no fences/, 'restore says so');
-}
+like((succeeds($empty, qw(restore --merge), recorded_backup('0.1.0'), 'users/'))[1], qr/has no fences/,
+    'restore says that a backup of 0.1.0 has no fences');
 
 # --- Users
 my $locked = standalone();

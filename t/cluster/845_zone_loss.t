@@ -1,7 +1,8 @@
 #!/usr/bin/perl
-# Shows what the loss of zone c does to four nodes in the zones a, b, c and c. Below feature level 15
-# it costs the control group: health, /readyz and the metrics then say what works and what does not.
-# From level 15 the control group survives it. Also shows how paused moves are reported.
+# Shows what the loss of two nodes of four does, if it leaves each partition a majority. Without
+# zones it costs the control group: health, /readyz and the metrics then say what works and what
+# does not. If the two are a zone, the control group survives it. Also shows how paused moves are
+# reported.
 #
 # Tier: slow
 use strict;
@@ -12,13 +13,14 @@ use JSON::PP qw(decode_json);
 use Cairn::Cluster qw(wait_until free_ports);
 
 my @zones   = (undef, qw(a b c c));
+my @weights = (undef, 100, 100, 1, 1);    # n1 and n2 get a replica of every partition
 my ($port)  = free_ports(1);
 my $cluster = Cairn::Cluster->new(nodes => 4, start => 0, timeout => '20s', args => [qw(--partitions 16)]);
 my $http    = HTTP::Tiny->new(timeout => 20, proxy => undef, http_proxy => undef);
 
 sub start {
     my ($n, @more) = @_;
-    return $cluster->start($n, '--zone', $zones[$n], $n == 1 ? ('--http', "127.0.0.1:$port") : (), @more);
+    return $cluster->start($n, '--weight', $weights[$n], $n == 1 ? ('--http', "127.0.0.1:$port") : (), @more);
 }
 sub page   { return $http->get("http://127.0.0.1:$port/$_[0]") }
 sub metric { return page('metrics')->{content} =~ /^cairn_$_[0] (\S+)$/m ? $1 : 'none' }
@@ -40,11 +42,10 @@ sub wait_moved {
     }, 60);
 }
 
-start($_, qw(--feature-level-max 14)) for $cluster->nodes;
+start($_) for $cluster->nodes;
 $cluster->wait_ready;
 wait_moved();
-becomes(\&health, qr/\A0 ok.*^note: losing zone c would cost a majority.*^note: the cluster can lose any 1 node$/ms,
-    'at level 14, a note names the zone that the control group needs');
+becomes(\&health, qr/\A0 ok.*^note: the cluster can lose any 1 node$/ms, 'health promises the loss of one node');
 is(backup(), 0, 'a backup works');
 
 $cluster->kill9($_) for 3, 4;
@@ -60,12 +61,12 @@ becomes(sub { page('readyz')->{content} }, qr/\Aok\n.*^warning: the control grou
 is(metric($_), 'none', "$_ is omitted") for qw(backup_age_seconds backups_silent snapshot_schedules_late);
 
 $cluster->stop(2);
-start(2, qw(--feature-level-max 14));
+start(2);
 ok(eval { $cluster->wait_back(2); 1 }, 'a restarted node tells its service manager that it is ready');
 
 $cluster->kill9($_) for 1, 2;
-start($_) for $cluster->nodes;
-becomes(\&health, qr/\A0 ok.*^note: the cluster can lose any 1 node, or any zone$/ms, 'level 15 corrects the placement');
+start($_, '--zone', $zones[$_]) for $cluster->nodes;
+becomes(\&health, qr/\A0 ok.*^note: the cluster can lose any 1 node, or any zone$/ms, 'zones correct the placement');
 is_deeply(
     wait_until('a claim', sub { decode_json(($cluster->cairn(qw(health -o json)))[1])->{survives} }),
     { nodes => 1, zone => JSON::PP::true, host => JSON::PP::false, vital_zones => [], vital_hosts => ['127.0.0.1'],
@@ -77,7 +78,7 @@ becomes(\&health, qr/\A0 .*^note: moves are paused/ms, 'which is a note while no
 becomes(sub { metric('moves_paused') }, qr/^1$/, 'and a metric');
 
 $cluster->kill9($_) for 3, 4;
-becomes(\&health, qr/\A1 degraded.*\nn3: .*^note: the cluster cannot lose another node$/ms, 'zone c is lost again');
+becomes(\&health, qr/\A1 degraded.*\nn3: .*^note: the cluster cannot lose another node$/ms, 'zone c is lost');
 is(backup(), 0, 'and backups go on');
 becomes(sub { metric('control_group_without_majority') . ' ' . metric('backup_age_seconds') }, qr/^0 \d/, 'with their metrics');
 

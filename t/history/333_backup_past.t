@@ -9,9 +9,9 @@ use Test::More;
 use File::Temp qw(tempdir);
 use Cairn::Json qw(decode_json);
 use Cairn::Bytes qw(generate);
-use Cairn::Cluster qw(run_command);
+use Cairn::Cluster;
 use Cairn::Past;
-use Cairn::Upgrade qw(released_path);
+use Cairn::Upgrade qw(recorded_backup);
 
 my $cluster = start_cluster();
 my $backups = tempdir(CLEANUP => 1) . '/backups';
@@ -71,14 +71,9 @@ like(join(' ', attempt(qw(restore --merge --at 4), $kept)), qr/\A3 .*000004\.key
 is((attempt(qw(restore --merge --at 0), $backups))[0], 3, 'number 0 is not the newest backup');
 like((attempt('verify', $kept))[1], qr/take a new backup: /, 'and verify asks for a new one');
 
-SKIP: {
-    my $released = released_path('0.2.0', 'bin/cairn');
-    skip '0.2.0 is not built, because the git history is missing', 2 if !-x $released;
-    my @released = ($released, '--endpoints', $cluster->endpoints, qw(--timeout 30s));
-    run_command([ @released, 'backup', @$_, "$backups-0.2" ]) for [], [qw(--at nightly)];
-    is(listed("$backups-0.2"), '2 1', 'a backup of the past by 0.2.0 is recognized');
-    is((run_command([ @released, 'verify', $backups ]))[0], 0, 'and 0.2.0 reads the current format');
-}
+# The third backup in this directory is of a named snapshot from before the first.
+my $recorded = recorded_backup('0.2.0');
+is(listed($recorded), '3 1 2', 'a backup of the past by 0.2.0 is recognized');
 
 cairn(qw(history keep k/ --for 1h));
 is((attempt('backup', "$backups-rules"))[2], '', 'a backup has the rules, and gives no warning');
@@ -93,8 +88,6 @@ is(cairn(qw(get k/a)), 2, 'a time chooses the latest state, not the last backup'
 like(join(' ', attempt(qw(restore --merge), "$backups-rules")),
     qr/\A0 1\n .*another cluster.*\ncairn: restored the history rule k\/\ncairn: changed 1 key, and left 3 .*\n\z/,
     'a restore into another cluster creates them');
-if (-d "$backups-0.2") {
-    like((attempt(qw(restore --merge), "$backups-0.2"))[2], qr/warning: .*no history rules.*cairn history keep/,
-        'or warns that a backup of 0.2.0 has none');
-}
+like((attempt(qw(restore --merge), $recorded, 'past/'))[2], qr/warning: .*no history rules.*cairn history keep/,
+    'or warns that a backup of 0.2.0 has none');
 done_testing;

@@ -7,6 +7,7 @@ use warnings;
 use Cwd qw(abs_path);
 use Exporter 'import';
 use File::Find;
+use File::Temp qw(tempdir);
 use IO::Handle;
 use Cairn::Json qw(decode_json);
 use Test::More;
@@ -16,7 +17,7 @@ use Cairn::HistoryAdmin qw(json_of);
 use Cairn::Releases qw(latest_release release_of releases);
 
 our @EXPORT_OK = qw(latest_release release_of releases released_build released_level released_path
-    checksums counters_of level_of wait_level start_refused rechunk);
+    recorded_backup checksums counters_of level_of wait_level start_refused rechunk);
 
 # Returns the build directory of the latest release (mk/released.mk), or a path in it. Without the
 # git history it does not exist, and the caller skips the checks that need it.
@@ -35,6 +36,15 @@ sub released_build {
 
 # Returns the feature level of the latest release, which is the lowest that this build runs at.
 sub released_level { return release_of(latest_release())->{level} }
+
+# Unpacks the backup that is recorded for a release (t/released/README.md), and returns its
+# directory.
+sub recorded_backup {
+    my $commit  = release_of(@_)->{commit};
+    my $scratch = tempdir(CLEANUP => 1);
+    system('tar', '-C', $scratch, '-xJf', "t/released/$commit/backup.tar.xz") == 0 or die 'tar failed';
+    return "$scratch/backup";
+}
 
 sub counters_of { return decode_json($_[0]->node_status($_[1]))->{counters} }
 

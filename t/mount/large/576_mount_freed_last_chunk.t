@@ -1,6 +1,7 @@
 #!/usr/bin/perl
 # Shows that a reader tells an append from an edit even if it was idle until the nodes had freed the
-# last chunk of its version. The nodes stay below the level at which the reader would hold it.
+# last chunk of its version. The reader's mount is stopped meanwhile, so that it cannot hold the
+# chunk.
 #
 # Tier: slow
 use strict;
@@ -13,7 +14,7 @@ use Cairn::Short qw(opened);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
-my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--keep-replaced 3s --feature-level-max 16)]);
+my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--keep-replaced 3s)]);
 $cluster->wait_settled;
 my @mounts = map { Cairn::Mount->new(source => $cluster->endpoints) } 1, 2;
 my ($here, $there) = map { $_->root } @mounts;
@@ -31,8 +32,10 @@ for my $name (sort keys %overlap) {
     sysseek $writer, $size - $overlap{$name}, SEEK_SET;
     syswrite $writer, 'y' x 70_000 and close $writer or die "$name: $!";
 }
+kill 'STOP', $mounts[0]->pid;
 sleep 4;    # --keep-replaced
-wait_until('the old chunks are freed', sub { replaced() == 0 });
+wait_until('the old chunks are freed', sub { replaced() == 0 }, 90);
+kill 'CONT', $mounts[0]->pid;
 
 sub read_at {
     my ($file, $offset) = @_;
