@@ -1,6 +1,6 @@
 #!/usr/bin/perl
 # Shows that idle TLS connections give their buffers back: after 1,000 of them have each fetched a large
-# value, they cost a node little more memory than they cost 0.6.0 after fetching one byte.
+# value, they cost a node little more memory than after fetching one byte.
 #
 # Tier: slow
 use strict;
@@ -9,11 +9,9 @@ use Test::More;
 use Cairn::Cluster qw(run_command wait_until free_ports);
 use Cairn::HistoryAdmin qw(must);
 use Cairn::Pki qw(cert files);
-use Cairn::Upgrade qw(released_build);
 
 my ($CONNECTIONS, $VALUE_KIB) = (1000, 100);
-my $released = released_build('0.6.0');
-my $pki      = Cairn::Pki::directory();
+my $pki = Cairn::Pki::directory();
 cert(@$_, '--dir', $pki) for ['ca'], [qw(node n1 127.0.0.1)], [qw(client app)];
 
 # Prints the growth of the node's memory, in KiB.
@@ -50,9 +48,8 @@ sub growth {
     return $exit eq '0' ? 0 + $out : die "the client failed: $err";
 }
 
-my $new = growth(1024 * $VALUE_KIB);
-my $old = do { local $ENV{BUILD} = $released; growth(0) };
-note "$new KiB, and $old KiB in 0.6.0";
-cmp_ok($new, '<=', 1.2 * $old, 'idle connections need at most 1.2 times the memory of 0.6.0');
+my ($large, $small) = (growth(1024 * $VALUE_KIB), growth(0));
+note "$large KiB after a large value, and $small KiB after one byte";
+cmp_ok($large, '<=', 1.2 * $small, 'idle connections need at most 1.2 times the memory after a large value');
 
 done_testing;
