@@ -1,13 +1,13 @@
 # The programs of the latest release, built from the git history, for the tests of upgrades and of
-# mixed clusters (t/released/README.md). Without the history (a shallow clone, a tarball) those tests
-# are skipped. The programs are neither optimized nor given debug data, which would triple the time
-# to build them.
+# mixed clusters (t/released/README.md). Without the history (a shallow clone, a tarball) those
+# tests are skipped. The programs are neither optimized nor given debug data, which would triple the
+# time to build them.
 LATEST_COMMIT   := $(shell awk '/^[0-9]/ { commit = $$2 } END { print commit }' mk/releases.txt)
 RELEASED_TREE   := $(BUILD)/released/$(LATEST_COMMIT)
 RELEASED_BINARY := $(RELEASED_TREE)/build/bin/cairnd
 
-# Its Makefile would lose its own flags to a CFLAGS on the command line, so that is in the environment.
-# WERROR can be inherited too, hence -w for compilers that are newer than the release.
+# Its Makefile would lose its own flags to a CFLAGS on the command line, so that is in the
+# environment. WERROR can be inherited too, hence -w for compilers that are newer than the release.
 $(RELEASED_BINARY): MAKEOVERRIDES =
 $(RELEASED_BINARY):
 	@if git cat-file -e $(LATEST_COMMIT)^{commit} 2>/dev/null; then \

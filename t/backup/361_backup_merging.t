@@ -11,7 +11,7 @@ use Fcntl qw(:flock);
 use File::Temp qw(tempdir);
 use Cairn::Json qw(decode_json);
 use Cairn::Bytes qw(generate);
-use Cairn::Cluster qw(run_command wait_until);
+use Cairn::Cluster qw(wait_until);
 use Cairn::Follow qw(one_cycle state_under);
 use Cairn::Standby qw(must);
 

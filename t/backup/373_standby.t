@@ -12,7 +12,7 @@ use File::Temp qw(tempdir);
 use JSON::PP qw(encode_json);
 use Cairn::Json qw(decode_json);
 use Cairn::Bytes qw(generate);
-use Cairn::Cluster qw(run_command wait_until);
+use Cairn::Cluster qw(wait_until);
 use Cairn::Mount qw(read_bytes write_bytes);
 use Cairn::Standby qw(must state_of);
 

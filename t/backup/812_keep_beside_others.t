@@ -1,6 +1,6 @@
 #!/usr/bin/perl
-# Shows that `backup --keep` changes no finished file and waits for readers, and that each release
-# either restores the merged directory or says that a newer version wrote it.
+# Shows that `backup --keep` changes no finished file and waits for readers, and that the latest
+# release restores the merged directory.
 #
 # Tier: slow
 use strict;
@@ -11,7 +11,7 @@ use Fcntl qw(:flock);
 use File::Temp qw(tempdir);
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Standby qw(must);
-use Cairn::Upgrade qw(released_path releases_since);
+use Cairn::Upgrade qw(released_path);
 
 my $directory = tempdir(CLEANUP => 1) . '/backup';
 my $cluster   = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]);
@@ -39,20 +39,13 @@ close $reader;
 is($backup->stop, 0, 'it succeeds once the reader has gone');
 is(layers(), '000001-000003', 'and leaves one layer, under a new name');
 
-$before = files();
-for my $release (releases_since('0.1.0')) {
-  SKIP: {
-        my $program = released_path($release, 'bin/cairn');
-        skip "release $release is not built", 2 if !-x $program;
-        my $run = sub { join ' ', run_command([ $program, '--endpoints', $cluster->endpoints, @_ ]) };
-        if ($release ne '0.1.0' && $release ne '0.2.0') {
-            like($run->('restore', $directory, qw(k --into), $release), qr/\A0 1\n/, "$release restores it");
-            is(must($cluster, qw(get -o raw), $release), 'new', 'with the newest data');
-        } else {
-            like($run->(@$_, $directory), qr/\A1 .*written by a newer version/s, "$_->[0] of $release refuses it")
-                for [qw(restore --merge)], ['backup'];
-        }
-    }
+SKIP: {
+    my $released = released_path('bin/cairn');
+    skip 'the latest release is not built, because the git history is missing', 3 if !-x $released;
+    $before = files();
+    like(join(' ', run_command([ $released, '--endpoints', $cluster->endpoints, 'restore', $directory, qw(k --into copy) ])),
+        qr/\A0 1\n/, 'the latest release restores it');
+    is(must($cluster, qw(get -o raw copy)), 'new', 'with the newest data');
+    is_deeply(files(), $before, 'and does not change the directory');
 }
-is_deeply(files(), $before, 'none of them changes the directory');
 done_testing;

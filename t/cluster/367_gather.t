@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows `cairn topology gather` on real nodes: its output, the successor after a crash, and that the
-# setting outlasts a restart. SQL queries of a table that keeps changing then need neither a validation
-# nor a read snapshot.
+# setting outlasts a restart. SQL queries of a table that keeps changing then need neither a
+# validation nor a read snapshot.
 #
 # Tier: slow
 use strict;
@@ -9,7 +9,7 @@ use warnings;
 use JSON::PP ();
 use Test::More;
 use Cairn::Cluster qw(wait_until);
-use Cairn::HistoryAdmin qw(must fails json_of total);
+use Cairn::HistoryAdmin qw(must json_of total);
 use Cairn::Postgres;
 use Cairn::Short qw(sql);
 

@@ -8,7 +8,7 @@ use warnings;
 use Test::More;
 use File::Temp qw(tempdir);
 use Time::HiRes qw(time);
-use Cairn::Cluster qw(bin run_command wait_until);
+use Cairn::Cluster qw(run_command wait_until);
 use Cairn::HistoryAdmin qw(must fails json_of iso_date);
 use Cairn::Mount;
 

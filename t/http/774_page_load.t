@@ -10,7 +10,7 @@ use File::Temp qw(tempdir);
 use HTTP::Tiny;
 use Test::More;
 use Cairn::Browser;
-use Cairn::Cluster qw(free_ports wait_until);
+use Cairn::Cluster qw(wait_until);
 use Cairn::Mount qw(write_bytes);
 use Cairn::MountReports qw(as_host kill_mount);
 use Cairn::Tenants;

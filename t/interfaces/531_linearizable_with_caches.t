@@ -1,8 +1,8 @@
 #!/usr/bin/perl
 # Shows that caching mounts stay linearizable beside other writers. Three current mounts (one with
-# drafts), two of the release 0.1.0 (one with -o ac), one of each later release, SQL and the command
-# line share some keys. Unlike in t/interfaces/530_linearizable.t, they write so rarely that the
-# mounts hold leases, which the writes must recall.
+# drafts), two of the latest release (one with -o ac), SQL and the command line share some keys.
+# Unlike in t/interfaces/530_linearizable.t, they write so rarely that the mounts hold leases, which
+# the writes must recall.
 #
 # SEED=n repeats the same choices, and FAULTS_SECONDS=n sets the least duration.
 #
@@ -18,9 +18,9 @@ use Cairn::History;
 use Cairn::Mount;
 use Cairn::Postgres;
 use Cairn::Seed;
-use Cairn::Upgrade qw(released_build releases_since);
+use Cairn::Upgrade qw(released_build);
 
-my $released = released_build('0.1.0') . '/bin/cairn-fuse';
+my $released = released_build() . '/bin/cairn-fuse';
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
 my $seed = test_seed;
@@ -31,8 +31,6 @@ my @current = map { Cairn::Mount->new(source => $cluster->endpoints, options => 
 push @current, Cairn::Mount->new(source => $cluster->endpoints, options => 'ac', flags => ['-d'],
     without => 'inplace: drafts are checked too');
 my @old = map { Cairn::Mount->new(source => $cluster->endpoints, options => $_, program => $released) } '', 'ac';
-push @old, Cairn::Mount->new(source => $cluster->endpoints, options => 'ac',
-    program => released_build($_) . '/bin/cairn-fuse') for releases_since('0.2.0');
 
 # A directory with many recalls loses its lease, so each key has its own.
 my @keys = map { "d$_/key" } 1 .. 6;

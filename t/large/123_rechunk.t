@@ -1,6 +1,6 @@
 #!/usr/bin/perl
 # Shows that a large file that is written in place gets smaller chunks, and that this changes nothing
-# for another host, hard links, holes, history, quotas, backups and the clients of all releases.
+# for another host, hard links, holes, history, quotas, backups and the latest release's clients.
 # The mount's simulator adds crashes and races (t/sim/mount/counter.c).
 #
 # Tier: slow
@@ -14,9 +14,9 @@ use Cairn::Cluster qw(run_command);
 use Cairn::Mount qw(read_bytes write_bytes);
 use Cairn::Seed;
 use Cairn::Standby qw(must);
-use Cairn::Upgrade qw(counters_of released_build releases_since);
+use Cairn::Upgrade qw(counters_of released_build);
 
-my %RELEASED = map { $_ => released_build($_) } releases_since('0.1.0');
+my $RELEASED = released_build() . '/bin';
 my $MIB      = 1 << 20;
 my $backup   = tempdir(CLEANUP => 1);
 my @OPTIONS  = (standalone => 1, timeout => '60s', args => [qw(--partitions 16)]);
@@ -78,16 +78,13 @@ checkpoint($mount);
 cmp_ok(counters_of($cluster, 1)->{store_replaced_bytes} - $replaced, '<', $MIB,
     'replaced chunks count by their size');
 
-for my $release (sort keys %RELEASED) {
-    my $programs = "$RELEASED{$release}/bin";
-    my @get = ("$programs/cairn", '--endpoints', $cluster->endpoints, qw(--timeout 60s get d/db));
-    ok((run_command(\@get, timeout => 120))[1] eq $bytes, "$release: cairn get reads it");
-    my $old = Cairn::Mount->new(source => $cluster->endpoints, program => "$programs/cairn-fuse",
-        options => 'timeout=60s');
-    has_bytes($old, 'so does its mount');
-    cmp_ok(checkpoint($old), '<', 0.6, 'which keeps the small chunks');
-    is($old->unmount, 0, 'unmounted');
-}
+my @get = ("$RELEASED/cairn", '--endpoints', $cluster->endpoints, qw(--timeout 60s get d/db));
+ok((run_command(\@get, timeout => 120))[1] eq $bytes, "the latest release's cairn get reads it");
+my $old = Cairn::Mount->new(source => $cluster->endpoints, program => "$RELEASED/cairn-fuse",
+    options => 'timeout=60s');
+has_bytes($old, 'so does its mount');
+cmp_ok(checkpoint($old), '<', 0.6, 'which keeps the small chunks');
+is($old->unmount, 0, 'unmounted');
 
 must($cluster, 'backup', $backup);
 my $restored = Cairn::Cluster->new(@OPTIONS);

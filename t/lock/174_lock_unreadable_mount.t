@@ -8,7 +8,7 @@ use strict;
 use warnings;
 use File::Temp qw(tempdir);
 use Test::More;
-use Cairn::Cluster qw(bin run_command wait_until);
+use Cairn::Cluster qw(bin wait_until);
 use Cairn::Mount qw(can_mount read_bytes write_bytes);
 
 plan skip_all => 'needs /dev/fuse and root' unless can_mount() && $> == 0;

@@ -1,6 +1,6 @@
 #!/usr/bin/perl
-# Lets a worker of 0.6.0 share a queue with a current one, and runs the tests of 0.6.0's calls and
-# queue, unchanged, on the current package.
+# Lets a worker of the latest release share a queue with a current one, and runs that release's
+# tests of the queue, unchanged, on the current package.
 #
 # Tier: slow
 use strict;
@@ -9,11 +9,11 @@ use Test::More;
 use File::Temp qw(tempdir);
 use Cairn::Cluster qw(wait_until);
 use Cairn::Python qw(unittests);
-use Cairn::Releases qw(release_of);
+use Cairn::Releases qw(latest_release release_of);
 use Cairn::Short qw(cairn try_cairn);
 use Cairn::Workers qw(start end log_of with_db);
 
-my ($commit, $top) = (release_of('0.6.0')->{commit}, tempdir(CLEANUP => 1));
+my ($commit, $top) = (release_of(latest_release())->{commit}, tempdir(CLEANUP => 1));
 system("git archive --prefix=$_->[0]/ $commit:$_->[1] | tar -x -C $top") == 0 or die "cannot unpack $_->[1]"
     for [ released => 't/python' ], [ package => 'python' ];
 
@@ -33,7 +33,7 @@ my $worker = do {
     start('import cairn; print(cairn.__version__, flush=True); cairn.connect().queue("mixed/").run(lambda job: str(int(job)))');
 };
 await('mixed/results/b');
-is(log_of($worker), "0.6.0\n", 'a released worker skips a paused job');
+is(log_of($worker), latest_release() . "\n", 'a released worker skips a paused job');
 cairn(qw(del mixed/claims/a));
 await('mixed/failed/a');
 is_deeply([ log_of($worker) =~ /failed in attempt (\d)/g ], [ 2, 3 ], 'and then continues its count');
@@ -41,5 +41,5 @@ end($worker);
 cairn(qw(del --prefix mixed/));
 
 $ENV{PYTHONPATH} .= ":$top";
-unittests("released.test_$_") for qw(calls queue.Jobs);
+unittests('released.test_queue.Jobs');
 done_testing;

@@ -15,7 +15,7 @@ use Cairn::Short qw(opened);
 use Cairn::Sweep qw(sweep lists set_attribute);
 use Cairn::Upgrade qw(released_build);
 
-my $released = released_build('0.6.0') . '/bin';
+my $released = released_build() . '/bin';
 
 for ([ 'this release', bin('cairnd'), bin('cairn-fuse') ], [ 'a released mount', bin('cairnd'), "$released/cairn-fuse" ],
     [ 'a released node', "$released/cairnd", bin('cairn-fuse') ])

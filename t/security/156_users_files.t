@@ -72,7 +72,7 @@ subtest 'other users' => sub {
         is(out_of($user, 'scan', $_), '', "$user lists nothing in $_")
             for qw(.cairn- .cairn-links/ .cairn-xattrs/ .cairn-locks/);
     }
-    is(out_of('old', 'get', $keys[0]), 'Secret 2', 'a grant still serves the gets of old mounts');
+    is(out_of('old', 'get', $keys[0]), 'Secret 2', 'a grant on .cairn- still serves gets');
 };
 
 subtest 'watches' => sub {

@@ -10,7 +10,7 @@ use Cairn::Json qw(decode_json);
 use POSIX          qw(strftime);
 use Cairn::Cluster qw(run_command wait_until free_ports bin);
 use Cairn::Pki     qw(cert files);
-use Cairn::Upgrade qw(released_build);
+use Cairn::Upgrade qw(latest_release released_build);
 
 my $pki = Cairn::Pki::directory();
 for my $words (['ca'], [qw(node n1 127.0.0.1)], [qw(client root)], [qw(client app --days 3)], [qw(client web --days 2)]) {
@@ -53,10 +53,11 @@ my $days = sub {
 };
 ok(eval { wait_until('the metric', sub { $days->() == 2 }) }, 'the metric has the earliest expiry');
 
-my $old = released_build('0.3.0') . '/bin/cairn';
+my $old = released_build() . '/bin/cairn';
+my $old_version = latest_release();
 my $old_pid = open my $watch, '-|', $old, files('root'), '--endpoints', $cluster->endpoints, qw(watch a/) or die "$old: $!";
 END { kill 'TERM', $old_pid if $old_pid }
-ok(eval { wait_until('the old client', sub { (as(qw(root clients --wide)))[1] =~ / 0\.3\.0 / }) }, 'a released client has its version');
+ok(eval { wait_until('the old client', sub { (as(qw(root clients --wide)))[1] =~ / \Q$old_version\E / }) }, 'a released client has its version');
 kill 'TERM', $pid, $old_pid;
 close $_ for $stream, $watch;
 ($pid, $old_pid) = ();

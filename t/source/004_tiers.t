@@ -30,7 +30,8 @@ is(join(' ', grep { !m{^[\w/]+\.t$} } @tests), '', 'its path has only letters, d
 my %names;
 is(join(' ', grep { $names{ test_name($_) }++ } @tests), '', 'no two have the same name');
 
-# The gate builds these programs only after the earlier tiers, but a developer's build may have them.
+# The gate builds these programs only after the earlier tiers, but a developer's build may have
+# them.
 my @using = grep { !m{^t/source/} } @tests;
 is(join(' ', grep { $tier{$_} eq 'check' && read_page($_) =~ /\breleased_(?:build|path)\b/ } @using), '',
     'no test of `make check` uses the released build');

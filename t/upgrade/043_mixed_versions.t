@@ -1,7 +1,7 @@
 # Shows that this build works in one cluster with a simulated future build (mk/next.mk), which
-# supports one more feature level. While that runs beside two current nodes, its level is not used and
-# it can be downgraded. Once all three nodes run it, the level rises, and a current node that missed
-# this learns of it and exits.
+# supports one more feature level. While that runs beside two current nodes, its level is not used
+# and it can be downgraded. Once all three nodes run it, the level rises, and a current node that
+# missed this learns of it and exits.
 #
 # Tier: slow
 use strict;

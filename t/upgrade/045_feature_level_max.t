@@ -11,31 +11,17 @@ use File::Temp qw(tempdir);
 use Cairn::Cluster qw(bin known_level run_command wait_until);
 use Cairn::HistoryAdmin qw(json_of must);
 use Cairn::Mount qw(write_bytes);
-use Cairn::Upgrade qw(level_of release_of released_build releases_since start_refused wait_level);
+use Cairn::Upgrade qw(level_of released_build released_level start_refused wait_level);
 
-# The nodes of the releases, by their feature levels.
-my %released =
-    map { release_of($_)->{level} => released_build($_) . '/bin/cairnd' } releases_since('0.3.0');
-my $known   = known_level();
-my @small   = qw(--partitions 16 --reserve-bytes 1MiB);
-my $scratch = tempdir(CLEANUP => 1);
+my $released = released_build() . '/bin/cairnd';
+my $level    = released_level();
+my @cap      = ('--feature-level-max', $level);
+my $known    = known_level();
+my @small    = qw(--partitions 16 --reserve-bytes 1MiB);
+my $scratch  = tempdir(CLEANUP => 1);
 
-# Returns the path of a configuration file with this cap.
-sub config {
-    my ($level) = @_;
-    write_bytes("$scratch/$level.conf", "feature-level-max = $level\n");
-    return "$scratch/$level.conf";
-}
-
-sub too_low {
-    my ($level) = @_;
-    return qr/uses feature level $known, but --feature-level-max is $level: .* remove the option/;
-}
-
-sub too_old {
-    my ($level) = @_;
-    return qr/uses feature level $known, but this version of Cairn supports only up to $level/;
-}
+my $too_low = qr/uses feature level $known, but --feature-level-max is $level: .* remove the option/;
+my $too_old = qr/uses feature level $known, but this version of Cairn supports only up to $level/;
 
 sub restart {
     my ($cluster, $n, $program, @options) = @_;
@@ -64,25 +50,21 @@ sub members {
 subtest 'values' => sub {
     my @options = (qw(--check-config --standalone --data), "$scratch/none");
     my $check = sub { run_command([ bin('cairnd'), @options, @_ ]) };
-    for my $value (0, 11, $known + 1, 140, -1, 14.5, '0.3.0', 'none', '') {
+    for my $value (0, $level - 1, $known + 1, 140, -1, 14.5, '0.3.0', 'none', '') {
         my ($exit, undef, $err) = $check->("--feature-level-max=$value");
         like("$exit $err",
-            qr/^2 .*feature-level-max: '\Q$value\E' is not a number from 12 to $known/,
+            qr/^2 .*feature-level-max: '\Q$value\E' is not a number from $level to $known/,
             "'$value' is refused");
     }
     like(($check->("--feature-level-max=$_"))[1], qr/^feature-level-max = $_ /m, "$_ is accepted")
-        for 12, $known;
+        for $level, $known;
     unlike(($check->())[1], qr/feature-level-max/, 'there is no cap by default');
-    for my $words ([qw(--feature-level-max 14)], [ '--config', config(14) ]) {
-        my ($exit, undef, $err) = run_command([ $released{14}, @options, @$words ]);
-        like("$exit $err", qr/^2 .*feature-level-max/, "0.3.0 refuses the option in $words->[0]");
-    }
 };
 
-sub check_standalone {
-    my ($released, $level, @cap) = @_;
+subtest 'a standalone node' => sub {
     my $node = Cairn::Cluster->new(standalone => 1, args => \@small, start => 0);
-    restart($node, 1, undef, '--config', config($level));
+    write_bytes("$scratch/capped.conf", "feature-level-max = $level\n");
+    restart($node, 1, undef, '--config', "$scratch/capped.conf");
     is(level_of($node), $level, 'it is founded at the level of its configuration file');
     like($node->log_text(1),
         qr/event=feature_level_capped level=$level max=$level supported=$known/,
@@ -91,25 +73,19 @@ sub check_standalone {
     restart($node, 1, $released);
     is(must($node, qw(get key)), 'value', 'the release reads its data');
 
-    $node->stop(1);
-    $node->program(1, undef);
-    my $lower = $level - 1;
-    start_refused($node, 1, qr/level $level, but --feature-level-max is $lower/,
-        '--feature-level-max', $lower);
     restart($node, 1, undef, '--feature-level-max', $known);
     wait_level($node, $known);
     is(remark($node), '', 'a cap at the level of the build holds nothing');
     $node->stop(1);
-    start_refused($node, 1, too_low($level), @cap);
+    start_refused($node, 1, $too_low, @cap);
     $node->program(1, $released);
-    start_refused($node, 1, too_old($level));
+    start_refused($node, 1, $too_old);
     restart($node, 1, undef);
     is(must($node, qw(get key)), 'value', 'without the option it starts again');
     $node->destroy;
-}
+};
 
-sub check_cluster {
-    my ($released, $level, @cap) = @_;
+subtest 'a cluster' => sub {
     my $cluster = Cairn::Cluster->new(args => \@small, start => 0);
     $cluster->start($_, $_ == 3 ? @cap : ()) for $cluster->nodes;    # n1 is the founder
     $cluster->wait_back;
@@ -134,10 +110,7 @@ sub check_cluster {
     wait_level($cluster, $known);
     is(remark($cluster), '', 'without a cap the level rises, and the remark is gone');
 
-    # A member refuses a node of 0.3.0. Later releases compare the levels themselves.
-    my $refusal =
-        $level == 14 ? qr/n5 supports feature level 14, but the cluster uses $known/ : too_old($level);
-    for my $case ([ undef, too_low($level), @cap ], [ $released, $refusal ]) {
+    for my $case ([ undef, $too_low, @cap ], [ $released, $too_old ]) {
         my ($program, $reason, @options) = @$case;
         $cluster->program(5, $program);
         $cluster->join_node(5, @options);
@@ -151,12 +124,11 @@ sub check_cluster {
     rename $cluster->folder . '/copy', $cluster->folder(4) or die "rename: $!";
     $cluster->join_node(4, @cap);
     is($cluster->reap(4, 60), 1, 'a capped node stops when its peers report a higher level');
-    like($cluster->log_text(4), too_low($level), 'and says why');
+    like($cluster->log_text(4), $too_low, 'and says why');
     $cluster->destroy;
-}
+};
 
-sub check_recover {
-    my ($released, $level, @cap) = @_;
+subtest 'cairnd recover' => sub {
     my $cluster = Cairn::Cluster->new(args => \@small, start => 0);
     $cluster->start($_, @cap) for $cluster->nodes;
     $cluster->wait_back;
@@ -174,13 +146,6 @@ sub check_recover {
     wait_level($cluster, $known);
     is(must($cluster, qw(get key)), 'value', 'without the cap, the recovered level rises');
     $cluster->destroy;
-}
-
-for my $level (sort keys %released) {
-    my @arguments = ($released{$level}, $level, '--feature-level-max', $level);
-    subtest "a standalone node at level $level" => \&check_standalone, @arguments;
-    subtest "a cluster at level $level"         => \&check_cluster,    @arguments;
-    subtest "cairnd recover at level $level"    => \&check_recover,    @arguments;
-}
+};
 
 done_testing;

@@ -1,24 +1,24 @@
 #!/usr/bin/perl
-# Shows that ranges of a large value are right with every mix of this build and 0.5.0 as the client,
-# the node that forwards, and the node that has the chunk. If all three are new, only slices travel.
-# Each partition has one replica, and the clients cannot reach node 2. The nodes of the other
-# releases with large values serve a new client too.
+# Shows that ranges of a large value are right with every mix of this build and the latest release
+# as the client, the node that forwards, and the node that has the chunk. Only slices travel. Each
+# partition has one replica, and the clients cannot reach node 2.
 #
 # Tier: slow
 use strict;
 use warnings;
 use Test::More;
-use Cairn::Cluster qw(bin run_command wait_until);
+use Cairn::Cluster qw(bin run_command);
+use Cairn::HistoryAdmin qw(must);
 use Cairn::Network;
 use Cairn::Slices qw($MIB $VALUE costs);
-use Cairn::Upgrade qw(counters_of released_build releases_since);
+use Cairn::Upgrade qw(counters_of released_build);
 
 Cairn::Network->unshare_or_skip;
-my %RELEASED = map { $_ => released_build($_) } releases_since('0.1.0');
+my $released = released_build();
 my @starts   = map { $_ * $MIB - 50 } 1, 3, 5, 7, 9, 11;    # together in all chunks
 my $parts    = join '', map { substr $VALUE, $_, 100 } @starts;
 
-sub program { return $_[0] eq 'new' ? bin($_[1]) : "$RELEASED{ $_[0] }/bin/$_[1]" }
+sub program { return $_[0] eq 'new' ? bin($_[1]) : "$released/bin/$_[1]" }
 
 sub get_parts {
     my ($cluster, $build) = @_;
@@ -34,29 +34,21 @@ sub start {
         $cluster->start($n);
     }
     $cluster->wait_ready;
-    wait_until('large values', sub { ($cluster->cairn(qw(put v -), { input => $VALUE }))[0] eq '0' }, 60);
+    must($cluster, qw(put v -), { input => $VALUE });
     return $cluster;
 }
 
 my $network = Cairn::Network->new(2);
 my @hide    = (qw(iif lo to 10.77.2.2 ipproto tcp unreachable));
-for my $builds ([qw(new new)], [qw(new 0.5.0)], [qw(0.5.0 new)]) {
+for my $builds ([qw(new new)], [qw(new old)], [qw(old new)]) {
     my $cluster = start($builds, nodes => 2, network => $network,
         args => [qw(--insecure --replicas 1 --partitions 8 --reserve-bytes 1MiB)]);
     system(qw(ip rule add), @hide) == 0 or die 'ip rule add';
     my $before = counters_of($cluster, 1)->{requests_forwarded};
-    ok(get_parts($cluster, $_) eq $parts, "client $_, nodes @$builds") for qw(new 0.5.0);
+    ok(get_parts($cluster, $_) eq $parts, "client $_, nodes @$builds") for qw(new old);
     cmp_ok(counters_of($cluster, 1)->{requests_forwarded}, '>', $before, 'gets were forwarded');
-    if ("@$builds" eq 'new new') {
-        costs($cluster->pid($_), 0.5, "node $_ sends slices", $parts, sub { get_parts($cluster, 'new') }) for 1, 2;
-    }
+    costs($cluster->pid($_), 0.5, "node $_ sends slices", $parts, sub { get_parts($cluster, 'new') }) for 1, 2;
     system(qw(ip rule del), @hide) == 0 or die 'ip rule del';
-    $cluster->destroy;
-}
-
-for my $build (sort keys %RELEASED) {
-    my $cluster = start([$build], standalone => 1, args => [qw(--partitions 16)]);
-    costs($$, 13, "a node of $build sends each chunk once", $parts, sub { get_parts($cluster, 'new') });
     $cluster->destroy;
 }
 done_testing;

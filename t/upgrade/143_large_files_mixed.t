@@ -1,6 +1,6 @@
 #!/usr/bin/perl
-# Shows that this mount and that of 0.5.0 share large files, on nodes of either version. A file that
-# stays open through the upgrade of the nodes is held from then on.
+# Shows that this mount and that of the latest release share large files, on nodes of either
+# version. Both go on holding a file that stays open through the upgrade of the nodes.
 #
 # Tier: slow
 use strict;
@@ -14,7 +14,7 @@ use Cairn::Upgrade qw(counters_of released_build wait_level);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
-my $released = released_build('0.5.0');
+my $released = released_build();
 my $cluster  = Cairn::Cluster->new(start => 0, timeout => '60s', args => [qw(--partitions 4)]);
 $cluster->program($_, "$released/bin/cairnd") for $cluster->nodes;
 $cluster->start($_) for $cluster->nodes;
@@ -45,8 +45,8 @@ sub share {
 }
 
 share('old', @$_) for [qw(old new)], [qw(new old)];
-cairn('put', 'held', { input => $value });
-my $held = opened($mounts{new}->path('held'), O_RDONLY);
+cairn('put', "held-$_", { input => $value }) for keys %mounts;
+my %held = map { $_ => opened($mounts{$_}->path("held-$_"), O_RDONLY) } keys %mounts;
 
 sub restart_all {
     my @options = @_;
@@ -61,16 +61,13 @@ restart_all();
 wait_level($cluster, known_level());
 share('new', @$_) for [qw(old new)], [qw(new old)];
 
-cairn('put', 'unheld', { input => $value });
-my $unheld = opened($mounts{old}->path('unheld'), O_RDONLY);
-my $keep   = scaled(20);    # twice the period that the mount has learned
-cairn(qw(del held unheld));
+my $keep = scaled(20);    # twice the period that the mounts have learned
+cairn(qw(del held-new held-old));
 restart_all('--keep-replaced', "${keep}s");
 sleep $keep;
-wait_until('the other values to be freed', sub { counters_of($cluster, 1)->{store_replaced_bytes} <= 11 << 20 }, 60);
-ok(rest_of($held) eq $value, 'the new mount holds the file that it opened before the upgrade');
-ok(!defined sysread($unheld, my $byte, 1) && $!{ESTALE}, 'the old mount gets ESTALE, as it always has');
+wait_until('the other values to be freed', sub { counters_of($cluster, 1)->{store_replaced_bytes} <= 22 << 20 }, 60);
+ok(rest_of($held{$_}) eq $value, "the $_ mount holds the file that it opened before the upgrade") for sort keys %held;
 
-close $_ for $held, $unheld;
+close $_ for values %held;
 is($_->unmount, 0, 'unmounted') for values %mounts;
 done_testing;

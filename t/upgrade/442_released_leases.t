@@ -1,6 +1,6 @@
 #!/usr/bin/perl
 # Shows that released and current mounts share a directory coherently, on released nodes and on
-# current ones. There are enough current mounts for some to take name leases where nodes have them.
+# current ones. There are enough current mounts for some to take name leases.
 #
 # Tier: slow
 use strict;
@@ -11,7 +11,7 @@ use Cairn::Mount qw(error_of read_bytes);
 use Cairn::Scale qw(counter make_tree);
 use Cairn::Upgrade qw(released_build);
 
-my $released = released_build('0.2.0') . '/bin';
+my $released = released_build() . '/bin';
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
 sub share_on {

@@ -1,9 +1,8 @@
 #!/usr/bin/perl
-# Shows that a mount of 0.3.0 and a current one take turns with locks, in a cluster at the newest
-# feature level and in one that is held at level 14. It covers flock and ranges, tables with a
-# waiter's line, a shared counter, and living and dead holders on either side. A mount of each later
-# release does the same at its own level, without the cases of a waiter's line.
-# t/mount/basics/551_mount_released.t covers older releases, renames and appends.
+# Shows that a mount of the latest release and a current one take turns with locks, in a cluster at
+# the newest feature level and in one that is held at the release's. It covers flock and ranges,
+# tables with a waiter's line, a shared counter, and living and dead holders on either side.
+# t/mount/basics/551_mount_released.t covers renames and appends.
 #
 # Tier: slow
 use strict;
@@ -11,21 +10,20 @@ use warnings;
 use Test::More;
 use Fcntl qw(:DEFAULT :flock);
 use File::Temp qw(tempdir);
+use List::Util qw(uniq);
 use POSIX ();
 use Time::HiRes qw(sleep time);
 use Cairn::Cluster qw(known_level wait_until);
 use Cairn::Mount qw(error_of read_bytes write_bytes);
 use Cairn::Scale qw(in_parallel);
-use Cairn::Upgrade qw(level_of release_of released_build releases_since);
+use Cairn::Upgrade qw(level_of released_build released_level);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
-# The released mount at each level.
-my %released = (known_level() => '0.3.0', map { release_of($_)->{level} => $_ } releases_since('0.3.0'));
-$_ = released_build($_) . '/bin/cairn-fuse' for values %released;
+my $released = released_build() . '/bin/cairn-fuse';
 my %other    = (released => 'current', current => 'released');
 my @sides    = sort keys %other;
-my @levels   = sort keys %released;
+my @levels   = uniq released_level(), known_level();
 my @kinds    = qw(flock range);
 my $local    = tempdir(CLEANUP => 1);
 
@@ -79,14 +77,11 @@ sub end_locker {
 
 my (%clusters, %mounts);
 
-sub program_of {
-    my ($level, $side) = @_;
-    return $side eq 'released' ? $released{$level} : undef;
-}
+sub program_of { return $_[0] eq 'released' ? $released : undef }
 
 sub new_mount {
     my ($level, $side) = @_;
-    return Cairn::Mount->new(source => $clusters{$level}->endpoints, program => program_of($level, $side), options => 'timeout=60s');
+    return Cairn::Mount->new(source => $clusters{$level}->endpoints, program => program_of($side), options => 'timeout=60s');
 }
 
 # Whether a lock table has a line of this process.
@@ -112,7 +107,7 @@ sub exclusion {
     end_locker(granted($waiter));
 }
 
-# A mount of 0.3.0 reads and rewrites a table in which a current mount is listed as waiting.
+# The released mount reads and rewrites a table in which a current mount is listed as waiting.
 sub waiter_line {
     my ($level, $kind, $side) = @_;
     my %path   = map { $_ => $mounts{$level}{$_}->path("waiter-$kind-$side") } @sides;
@@ -145,10 +140,9 @@ sub counter {
     is(@counted . ' ' . read_bytes($paths[0]), '4 100', 'two processes on each mount lose no increment');
 }
 
-# A mount of 0.3.0 with -o ro locks the name. A later one does so only below level 15.
 sub first_lock_of_reader {
     my ($level, $side) = @_;
-    my $reader = Cairn::Mount->new(source => $clusters{$level}->endpoints, program => program_of($level, $side), options => 'timeout=60s,ro');
+    my $reader = Cairn::Mount->new(source => $clusters{$level}->endpoints, program => program_of($side), options => 'timeout=60s,ro');
     my $path   = $mounts{$level}{ $other{$side} }->path("read-only-$side");
     write_bytes($path, 'x');
     open my $file, '<', $reader->path("read-only-$side") or die "open: $!";
@@ -159,7 +153,7 @@ sub first_lock_of_reader {
 }
 
 for my $level (@levels) {
-    $clusters{$level} = Cairn::Cluster->new(nodes => 1, args => [ $level < known_level() ? ('--feature-level-max', $level) : () ]);
+    $clusters{$level} = Cairn::Cluster->new(nodes => 1, args => [ '--feature-level-max', $level ]);
     wait_until("level $level", sub { level_of($clusters{$level}) == $level });
     $mounts{$level} = { (map { $_ => new_mount($level, $_) } @sides), waiting => new_mount($level, 'current') };
 }
@@ -187,7 +181,7 @@ for my $level (@levels) {
     for my $kind (@kinds) {
         subtest "level $level, $kind" => sub {
             exclusion($level, $kind, $_) for @sides;
-            waiter_line($level, $kind, $_) for $released{$level} eq $released{14} ? @sides : ();
+            waiter_line($level, $kind, $_) for @sides;
             counter($level, $kind);
         };
     }

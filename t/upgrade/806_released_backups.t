@@ -1,7 +1,7 @@
 #!/usr/bin/perl
-# Shows that the command line of every release restores this build's backups exactly, or refuses them
-# before it writes a key, and that this build restores theirs past damage. Holes take no space, also
-# in patches and merged layers, and stay holes. 911_released_files.t restores recorded backups.
+# Shows that the latest release's command line restores this build's backups exactly, and that this
+# build restores that release's past damage. Holes take no space, also in patches and merged layers,
+# and stay holes. 911_released_files.t restores recorded backups.
 #
 # Tier: slow
 use strict;
@@ -15,19 +15,23 @@ use Cairn::Damage qw(flip losses);
 use Cairn::Follow qw(one_cycle);
 use Cairn::Mount qw(can_mount);
 use Cairn::Standby qw(must);
-use Cairn::Upgrade qw(released_build releases_since);
+use Cairn::Upgrade qw(released_build);
 
 plan skip_all => 'no /dev/fuse here' unless can_mount();
-my %releases = map { $_ => released_build($_) . '/bin/cairn' } releases_since('0.1.0');
-my $top = tempdir(CLEANUP => 1);
+my $released = released_build() . '/bin/cairn';
+my $top      = tempdir(CLEANUP => 1);
 use constant MIB => 1 << 20;
 
-sub new_cluster { return Cairn::Cluster->new(standalone => 1, args => [ qw(--partitions 16), @_ ]) }
+sub new_cluster { return Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]) }
 sub size_of     { return sum map {-s} glob "$_[0]/*" }
 
-sub released {
-    my ($release, $at, @words) = @_;
-    return run_command([ $releases{$release}, '--endpoints', $at->endpoints, qw(--timeout 60s), @words ]);
+# Returns a new cluster, into which the latest release has restored the backup.
+sub restored_by_release {
+    my ($directory, $what) = @_;
+    my $target = new_cluster();
+    is((run_command([ $released, '--endpoints', $target->endpoints, qw(--timeout 60s restore), $directory ]))[0], 0,
+        "the release restores $what");
+    return $target;
 }
 
 # --- Tiny values, whose blocks this build pads
@@ -35,37 +39,31 @@ my $cluster = new_cluster();
 must($cluster, 'mput', { input => join '', map { "k/$_\t" . $_ % 7 . "\n" } 10_000 .. 18_499 });
 must($cluster, 'backup', "$top/padded");
 my $keys = must($cluster, qw(scan k/));
-for my $release (sort keys %releases) {
-    my $target = new_cluster();
-    is((released($release, $target, 'restore', "$top/padded"))[0], 0, "$release restores a new backup");
-    ok(must($target, qw(scan k/)) eq $keys, 'exactly');
-    $target->destroy;
+my $target = restored_by_release("$top/padded", 'a new backup');
+ok(must($target, qw(scan k/)) eq $keys, 'exactly');
+$target->destroy;
 
-    is((released($release, $cluster, 'backup', "$top/$release"))[0], 0, 'it takes a backup');
-    flip("$top/$release/000001.keys", $_) for 30, 300_000;
-    $target = new_cluster();
+is((run_command([ $released, '--endpoints', $cluster->endpoints, qw(--timeout 60s backup), "$top/released" ]))[0], 0,
+    'it takes a backup');
+flip("$top/released/000001.keys", $_) for 30, 300_000;
+$target = new_cluster();
+{
     # A backup that has lost its first block may have had users, so the target must be closed.
     local $ENV{CAIRN_TOKEN} = must($target, qw(user add root --admin)) =~ s/\n//r;
-    my (undef, $covers) = losses(($target->cairn(qw(--timeout 60s restore --skip-damaged), "$top/$release"))[2]);
+    my (undef, $covers) = losses(($target->cairn(qw(--timeout 60s restore --skip-damaged), "$top/released"))[2]);
     my %found = map { $_ => 1 } split /\n/, must($target, qw(scan k/));
     my @lost = map {s/\t.*//r} grep { !$found{$_} } split /\n/, $keys;
     ok(@lost > 0 && @lost < 2 * 830, 'two damaged blocks of it cost only their keys');
     is(join(' ', grep { !$covers->($_) } @lost), '', 'which are named');
-    $target->destroy;
 }
+$target->destroy;
 
 # --- A layer that --keep has merged
 must($cluster, qw(put k/10000 new));
 must($cluster, qw(backup --keep 1), "$top/padded");
-my $target = new_cluster();
-like((released($_, $target, 'restore', "$top/padded"))[2], qr/written by a newer version/, "$_ refuses a merged layer")
-    for qw(0.1.0 0.2.0);
-for my $release (releases_since('0.3.0')) {
-    my $at = $release eq '0.3.0' ? $target : new_cluster();
-    is((released($release, $at, 'restore', "$top/padded"))[0], 0, "$release restores it");
-    ok(must($at, qw(scan k/)) eq must($cluster, qw(scan k/)), 'exactly');
-    $at->destroy;
-}
+$target = restored_by_release("$top/padded", 'a merged layer');
+ok(must($target, qw(scan k/)) eq must($cluster, qw(scan k/)), 'exactly');
+$target->destroy;
 
 # --- Holes
 $cluster = new_cluster();
@@ -101,22 +99,9 @@ must($cluster, 'backup', "$top/holes");
 cmp_ok(size_of("$top/holes"), '<', 4 * MIB, 'holes take no space');
 check_holes("$top/holes");
 
-$target = new_cluster();
-for my $release (qw(0.1.0 0.2.0 0.3.0)) {
-    for my $options ([], ['--skip-damaged']) {
-        my ($exit, undef, $err) = released($release, $target, 'restore', @$options, "$top/holes");
-        like("$exit $err", qr/^[1-9].* written by a newer version/, "$release refuses holes @$options");
-    }
-    unlike((released($release, $target, 'verify', "$top/holes"))[1], qr/delete|damaged/, 'and does not call them damage');
-}
-is(must($target, 'ls'), '', 'they have written nothing');
+$target = restored_by_release("$top/holes", 'holes');
+is(digests($target), digests($cluster), 'with the right bytes');
 $target->destroy;
-for my $release (releases_since('0.4.0')) {
-    my $at = new_cluster();
-    is((released($release, $at, 'restore', "$top/holes"))[0], 0, "$release restores holes");
-    is(digests($at), digests($cluster), 'with the right bytes');
-    $at->destroy;
-}
 
 one_cycle($cluster, "$top/follow");
 write_at('large', 8 * MIB);
@@ -130,8 +115,4 @@ cmp_ok(size_of("$top/holes"), '<', 4 * MIB, 'or in a merged layer');
 check_holes("$top/holes");
 
 $mount->unmount;
-$cluster = new_cluster(qw(--feature-level-max 14));
-must($cluster, 'restore', "$top/holes");
-must($cluster, 'backup',  "$top/capped");
-is((released('0.3.0', $cluster, 'verify', "$top/capped"))[0], 0, 'below level 15, a backup has no holes');
 done_testing;

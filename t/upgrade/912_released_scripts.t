@@ -1,7 +1,8 @@
 #!/usr/bin/perl
-# Shows that the SQL that was written for each release gives the same results today, on that release's
-# data. So do the scripts and programs of the latest release. These also run with that release's own
-# command line, mount and extension against the current nodes. t/released/README.md describes the files.
+# Shows that the SQL that was written for each release gives the same results today, on that
+# release's data. So do the scripts and programs of the latest release. These also run with that
+# release's own command line, mount and extension against the current nodes. t/released/README.md
+# describes the files.
 #
 # Tier: slow
 use strict;

@@ -1,6 +1,6 @@
 #!/usr/bin/perl
 # Shows that a SQL commit finds the remedy for each cause of a failed lock check, both on a node of
-# 0.3.0, which does not name the cause, and on a current one.
+# the latest release and on a current one.
 #
 # Tier: slow
 use strict;
@@ -11,7 +11,7 @@ use Cairn::Postgres;
 use Cairn::Upgrade qw(released_build);
 use Test::More;
 
-my $released = released_build('0.3.0');
+my $released = released_build();
 my $cluster  = Cairn::Cluster->new(standalone => 1, start => 0, args => [qw(--partitions 16)]);
 my @servers  = map { Cairn::Postgres->new(endpoints => $cluster->endpoints) } 1, 2;
 my ($writer, $other) = map { $_->select->session } @servers;

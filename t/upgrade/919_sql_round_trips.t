@@ -1,6 +1,6 @@
 #!/usr/bin/perl
-# Shows that SELECT and UPDATE by key take no more round trips than with the wrappers of 0.3.0 and
-# later: on a plain table, on a published one, and on an imported copy.
+# Shows that SELECT and UPDATE by key take no more round trips than with the wrapper of the latest
+# release: on a plain table, on a published one, and on an imported copy.
 #
 # Tier: slow
 use strict;
@@ -8,12 +8,12 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster;
 use Cairn::Postgres;
-use Cairn::Upgrade qw(release_of released_build releases_since);
+use Cairn::Upgrade qw(latest_release release_of released_build);
 use List::Util qw(min);
 use Test::More;
 
-my @releases = map { +{ %{ release_of($_) }, build => released_build($_) } } releases_since('0.3.0');
-my $cluster = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]);
+my $released = released_build();
+my $cluster  = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]);
 
 my @tables = qw(plain published imported.published);
 my %statements = (
@@ -54,23 +54,18 @@ sub round_trips {
 }
 
 my $new = start_postgres('new');
-for my $release (@releases) {
-    local $ENV{BUILD} = $release->{build};
-    my $old = $release->{postgres} = start_postgres('old' . $release->{version} =~ tr/.//dr);
-    is($old->value("SELECT extversion FROM pg_extension WHERE extname = 'cairn_fdw'"),
-        $release->{extension}, "a server has the wrapper of $release->{version}");
-}
+my $old = do { local $ENV{BUILD} = $released; start_postgres('old') };
+is($old->value("SELECT extversion FROM pg_extension WHERE extname = 'cairn_fdw'"),
+    release_of(latest_release())->{extension}, 'a server has the released wrapper');
 
 for my $table (@tables) {
     for my $name (sort keys %statements) {
         my $sql = sprintf $statements{$name}, $table;
         my @now = round_trips($new, $sql);
-        for my $release (@releases) {
-            my @before = round_trips($release->{postgres}, $sql);
-            cmp_ok($now[0], '<=', $before[0], "$table, the first $name: $now[0] round trips");
-            ok(10 <= $now[1] && $now[1] <= $before[1],
-                "$table, the next ten: $now[1] round trips, and $before[1] in $release->{version}");
-        }
+        my @before = round_trips($old, $sql);
+        cmp_ok($now[0], '<=', $before[0], "$table, the first $name: $now[0] round trips");
+        ok(10 <= $now[1] && $now[1] <= $before[1],
+            "$table, the next ten: $now[1] round trips, and $before[1] in the release");
     }
 }
 

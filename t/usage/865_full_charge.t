@@ -72,9 +72,9 @@ subtest 'du' => sub {
     $sum += $_->{stored_bytes} for values %$du;
     is($sum, $all->{stored_bytes}, 'the lines add up');
     like(must($cluster, qw(du --wide)), qr/ \(unattributed\)\n.* \(all keys\)\n\z/, 'the wide table shows the rest');
-    my @released = (released_build('0.3.0') . '/bin/cairn', '--endpoints', $cluster->endpoints);
+    my @released = (released_build() . '/bin/cairn', '--endpoints', $cluster->endpoints);
     ok(wait_until('equal tables', sub { must($cluster, qw(du -b)) eq (run_command([ @released, qw(du -b) ]))[1] }),
-        'the plain one is that of 0.3.0');
+        'the plain one is that of the latest release');
 };
 
 is(join(' ', map { $_->{state} } values %{ quotas() }), 'ok ok ok ok ok', 'with enough space, no quota is exceeded');

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that a tenant whose values are within her quota cannot cost another tenant his history. Once
-# the node is 80% full, it refuses her attributes and hard-linked files. When it is full all the same,
-# it trims her rule first, although his is larger.
+# the node is 80% full, it refuses her attributes and hard-linked files. When it is full all the
+# same, it trims her rule first, although his is larger.
 #
 # Tier: slow
 use strict;

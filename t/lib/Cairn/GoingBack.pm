@@ -258,7 +258,7 @@ my @formats = (
                 "$p/rows/27\n$p/rows/47\n", 'a lookup');
         },
     },
-    {   name          => 'quotas, from level 15 with their full charges',
+    {   name          => 'quotas',
         is_in_backups => 1,
         write         => sub {
             must($cluster, qw(quota set --bytes 1GiB --keys 1000), "$_[0]/rows/");

@@ -10,16 +10,15 @@ use Cairn::Cluster qw(run_command);
 
 our @EXPORT_OK = qw(regress);
 
-# Takes the node's `program`, if it is not this build's, and the tests to run `without`. Returns the
-# exit code, standard output and standard error.
+# Takes the node's `program`, if it is not this build's. Returns the exit code, standard output and
+# standard error.
 sub regress {
     my (%options) = @_;
     my $cluster = Cairn::Cluster->new(standalone => 1, start => 0);
     $cluster->program(1, $options{program}) if $options{program};
     $cluster->start(1);
     $cluster->wait_ready;
-    local $ENV{CAIRN_ENDPOINTS}    = $cluster->endpoints;
-    local $ENV{PG_REGRESS_WITHOUT} = $options{without} // '';
+    local $ENV{CAIRN_ENDPOINTS} = $cluster->endpoints;
     my $build = $ENV{BUILD} // 'build';
     return run_command([ 't/lib/pg-regress', tempdir(CLEANUP => 1), "$build/pgext" ], timeout => 300);
 }

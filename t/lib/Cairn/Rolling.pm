@@ -1,18 +1,18 @@
 package Cairn::Rolling;
 
-# upgrade_from(VERSION) upgrades a cluster under load, node by node, from a release to the current
-# build. There must be no error and no lost write, and the builds must repair each other's stores.
-# After the upgrade, the released client still works. If the feature level has risen, the released
-# node refuses to start; otherwise the cluster can go back to it.
+# upgrade_from_latest upgrades a cluster under load, node by node, from the latest release to the
+# current build. There must be no error and no lost write, and the builds must repair each other's
+# stores. After the upgrade, the released client still works. If the feature level has risen, the
+# released node refuses to start; otherwise the cluster can go back to it.
 use strict;
 use warnings;
 use Exporter 'import';
 use POSIX ();
 use Test::More;
 use Cairn::Cluster qw(bin known_level run_command wait_until);
-use Cairn::Upgrade qw(release_of released_build released_path);
+use Cairn::Upgrade qw(latest_release released_build released_level released_path);
 
-our @EXPORT_OK = qw(levels put_and_get restart upgrade_from);
+our @EXPORT_OK = qw(levels put_and_get restart upgrade_from_latest);
 
 my $build     = $ENV{BUILD} // 'build';
 my $known     = known_level();
@@ -69,8 +69,7 @@ sub spoil_and_mend {
     $cluster->start($n);
     $cluster->wait_ready;
     is(($cluster->cairn('put', '--if-version', $version, "victim/$n", 'new'))[0], 0, "a write looks at what rotted on n$n");
-    # The releases log "whole again".
-    wait_until("n$n to be repaired", sub { $cluster->log_text($n) =~ /damaged store was repaired| whole again/ });
+    wait_until("n$n to be repaired", sub { $cluster->log_text($n) =~ /damaged store was repaired/ });
 }
 
 # Returns the feature level that each node logged last, or $first if it logged none.
@@ -110,20 +109,9 @@ sub check_load {
     is(scalar keys %written, 0, 'none is lost') or diag((sort keys %written)[0]);
 }
 
-# Returns what a node of the release logs when it finds the data of a higher level.
-sub refusal_of {
-    my ($release) = @_;
-    return qr/store of format 5, this build knows 2/ if $release eq '0.1.0-alpha';
-    my ($uses, $level) = ("the cluster uses feature level $known", release_of($release)->{level});
-    return qr/$uses, and this version of Cairn knows up to $level/ if $release eq '0.1.0';
-    return qr/$uses, but this version of Cairn supports only up to $level/;
-}
-
-sub upgrade_from {
-    my ($release)        = @_;
-    my $released         = released_build($release) . '/bin/cairnd';
-    my $level            = release_of($release)->{level};
-    my $released_version = $release =~ s/-alpha//r;    # as its programs report it
+sub upgrade_from_latest {
+    my ($release, $level) = (latest_release(), released_level());
+    my $released = released_build() . '/bin/cairnd';
     my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)], start => 0);
     # write_victims waits for an idle flush. A restart ends this option.
     $cluster->program($_, $released), $cluster->start($_, qw(--flush-idle-ms 50)) for 1 .. 3;
@@ -137,18 +125,18 @@ sub upgrade_from {
     restart($cluster, 2, undef);
     spoil_and_mend($cluster, 3, $versions{3});    # repaired by the current build
     is(levels($cluster, $level), "$level $level $level", "while a node of $release is there, nothing newer is used");
-    like(($cluster->cairn('status'))[1], qr/^n1 .* \Q$version\E  .*^n3 [^\n]* \Q$released_version\E  /ms, 'the status shows which nodes are upgraded');
-    if ($level > 1) {    # all nodes can run the current build, and still go back
-        restart($cluster, 3, undef, '--feature-level-max', $level);
-        put_and_get($cluster, 'capped');
-        restart($cluster, 3, $released);
-    }
+    like(($cluster->cairn('status'))[1], qr/^n1 .* \Q$version\E  .*^n3 [^\n]* \Q$release\E  /ms, 'the status shows which nodes are upgraded');
+
+    # All nodes can run the current build, and still go back.
+    restart($cluster, 3, undef, '--feature-level-max', $level);
+    put_and_get($cluster, 'capped');
+    restart($cluster, 3, $released);
     restart($cluster, 2, $released);
     restart($cluster, $_, undef) for 2, 3;
     wait_until('the level to rise', sub { levels($cluster, $level) eq "$known $known $known" });
     check_load($cluster, $end, $out);
 
-    my @client = (released_path($release, 'bin/cairn'), '--endpoints', $cluster->endpoints);
+    my @client = (released_path('bin/cairn'), '--endpoints', $cluster->endpoints);
     run_command([ @client, 'put', 'client', $release ]);
     is((run_command([ @client, 'get', 'client' ]))[1], $release, 'the released client writes and reads');
 
@@ -161,7 +149,8 @@ sub upgrade_from {
         return;
     }
     is($cluster->reap($_), 1, "the released build ends on n$_") for 1 .. 3;
-    like($cluster->log_text($_), refusal_of($release), 'and says why') for 1 .. 3;
+    my $refusal = qr/the cluster uses feature level $known, but this version of Cairn supports only up to $level/;
+    like($cluster->log_text($_), $refusal, 'and says why') for 1 .. 3;
     $cluster->destroy;
 }
 

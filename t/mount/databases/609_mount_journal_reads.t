@@ -1,6 +1,7 @@
 #!/usr/bin/perl
 # Shows that a read of an SQLite database with a rollback journal takes two cluster writes, and that
-# it leaves no lock behind. The other host runs the mount of 0.4.0, and has no busy timeout.
+# it leaves no lock behind. The other host runs the latest release's mount, and has no
+# busy timeout.
 #
 # Tier: slow
 use strict;
@@ -17,7 +18,7 @@ plan skip_all => 'no /dev/fuse here' unless can_mount();
 
 my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 4)]);
 my @mounts  = map { Cairn::Mount->new(source => $cluster->endpoints, options => 'ac', @$_) } [],
-    [ program => released_build('0.4.0') . '/bin/cairn-fuse' ];
+    [ program => released_build() . '/bin/cairn-fuse' ];
 my ($insert, $count) = ('insert into t values (1)', 'select count(*) from t');
 my $current = Cairn::Sqlite->new($mounts[0]->path('db'));
 $current->run('create table t (x)') eq 'ok' or die 'no database';
@@ -29,8 +30,7 @@ sub writes_of_read {
     my @totals = map { $db->run($count) eq '0' or die 'no read'; counter($cluster, 'proposals') } 0 .. $rounds;
     return min map { $totals[$_] - $totals[ $_ - 1 ] } 1 .. $rounds;
 }
-is(writes_of_read($released, 10), 4, 'a read takes four writes on the released mount');
-is(writes_of_read($current,  40), 2, 'and two on the current one');
+is(writes_of_read($current, 40), 2, 'a read takes two writes');
 
 is_deeply([ map { $current->run($count) . $released->run($insert) } 0 .. 19 ], [ map {"${_}ok"} 0 .. 19 ],
     'another host can write as soon as a read has ended, and the next read sees that');

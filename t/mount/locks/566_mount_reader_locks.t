@@ -8,7 +8,7 @@ use Test::More;
 use Fcntl qw(:flock);
 use File::Temp qw(tempdir);
 use Cairn::Cluster qw(run_command wait_until);
-use Cairn::Mount qw(write_bytes);
+use Cairn::Mount;
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 delete @ENV{ grep { /^CAIRN_(TOKEN|USER)/ } keys %ENV };

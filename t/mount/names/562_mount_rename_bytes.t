@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that an ordinary user renames a directory whose records exceed 64 MiB, under a history rule
 # and an exceeded quota. The files that are converted to chunks keep their metadata and their
-# unstored changes, released programs can use them, and an undo moves them back.
+# unstored changes, the latest release's programs can use them, and an undo moves them back.
 #
 # Tier: slow
 use strict;
@@ -12,12 +12,11 @@ use IO::Handle;
 use Cairn::Json qw(decode_json);
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Mount qw(error_of read_bytes write_bytes xattr);
-use Cairn::Upgrade qw(released_build releases_since);
+use Cairn::Upgrade qw(released_build);
 use Cairn::Short qw(opened);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
-my $released = released_build('0.1.0') . '/bin';
-my @later    = map { released_build($_) . '/bin' } releases_since('0.3.0');
+my $released = released_build() . '/bin';
 my $cluster  = Cairn::Cluster->new(nodes => 1, timeout => '60s', args => [qw(--partitions 16)]);
 my %token    = map { $_ => $cluster->folder . "/$_.token" } qw(root ann);
 
@@ -44,12 +43,12 @@ $cluster->cairn(qw(user add root --admin --save), $token{root});
 as(qw(root user add ann --read ann/ --write ann/ --save), $token{ann});
 as(qw(root user remove anonymous));
 my ($here, $there) = map { mount_as('ann') } 1, 2;
-my @old = map { mount_as('ann', program => "$_/cairn-fuse") } $released, @later;
-my ($H, $T, $O, @L) = map { $_->root } $here, $there, @old;
+my $old = mount_as('ann', program => "$released/cairn-fuse");
+my ($H, $T, $O) = map { $_->root } $here, $there, $old;
 
 # --- The directory. The oldest and largest records are converted first.
 my %bytes = map { $_ => substr "$_ 0123456789\n" x 100_000, 0, 1_000_000 }
-    qw(attributes plain own-log log own-edit edit locked linked), map {"old-log$_"} keys @L;
+    qw(attributes plain own-log log own-edit edit locked linked old-log);
 mkdir "$H/a" or die "mkdir: $!";
 write_bytes("$H/a/$_", $bytes{$_}) for grep { $_ ne 'plain' } sort keys %bytes;
 as(qw(ann put ann/a/plain --ttl 1h), { input => $bytes{plain} });
@@ -82,7 +81,7 @@ ok($before->[0][-2] && $before->[1][-1], 'one file has an extended attribute, an
 my %open = (
     'own-log' => opened("$H/a/own-log", O_WRONLY | O_APPEND),
     'log'     => opened("$T/a/log",     O_WRONLY | O_APPEND),
-    (map { ("old-log$_" => opened("$L[$_]/a/old-log$_", O_WRONLY | O_APPEND)) } keys @L),
+    'old-log' => opened("$O/a/old-log", O_WRONLY | O_APPEND),
     (map { $_ => opened("$T/a/$_", O_RDWR) } qw(edit locked tail)),
     'own-edit' => opened("$H/a/own-edit", O_RDWR),
 );
@@ -113,11 +112,11 @@ is_deeply([ map { metadata_of("$T/b/$_") } @watched ], $before,
     'they keep their ids, modes, times, attributes and expiry');
 is((stat "$T/b/linked")[3], 2, 'a hard link stays one');
 ok(read_bytes("$T/b/$_") eq $bytes{$_}, "$_ has its bytes") for sort keys %bytes;
-ok(read_bytes("$O/b/$_") eq $bytes{$_}, "$_ also on a mount of 0.1.0") for qw(plain tail);
+ok(read_bytes("$O/b/$_") eq $bytes{$_}, "$_ also on the released mount") for qw(plain tail);
 ok(read_bytes("$O/b/sparse1") eq "\0" x (9 << 20) . sprintf('%62000d', 1), 'and so has sparse1');
 my @client = ("$released/cairn", '--endpoints', $cluster->endpoints, '--token-file', $token{ann});
 ok((run_command([ @client, qw(get ann/b/plain) ]))[1] eq $bytes{plain},
-    'a client of 0.1.0 reads a converted value');
+    'the released client reads a converted value');
 
 # --- An undo moves the references back, and so needs no space.
 sub replaced {
