@@ -496,6 +496,7 @@ static void add_user(struct cluster *cluster)
     users.users = &item;
     users.n_users = 1;
     Cairn__V1__Hello hello = CAIRN__V1__HELLO__INIT;
+    hello.level = LEVEL_KNOWN;
     hello.users = (ProtobufCBinaryData){ cairn__control__users__pack(&users, packed), packed };
     hello.users_version = 1;
     hello.tells_users = true;

@@ -114,6 +114,7 @@ void node_link_up(struct node *node, struct peer_link *link)
     if (!node->log) {
         return;
     }
+    node_use_level(node);
     peer_link_open(link);
     read_index_lost(&node->reads, link);
     bool has_restarted = rollback_take_restart(node->recall, link);

@@ -44,7 +44,7 @@ static int open_log(struct node *node, struct err *err)
         .logger = node->logger,
         .directory = directory,
         .node_id = node->id,
-        .level = node->groups.topology->feature_level,
+        .level = node->format_level,
         .cache_bytes = node->config.log_cache_bytes,
         .segment_bytes = node->config.log_segment_bytes,
         .expected = expected,
@@ -119,7 +119,7 @@ static int open_store(struct node *node, struct err *err)
         .logger = node->logger,
         .directory = directory,
         .node_id = node->id,
-        .level = node->groups.topology->feature_level,
+        .level = node->format_level,
         .map_bytes = node->config.map_bytes,
         .spare_bytes = node->config.overlay_bytes + node->config.log_bytes,
         .overlay_bytes_max = node->config.overlay_bytes,
@@ -160,6 +160,7 @@ static void make_host(struct node *node)
         .scratch = node->scratch,
         .hash_seed = node->groups.topology->hash_seed,
         .feature_level = node->groups.topology->feature_level,
+        .keeps_formats = node->format_level < LEVEL_FLOOR,
         .is_gathered = node->groups.topology->is_gathered,
         .election_timeout_ms = node->config.election_timeout_ms,
         .heartbeat_ms = node->config.heartbeat_ms,
@@ -183,8 +184,23 @@ static bool has_replica_ended(void *log, uint32_t group, uint64_t replica)
     return replica < newest || (replica == newest && is_over);
 }
 
+/* Whether this node can commit entries before it has met another node. */
+static bool commits_alone(const struct node *node)
+{
+    const struct topology *topology = node->groups.topology;
+    for (size_t i = 0; !node->config.is_offline && i < topology->partition_count; i++) {
+        const struct topology_partition *group = &topology->partitions[i];
+        if (group->replica_count == 1 && group->replicas[0].node_id == node->id) {
+            return true;
+        }
+    }
+    return false;
+}
+
 int node_open_cluster(struct node *node, struct err *err)
 {
+    node->format_level =
+        commits_alone(node) ? node->groups.topology->feature_level : node_stored_level(node);
     node->scratch = MEM_NEW(struct replica_scratch);
     node->images = images_new(node);
     node->scrub = scrub_new(node);
@@ -223,6 +239,7 @@ int node_open_cluster(struct node *node, struct err *err)
                  node->groups.topology->feature_level, node_level_cap(node), LEVEL_KNOWN);
     }
     if (status == 0) {
+        node_report_unconverted(node);
         node_check_settings(node); /* before the first client is heard */
         node_follow_role(node);
         requests_admit(&node->requests, 0, NULL);

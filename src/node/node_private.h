@@ -17,6 +17,7 @@
 #include "node/membership/address_check.h"
 #include "node/membership/join.h"
 #include "node/node.h"
+#include "node/node_level.h"
 #include "node/node_settings.h"
 #include "replica/replica.h"
 #include "node/membership/revocations.h"
@@ -65,6 +66,7 @@ struct node {
     char *bootstrap;           /* canonical list */
     struct buf genesis_packed; /* empty until the cluster is formed */
     Cairn__Control__Genesis *genesis;
+    uint32_t format_level; /* the feature level whose formats the log and the store write */
     bool is_member;      /* it has the genesis, and has opened what the cluster needs of it */
     struct save *saving; /* the topology is being written */
     bool save_again;
@@ -267,12 +269,6 @@ bool node_plan_moves(struct node *node, struct topology *changed);
 int node_take_topology(struct node *node, struct span packed, struct err *err);
 /* The same while the node runs. */
 void node_hear_topology(struct node *node, struct span packed);
-/* The feature level that this node announces: its build's, or a lower --feature-level-max. */
-uint32_t node_known_level(const struct node *node);
-/* The value of --feature-level-max if it is below the build's level, otherwise 0. */
-uint32_t node_level_cap(const struct node *node);
-/* Returns ERR_FORMAT if this node must not run in a cluster at this feature level. */
-int node_check_level(const struct node *node, uint32_t level, struct err *err);
 /* For people: ERR_CLUSTER_MISMATCH, since this node isn't in it. */
 int node_refuse_stranger(const struct node *node, const struct topology *topology, struct err *err);
 /* The control group is led here from now on. */
@@ -343,8 +339,6 @@ void genesis_adopt(struct node *node);
 void node_hear_greetings(struct peer_link_events *events);
 /* Says hello once more to all that are connected: there is news. */
 void node_greet_again(struct node *node);
-/* Returns ERR_FORMAT if the sender announces a feature level below the cluster's. */
-int node_check_peer_level(const struct node *node, const Cairn__V1__Hello *hello, struct err *err);
 
 /* balance.c */
 

@@ -66,68 +66,6 @@ void node_publish_topology(struct node *node)
             find_outdated(node));
 }
 
-/* --- The feature level */
-
-uint32_t node_known_level(const struct node *node)
-{
-    return node->config.feature_level_max ? node->config.feature_level_max : LEVEL_KNOWN;
-}
-
-uint32_t node_level_cap(const struct node *node)
-{
-    return node_known_level(node) < LEVEL_KNOWN ? node_known_level(node) : 0;
-}
-
-int node_check_level(const struct node *node, uint32_t level, struct err *err)
-{
-    if (level > LEVEL_KNOWN) {
-        return err_set(err, ERR_FORMAT,
-                       "the cluster uses feature level %u, but this version of Cairn supports only "
-                       "up to %d: start a newer version",
-                       level, LEVEL_KNOWN);
-    }
-    if (level > node_known_level(node)) {
-        return err_set(err, ERR_FORMAT,
-                       "the cluster uses feature level %u, but --feature-level-max is %u: the "
-                       "level cannot be lowered, so raise or remove the option",
-                       level, node_known_level(node));
-    }
-    return 0;
-}
-
-/* What every node of the topology knows; a node that isn't connected may come back as any build. */
-static uint32_t common_level(const struct node *node)
-{
-    const struct topology *topology = node->groups.topology;
-    uint32_t common = LEVEL_KNOWN;
-    for (size_t i = 0; i < topology->node_count; i++) {
-        uint64_t id = topology->nodes[i].id;
-        const struct peer_link *link = id == node->id ? NULL : peer_links_find(&node->links, id);
-        uint32_t known = id == node->id                ? node_known_level(node)
-                         : link && link->is_introduced ? link->level
-                                                       : LEVEL_FIRST;
-        common = known < common ? known : common;
-    }
-    return common;
-}
-
-static void use_level(struct node *node)
-{
-    uint32_t level = node->groups.topology->feature_level;
-    if (level != node->host.feature_level) {
-        LOG_INFO(node->logger, "event=feature_level now=%u before=%u", level,
-                 node->host.feature_level);
-        log_raise_level(node->log, level);
-        store_raise_level(node->store, level);
-        node->host.feature_level = level;
-        for (size_t i = 0; i < node->groups.count; i++) {
-            if (node->groups.replicas[i]) {
-                replica_use_level(node->groups.replicas[i]);
-            }
-        }
-    }
-}
-
 /* --- Addresses */
 
 static bool is_reachable(const char *address)
@@ -203,9 +141,9 @@ bool node_propose_topology(struct node *node, const struct topology *changed)
 /* What nodes have told of themselves, and the topology lacks. */
 static bool take_words(const struct node *node, struct topology *changed)
 {
-    uint32_t level = common_level(node);
+    uint32_t level = node_common_level(node);
     bool has_users = node_has_users(node);
-    bool is_changed = level > changed->feature_level || has_users != changed->has_users;
+    bool is_changed = level > node_stored_level(node) || has_users != changed->has_users;
     changed->feature_level = level > changed->feature_level ? level : changed->feature_level;
     changed->has_users = has_users;
     for (size_t i = 0; i < changed->node_count; i++) {
@@ -310,6 +248,7 @@ int node_take_topology(struct node *node, struct span packed, struct err *err)
     }
     topology_unref(node->groups.topology);
     node->groups.topology = topology;
+    node_apply_floor(node);
     struct buf copy = { 0 };
     buf_append_span(&copy, packed);
     buf_fini(&node->groups.packed);
@@ -317,7 +256,9 @@ int node_take_topology(struct node *node, struct span packed, struct err *err)
     trust_follow_topology(node->trust);
     if (node->log) {
         LOG_INFO(node->logger, "topology epoch=%lu", topology->epoch);
-        use_level(node);
+        if (node->groups.unconverted_level == 0) {
+            node_use_level(node);
+        }
         node->host.is_gathered = topology->is_gathered;
         node_follow_role(node);
     }

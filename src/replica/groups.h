@@ -14,6 +14,8 @@
 struct groups {
     struct topology *topology; /* NULL until the cluster is formed */
     struct buf packed;         /* the same topology, serialized */
+    /* The level in `packed` if it is below the floor, otherwise 0 (node/node_level.h). */
+    uint32_t unconverted_level;
     /* By group number; empty until the cluster is formed. */
     size_t count;
     struct replica **replicas; /* NULL: no replica here */

@@ -72,6 +72,7 @@ struct replica_host {
     struct cache_leases *cache_leases; /* who must have dropped what before an entry counts here */
     uint64_t hash_seed;
     uint32_t feature_level;
+    bool keeps_formats; /* the data is old, and gets no new kind of record yet (node/node_level.h) */
     bool is_gathered; /* the topology's setting (cluster/primaries.h) */
     uint32_t election_timeout_ms, heartbeat_ms;
     struct replica_scratch *scratch;

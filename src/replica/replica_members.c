@@ -139,7 +139,7 @@ void replica_keep_members(struct replica *replica)
 {
     const struct raft_members *members = raft_members_committed(&replica->raft);
     bool is_kept = replica->has_kept_members && replica->kept_members == members->index;
-    if (is_kept || members->count == 0 || replica->host->feature_level < LEVEL_MEMBERS) {
+    if (is_kept || members->count == 0 || replica->host->keeps_formats) {
         return;
     }
     uint8_t packed[RAFT_MEMBERS_BYTES_MAX];

@@ -605,6 +605,11 @@ static struct request *request_admit(struct requests *requests, struct request_o
     int refusal = requests->refusal != 0 && is_always_served(requests, frame->verb)
                       ? 0
                       : requests->refusal;
+    if (refusal == 0 && requests->host.groups->unconverted_level != 0 &&
+        frame->verb != VERB_STATUS) {
+        refusal = ERR_UNAVAILABLE;
+        text = LEVEL_UNCONVERTED_TEXT;
+    }
     refusal = refusal ? refusal : request_judge_asker(request, &text);
     refusal = refusal ? refusal : request_judge_loading(request, &text);
     if (refusal == 0) {

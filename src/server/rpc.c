@@ -11,9 +11,11 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "base/level.h"
 #include "base/limits.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "base/version.h"
 #include "env/memory_fit.h"
 #include "node/membership/trust.h"
 #include "request/lock/row_locks.h"
@@ -27,7 +29,7 @@
 #include "wire/tls_trust.h"
 
 enum { PAUSED_OUT_BYTES = LIMIT_CONN_OUT_BYTES / 4 };
-enum { REVOKED_LOG_US = 10 * 1000 * 1000, SHARE_LOG_US = 10 * 1000 * 1000 };
+enum { REFUSAL_LOG_US = 10 * 1000 * 1000 };
 
 #define VERSION_CHARACTERS "0123456789.-+abcdefghijklmnopqrstuvwxyz"
 
@@ -39,8 +41,8 @@ struct server {
     struct list clients;
     struct list bulk_clients; /* those that are for bulk data, oldest first */
     size_t client_count;
-    uint64_t next_revoked_log_us; /* until then, revoked certificates are refused silently */
-    uint64_t next_share_log_us;   /* the same for connections beyond a share */
+    /* Until then, clients that are refused for each of these reasons are not logged. */
+    uint64_t next_revoked_log_us, next_share_log_us, next_hello_log_us;
 };
 
 struct client {
@@ -174,11 +176,23 @@ static void answer_hello(struct client *client, const struct frame *frame, struc
     buf_fini(&packed);
 }
 
-/* 0, or why this hello is refused. */
-static int judge_hello(struct client *client, const Cairn__V1__Hello *hello)
+/* A node checks another's address with a hello that names neither a program nor a level
+ * (node/membership/join_probe.c). It gets an answer, but may send no request. */
+static bool is_address_probe(const Cairn__V1__Hello *hello)
+{
+    return hello->level == 0 && hello->name[0] == '\0';
+}
+
+/* Returns 0, or why this hello is refused. It sets *text if there is more to say than the code. */
+static int judge_hello(struct client *client, const Cairn__V1__Hello *hello, const char **text)
 {
     const uint8_t *cluster_id = node_cluster_id(client->server->node);
     if (hello->protocol_min > PROTOCOL_MAX || hello->protocol_max < PROTOCOL_MIN) {
+        return ERR_PROTOCOL_VERSION;
+    }
+    if (hello->level < LEVEL_FLOOR && !is_address_probe(hello)) {
+        *text = "this client is older than Cairn " LEVEL_FLOOR_RELEASE
+                ": upgrade it to " CAIRN_VERSION;
         return ERR_PROTOCOL_VERSION;
     }
     struct env_identity identity;
@@ -235,17 +249,35 @@ static void promote_if_member(struct client *client)
     }
 }
 
-/* A revoked client, such as the HTTP gateway of a revoked node, reconnects for as long as it runs.
- * The refusal is therefore logged at most once in REVOKED_LOG_US. */
+/* A refused client reconnects for as long as it runs. So each kind of refusal is logged at most
+ * once in REFUSAL_LOG_US. */
+static bool may_log_refusal(const struct server *server, uint64_t *next_us)
+{
+    uint64_t now_us = env_now_us(server->env);
+    if (now_us < *next_us) {
+        return false;
+    }
+    *next_us = now_us + REFUSAL_LOG_US;
+    return true;
+}
+
 static void log_revoked(const struct client *client, const char *reason)
 {
     struct server *server = client->server;
-    uint64_t now_us = env_now_us(server->env);
     struct env_identity identity;
-    if (now_us >= server->next_revoked_log_us && conn_identity(client->conn, &identity)) {
-        server->next_revoked_log_us = now_us + REVOKED_LOG_US;
+    if (conn_identity(client->conn, &identity) &&
+        may_log_refusal(server, &server->next_revoked_log_us)) {
         LOG_WARN(server->logger, "client=%s refused: %s (name \"%s\") (ERR_TLS)",
                  conn_peer(client->conn), reason, identity.name);
+    }
+}
+
+static void log_refused_hello(const struct client *client, int status, const char *text)
+{
+    struct server *server = client->server;
+    if (may_log_refusal(server, &server->next_hello_log_us)) {
+        LOG_WARN(server->logger, "client=%s refused: %s (program \"%s\"): %s",
+                 conn_peer(client->conn), err_info(status)->name, client->listed.program, text);
     }
 }
 
@@ -284,9 +316,7 @@ static bool admit(struct client *client, const struct frame *frame, bool is_bulk
         }
         return true;
     }
-    uint64_t now_us = env_now_us(client->server->env);
-    if (now_us >= client->server->next_share_log_us) {
-        client->server->next_share_log_us = now_us + SHARE_LOG_US;
+    if (may_log_refusal(client->server, &client->server->next_share_log_us)) {
         LOG_WARN(client->server->logger, "client=%s refused: %s (%s)", conn_peer(client->conn),
                  err.text, err_info(err.code)->name);
     }
@@ -310,7 +340,9 @@ static void on_hello(struct client *client, const struct frame *frame)
     Cairn__V1__Hello *hello =
         message_unpack(&cairn__v1__hello__descriptor, &allocator, frame->message);
     bool is_node = hello && hello->node_id != 0, has_memory = !arena.has_refused;
-    int status = !hello ? ERR_PROTOCOL : is_node ? 0 : judge_hello(client, hello);
+    const char *text = NULL;
+    int status = !hello ? ERR_PROTOCOL : is_node ? 0 : judge_hello(client, hello, &text);
+    bool is_probe = hello && is_address_probe(hello);
     uint8_t asked[sizeof(struct fingerprints)];
     size_t revoked_size = 0;
     if (hello && !is_node) {
@@ -357,9 +389,11 @@ static void on_hello(struct client *client, const struct frame *frame)
             client->is_greeted = false;
         }
     } else if (status != 0) {
-        LOG_WARN(client->server->logger, "client=%s refused: %s", conn_peer(client->conn),
-                 err_info(status)->name);
-        send_error(client, frame, FRAME_HELLO_OK, status, err_info(status)->text);
+        text = text ? text : err_info(status)->text;
+        log_refused_hello(client, status, text);
+        send_error(client, frame, FRAME_HELLO_OK, status, text);
+    } else if (is_probe) {
+        answer_hello(client, frame, (struct span){ 0 });
     } else if (admit(client, frame, is_bulk)) {
         if (!client->is_greeted) {
             node_count_client(client->server->node, 1);

@@ -15,6 +15,11 @@ void tls_trust_add_address(struct tls_trust *trust, const char *address)
     buf_append(&trust->addresses, address, strlen(address) + 1);
 }
 
+void tls_trust_add_keyless_address(struct tls_trust *trust, const char *address)
+{
+    buf_append(&trust->keyless_addresses, address, strlen(address) + 1);
+}
+
 void tls_trust_add_member_key(struct tls_trust *trust, const struct fingerprint *key)
 {
     buf_append(&trust->member_keys, key, sizeof *key);
@@ -40,7 +45,7 @@ void tls_trust_copy(const struct tls_trust *from, struct tls_trust *to)
     buf_append_span(&to->member_keys, buf_span(&from->member_keys));
     buf_append_span(&to->revoked, buf_span(&from->revoked));
     buf_append_span(&to->removed, buf_span(&from->removed));
-    to->is_upgrading = from->is_upgrading;
+    buf_append_span(&to->keyless_addresses, buf_span(&from->keyless_addresses));
 }
 
 bool tls_trust_equal(const struct tls_trust *one, const struct tls_trust *other)
@@ -49,7 +54,7 @@ bool tls_trust_equal(const struct tls_trust *one, const struct tls_trust *other)
            span_equal(buf_span(&one->member_keys), buf_span(&other->member_keys)) &&
            span_equal(buf_span(&one->revoked), buf_span(&other->revoked)) &&
            span_equal(buf_span(&one->removed), buf_span(&other->removed)) &&
-           one->is_upgrading == other->is_upgrading;
+           span_equal(buf_span(&one->keyless_addresses), buf_span(&other->keyless_addresses));
 }
 
 void tls_trust_fini(struct tls_trust *trust)
@@ -58,6 +63,7 @@ void tls_trust_fini(struct tls_trust *trust)
     buf_fini(&trust->member_keys);
     buf_fini(&trust->revoked);
     buf_fini(&trust->removed);
+    buf_fini(&trust->keyless_addresses);
     *trust = (struct tls_trust){ 0 };
 }
 
@@ -86,10 +92,10 @@ static bool is_for_removed_node(const struct tls_trust *trust, const struct env_
     return false;
 }
 
-static bool is_for_member(const struct tls_trust *trust, struct x509_st *certificate)
+static bool is_for_any(const struct buf *addresses, struct x509_st *certificate)
 {
-    for (size_t at = 0; at < trust->addresses.size;) {
-        const char *address = (const char *)trust->addresses.data + at;
+    for (size_t at = 0; at < addresses->size;) {
+        const char *address = (const char *)addresses->data + at;
         if (tls_certificate_is_for(certificate, address)) {
             return true;
         }
@@ -111,10 +117,10 @@ bool tls_trust_identify(const struct tls_trust *trust, struct x509_st *own,
     out->expiry_s = tls_certificate_expiry_s(certificate);
     out->issuance = tls_certificate_issuance(certificate);
     bool has_member_key = is_listed(&trust->member_keys, &fingerprints);
-    bool has_member_host = is_for_member(trust, certificate);
+    bool has_member_host = is_for_any(&trust->addresses, certificate);
     out->is_server = tls_certificate_permits_server(certificate) &&
                      (!tls_certificate_is_plain(certificate) || tls_certificate_is_plain(own) ||
-                      has_member_key || (trust->is_upgrading && has_member_host));
+                      has_member_key || is_for_any(&trust->keyless_addresses, certificate));
     out->is_revoked = is_listed(&trust->revoked, &fingerprints) ||
                       (out->is_server && !has_member_key && is_for_removed_node(trust, out));
     out->is_node = out->is_server && !out->is_revoked && has_member_host;

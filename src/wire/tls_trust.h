@@ -37,10 +37,13 @@ struct tls_trust {
     struct buf member_keys; /* struct fingerprint each */
     struct buf revoked;     /* struct fingerprint each */
     struct buf removed;     /* the names of removed nodes, with their times */
-    bool is_upgrading;      /* not all nodes run 0.2.0 yet, so member_keys is not filled in */
+    /* Those of `addresses` whose members have no recorded key, because their data is older than
+     * that record. A plain certificate for one of them is that member's. */
+    struct buf keyless_addresses;
 };
 
 void tls_trust_add_address(struct tls_trust *trust, const char *address);
+void tls_trust_add_keyless_address(struct tls_trust *trust, const char *address);
 void tls_trust_add_member_key(struct tls_trust *trust, const struct fingerprint *key);
 void tls_trust_add_revoked(struct tls_trust *trust, const struct fingerprint *fingerprint);
 void tls_trust_add_removed(struct tls_trust *trust, const char *name, uint64_t removed_us);

@@ -14,6 +14,7 @@
  *   R2  The epoch of the held topology never decreases; its cluster never changes. */
 #include <stdio.h>
 
+#include "base/level.h"
 #include "client/core_private.h"
 
 /* Of more replicas, one that isn't primary can't answer linearizable reads by its primary's word alone: it would pass them on. */
@@ -363,6 +364,13 @@ static int topology_use(struct core *core, const struct frame *frame)
             snprintf(core->trouble, sizeof core->trouble, "%s", err.text);
             return ERR_PROTOCOL;
         }
+        if (topology->feature_level < LEVEL_FLOOR) {
+            topology_unref(topology);
+            snprintf(core->trouble, sizeof core->trouble,
+                     "the cluster is older than Cairn " LEVEL_FLOOR_RELEASE
+                     ": upgrade its nodes first, or use a client of its own release");
+            return ERR_PROTOCOL_VERSION;
+        }
         bool is_other =
             core->has_cluster && memcmp(topology->cluster_id, core->cluster_id, 16) != 0;
         bool is_newer = !core->topology || topology->epoch > core->topology->epoch;
@@ -406,7 +414,8 @@ static int topology_conclude(struct core *core, int status)
         timer_set(core, &core->topology_timer, core->now_us + CORE_TOPOLOGY_PAUSE_US);
         return 0;
     }
-    if (status == ERR_UNAUTHENTICATED || status == ERR_DENIED || status == ERR_CLUSTER_MISMATCH) {
+    if (status == ERR_UNAUTHENTICATED || status == ERR_DENIED || status == ERR_CLUSTER_MISMATCH ||
+        status == ERR_PROTOCOL_VERSION) {
         topology_refused(core, status);
         return 0;
     }

@@ -88,7 +88,7 @@ static bool on_greet(void *ctx, struct peer_link *link, const char *refusal, str
     hello.refusal = (char *)(refusal ? refusal : "");
     hello.receiver_id = link ? link->node_id : 0;
     hello.level = node_known_level(node);
-    hello.cluster_level = node->groups.topology ? node->groups.topology->feature_level : 0;
+    hello.cluster_level = node_stored_level(node);
     if (node->genesis) {
         hello.cluster_id = node->genesis->cluster_id;
         hello.genesis =
@@ -233,17 +233,6 @@ static int check_cluster(struct node *node, struct peer_link *link, const Cairn_
     return 0;
 }
 
-int node_check_peer_level(const struct node *node, const Cairn__V1__Hello *hello, struct err *err)
-{
-    uint32_t known = hello->level ? hello->level : LEVEL_FIRST;
-    uint32_t used = node->groups.topology ? node->groups.topology->feature_level : LEVEL_FIRST;
-    return known >= used ? 0
-                         : err_set(err, ERR_FORMAT,
-                                   "%s supports feature level %u, but the cluster uses %u: upgrade "
-                                   "Cairn on that node, or remove its --feature-level-max",
-                                   hello->name, known, used);
-}
-
 /* Checks feature levels in both directions. If the cluster's level is above the one that this node
  * announces, the node stops before it accepts anything from its peers. A peer that announces less
  * than the cluster's level is refused. */
@@ -266,6 +255,12 @@ static int on_judge(void *ctx, struct peer_link *link, const Cairn__V1__Hello *h
                        "%s supports only protocol versions %u to %u, which this node does not: run "
                        "compatible releases",
                        hello->name, hello->protocol_min, hello->protocol_max);
+    }
+    if (node_check_peer_floor(hello, err) != 0) {
+        if (join_is_under_way(node->join)) {
+            node_fail(node, err);
+        }
+        return err->code;
     }
     if (join_is_under_way(node->join)) {
         return join_handle_greeting(node->join, hello, refusal, err);

@@ -72,6 +72,10 @@ static void add_member(const struct node *node, const struct topology_node *memb
     }
     if (fingerprints_are_known(&member->certificate)) {
         tls_trust_add_member_key(out, &member->certificate.key);
+    } else if (node->genesis->feature_level < LEVEL_0_2) {
+        /* The topologies of 0.1.0 have no keys, and a member's key is recorded only when it
+         * connects. A cluster that was formed later needs no such exception. */
+        tls_trust_add_keyless_address(out, member->address);
     }
 }
 
@@ -85,7 +89,6 @@ void trust_follow_topology(struct trust *trust)
         return;
     }
     trust->epoch = topology->epoch;
-    next.is_upgrading = topology->feature_level < LEVEL_0_2;
     for (size_t i = 0; i < topology->node_count; i++) {
         add_member(node, &topology->nodes[i], &next);
     }

@@ -694,6 +694,7 @@ static void greedy_add(struct greedy *greedy, uint8_t type, uint16_t verb,
 static void greedy_begin(struct cluster *cluster, struct greedy *greedy)
 {
     Cairn__V1__Hello hello = CAIRN__V1__HELLO__INIT;
+    hello.level = LEVEL_KNOWN;
     hello.protocol_min = hello.protocol_max = 1;
     *greedy = (struct greedy){ .env = &cluster->caller.env->env };
     greedy_add(greedy, FRAME_HELLO, 0, &hello.base, (struct span){ 0 });
