@@ -3,8 +3,7 @@
 #ifndef CLUSTER_BACKUP_REPORT_H
 #define CLUSTER_BACKUP_REPORT_H
 
-/* In place of a commit time: nothing can be restored. Nodes of 0.3.0 refuse 0, and show this as a
- * very old backup. */
+/* In place of a commit time: nothing can be restored. */
 enum { BACKUP_TIME_NONE = 1 };
 enum { BACKUP_CAUSE_BYTES_MAX = 255 };
 
@@ -13,7 +12,7 @@ enum { BACKUP_CAUSE_BYTES_MAX = 255 };
 #define BACKUP_SNAPSHOT_PREFIX "backup-"
 enum { BACKUP_SNAPSHOT_ID_AT = sizeof BACKUP_SNAPSHOT_PREFIX - 1 + 9 };
 
-/* Flags. The cluster ignores them below LEVEL_0_4. */
+/* Flags. */
 enum backup_trouble {
     BACKUP_DAMAGED = 1,  /* the newest backup is damaged or lost; the time is an earlier one's */
     BACKUP_UNMERGED = 2, /* old layers cannot be merged or removed */
@@ -25,10 +24,10 @@ enum backup_trouble {
     /* With BACKUP_RESTORING, from clients before 0.8.0: only the users are left. They may lock out
      * the client, so the record ends by itself when the cluster has users. */
     BACKUP_USERS_DUE = 16,
-    /* From LEVEL_0_5 on. The last attempt has failed. Unless the report also has BACKUP_DAMAGED, the
-     * record keeps its time. */
+    /* The last attempt has failed. Unless the report also has BACKUP_DAMAGED, the record keeps its
+     * time. */
     BACKUP_FAILED = 32,
-    /* From LEVEL_0_5 on. No backup directory, but a copy of one. It has no part in the age. */
+    /* No backup directory, but a copy of one. It has no part in the age. */
     BACKUP_COPY = 64,
 };
 

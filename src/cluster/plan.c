@@ -15,8 +15,8 @@
  * Every move copies a partition, so a difference of less than one partition is left alone. Sizes
  * that drift apart cause no move until the nodes differ by an eighth.
  *
- * From feature level 15, the control group survives the loss of any one zone if every partition
- * does. The same holds for any one host, and for the number of nodes. After it has placed the
+ * The control group survives the loss of any one zone if every partition does.
+ * The same holds for any one host, and for the number of nodes. After it has placed the
  * partitions, the plan tries five replicas, or seven or nine if the partitions have that many. It
  * takes fewer until the group is safe. If no size is, it takes the nodes of partition 1. For
  * example, with three replicas and nodes in the zones a, b, c and c, the group has three members,
@@ -26,8 +26,7 @@
  * is safe changes only when the partitions are rebalanced, so an outage never resizes it.
  *
  * The first placement ignores zones and hosts, because each founder derives it by itself. Ordinary
- * moves correct it. Below level 15 the group always has five replicas, or one on every node,
- * because a primary of an earlier release would undo anything else. */
+ * moves correct it. */
 #include "cluster/plan.h"
 
 #include <stdlib.h>
@@ -627,24 +626,19 @@ static uint64_t choose_control(struct plan *plan, uint64_t on, struct tolerance 
     return plan->on[1]; /* the search is greedy, but the nodes of any partition will do */
 }
 
-/* Makes the control group survive what every partition survives. Below LEVEL_0_4 it keeps its five
- * replicas, because a primary of an earlier release would add them again.
+/* Makes the control group survive what every partition survives.
  *
  * What the greedy search finds depends on which nodes are away, and on their sizes. So a group that
  * is safe is left alone, unless the partitions are being rebalanced too. */
 static void place_control(struct plan *plan, bool is_rebalancing)
 {
     const struct topology *topology = plan->topology;
-    struct tolerance wanted = { 0 };
-    if (topology->feature_level >= LEVEL_0_4) {
-        wanted = find_tolerance(plan);
-    }
+    struct tolerance wanted = find_tolerance(plan);
     uint64_t kept = plan->on[0];
     for (size_t i = 0; i < topology->node_count; i++) {
         kept &= ~((uint64_t)(plan->nodes[i].weight == 0) << i);
     }
-    if (!is_rebalancing && topology->feature_level >= LEVEL_0_4 && kept == plan->on[0] &&
-        tolerates(plan, kept, wanted)) {
+    if (!is_rebalancing && kept == plan->on[0] && tolerates(plan, kept, wanted)) {
         return;
     }
     /* Repeat until the next plan would agree. After the first round, the group can only grow. */

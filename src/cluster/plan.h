@@ -8,9 +8,6 @@
  * zones, the other two settle for fewer or less separated replicas. A node's *weight* is its
  * relative share of the data, and the *epoch* is the topology's version.
  *
- * Membership changes need feature level 6. Below that, a joining node waits and the commands are
- * refused.
- *
  * The cluster rebalances when a node joins, leaves, is replaced or returns after that; when a
  * weight, zone or host changes; when the number of replicas is raised; and on
  * `cairn topology apply`. A restart moves partitions only if one of these changes was still waiting
@@ -34,8 +31,8 @@
  * - Each partition has the configured number of replicas, or one on every node if there are fewer
  *   nodes. Replaced nodes and nodes of weight 0 have none.
  * - A partition's replicas are in different zones, and then on different hosts, where possible.
- * - The control group has five replicas if it can. From LEVEL_0_4 it has more or fewer if it must,
- *   to survive any one zone, any one host, and as many nodes, as every partition does.
+ * - The control group has five replicas if it can. It has more or fewer if it must, to survive any
+ *   one zone, any one host, and as many nodes, as every partition does.
  * - Each node's share matches its weight: by count for small partitions, otherwise by bytes.
  * - The nodes' counts of preferred primaries differ by at most two, unless those are gathered.
  * - Unreachable nodes keep their replicas, and get only those that no other node can take.

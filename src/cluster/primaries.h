@@ -14,9 +14,7 @@
  *
  * The control group has the opposite order. Nodes measure a link only if one end leads a group, and
  * they need the link between two followers to notice that the leading node's network is slow
- * (node/monitor/slow_network.h).
- *
- * Gathering needs LEVEL_0_6, because an earlier release would spread the primaries again. */
+ * (node/monitor/slow_network.h). */
 #ifndef CLUSTER_PRIMARIES_H
 #define CLUSTER_PRIMARIES_H
 

@@ -1,6 +1,6 @@
 /* What the nodes of a standby cluster share with `cairn restore --follow`, the *restorer*. A
- * standby is an ordinary cluster of feature level 14 or higher, and the restorer turns the layers
- * of a backup into its transactions.
+ * standby is an ordinary cluster, and the restorer turns the layers of a backup into its
+ * transactions.
  *
  * The cluster's *role* is part of its topology, and decides which requests the nodes refuse. The
  * *mark* is a key that says which backup layer the data equals. Every transaction of the restorer
@@ -19,7 +19,7 @@
  *       68    4 seconds of lag from which the standby counts as late
  *       72    8 a number by which a restorer recognizes its own write
  *       80    8 the last recovery of the standby that the mark accounts for, as in the topology's
- *               versions_above. 0.3.0 neither reads nor writes this field
+ *               versions_above. A mark that 0.3.0 wrote lacks this field
  *
  * A layer is one transaction. So the data always equals the mark's layer, a crash needs no
  * recovery, and of two restorers only one applies a layer. The alternative is to write a layer

@@ -119,8 +119,7 @@ static bool is_advised(const struct node *node)
 static bool may_compact_unasked(const struct node *node)
 {
     struct err ignored;
-    return node->groups.topology->feature_level >= LEVEL_0_3 &&
-           admin_check_leave(node, node->id, &ignored) == 0;
+    return admin_check_leave(node, node->id, &ignored) == 0;
 }
 
 static void look_at_space(struct node *node, uint64_t now_us)

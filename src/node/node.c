@@ -359,7 +359,6 @@ static void send_frames(struct node *node, uint64_t now_us)
         node->may_hold && log_in_flight(node->log) >= HOLD_RECORDS && now_us - held_us < HOLD_US;
     node->held_us = 0;
     node_tell_clock(node);
-    uint64_t timing_us = node->groups.topology->feature_level >= LEVEL_0_3 ? now_us : 0;
     for (size_t i = 0; i < node->awake_count; i++) {
         replica_before_send(node->awake[i]);
     }
@@ -368,8 +367,7 @@ static void send_frames(struct node *node, uint64_t now_us)
         if (may_hold && peer_may_wait(peer)) {
             node->held_us = held_us;
         } else {
-            peer->own_now_us = timing_us;
-            peer->may_compact = node->groups.topology->feature_level >= LEVEL_0_7;
+            peer->own_now_us = now_us;
             peer_flush(peer, node->groups.topology->epoch, node->hlc.time, node->changes);
         }
     }

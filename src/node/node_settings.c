@@ -74,16 +74,15 @@ static int take_generations(struct node *node, struct span packed, uint64_t vers
 }
 
 static const struct {
-    uint32_t level; /* from which the key can exist */
     bool is_saved;
     /* Brings a value into effect. `packed` is valid only during the call. The node's store may not
      * be open yet. */
     int (*take)(struct node *node, struct span packed, uint64_t version, struct err *err);
 } kinds[SETTING_KINDS] = {
-    [SETTING_USERS] = { LEVEL_USERS, true, node_take_users },
-    [SETTING_INDEXES] = { LEVEL_0_3, true, take_indexes },
-    [SETTING_QUOTAS] = { LEVEL_0_3, true, take_quotas },
-    [SETTING_GENERATIONS] = { LEVEL_0_4, true, take_generations },
+    [SETTING_USERS] = { true, node_take_users },
+    [SETTING_INDEXES] = { true, take_indexes },
+    [SETTING_QUOTAS] = { true, take_quotas },
+    [SETTING_GENERATIONS] = { true, take_generations },
 };
 
 static void take(struct node *node, enum setting_kind kind, struct span packed, uint64_t version)
@@ -173,8 +172,7 @@ void node_check_settings(struct node *node)
     for (enum setting_kind kind = 0; kind < SETTING_KINDS; kind++) {
         struct record record;
         struct err err;
-        if (node->groups.topology->feature_level >= kinds[kind].level && control &&
-            !replica_is_damaged(control) &&
+        if (control && !replica_is_damaged(control) &&
             !(kind == SETTING_USERS && must_await_users(node, control)) &&
             store_get(replica_store(control), span_of_string(setting_key(kind)), &record, &err) ==
                 0) {
@@ -232,7 +230,7 @@ void node_tell_settings(const struct node *node, struct peer_link *link,
             item->has_value = true;
             item->value = (ProtobufCBinaryData){ setting->packed.size, setting->packed.data };
         }
-        if (kind == SETTING_USERS) { /* in the fields that releases before 0.3.0 know */
+        if (kind == SETTING_USERS) { /* the users have fields of their own */
             hello->users_version = item->version;
             hello->tells_users = item->has_value;
             hello->users = item->value;

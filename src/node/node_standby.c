@@ -15,9 +15,6 @@
 int node_change_role(struct topology *changed, const char *wanted, struct buf *text,
                      struct err *err)
 {
-    if (changed->feature_level < LEVEL_0_3) {
-        return err_set(err, ERR_UNSUPPORTED, "a standby needs Cairn 0.3.0 or later on all nodes");
-    }
     if (wanted[0] != '\0') {
         char *end;
         uint64_t role = strtoull(wanted, &end, 10), turn = strtoull(end, &end, 10);

@@ -94,15 +94,14 @@ static const char *told_address(const struct node *node, uint64_t node_id)
     return link ? link->advertised : NULL;
 }
 
-/* A group that stands changes its members only where all nodes know how, and says since when (I2). */
+/* A group that stands changes its members only if it says since when (I2). */
 static bool are_groups_sound(const struct topology *now, const struct topology *changed)
 {
     bool is_sound = true;
     for (size_t i = 0; i < changed->partition_count; i++) {
         const struct topology_partition *after = &changed->partitions[i];
         const struct topology_partition *before = topology_find_group(now, after->group);
-        bool may_differ = after->since != 0 && changed->feature_level >= LEVEL_MEMBERS;
-        is_sound &= !before || may_differ || topology_has_same_replicas(before, after);
+        is_sound &= !before || after->since != 0 || topology_has_same_replicas(before, after);
     }
     return is_sound;
 }
@@ -158,7 +157,7 @@ static bool take_words(const struct node *node, struct topology *changed)
 
 bool node_plan_moves(struct node *node, struct topology *changed)
 {
-    if (changed->feature_level < LEVEL_MEMBERS || changed->is_paused) {
+    if (changed->is_paused) {
         return false;
     }
     uint64_t *sizes = balance_sizes(node);

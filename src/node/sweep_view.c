@@ -1,21 +1,19 @@
 /* See sweep_view.h. */
 #include "node/sweep_view.h"
 
-#include "base/level.h"
 #include "node/node_private.h"
 
 static bool needs_hold(const struct request_client *client)
 {
     bool is_mount = span_has_prefix(span_of_string(client->program), span_of_string("cairn-fuse"));
-    return is_mount ? client->origin->level < LEVEL_0_4 : client->has_stored_list;
+    return !is_mount && client->has_stored_list;
 }
 
 struct sweep_view node_view_sweep(struct node *node)
 {
     const struct groups *groups = &node->groups;
     struct sweep_view view = { 0 };
-    if (!groups->topology || standby_is_active(groups->topology->standby_role) ||
-        groups->topology->feature_level < LEVEL_0_4) {
+    if (!groups->topology || standby_is_active(groups->topology->standby_role)) {
         return view;
     }
     const struct replica *control = groups_find(groups, 0);

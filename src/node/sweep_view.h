@@ -7,14 +7,12 @@
  * sweep, and a wrong date has no effect on it.
  *
  * Once an hour, each node looks at its connections. It writes the key .cairn-locks/sweep-hold/,
- * with a TTL of three days, if one of them belongs to a mount before 0.4.0, or if a program other
- * than a mount has stored a list over it. While that key exists, passes log `held=yes` and free
- * nothing, and their count starts again.
+ * with a TTL of three days, if a program other than a mount has stored a list over one of them.
+ * While that key exists, passes log `held=yes` and free nothing, and their count starts again.
  *
- * Such a *hold* depends on a connection. It ends if such a client is connected to no node for three
- * days, or if the program connects again and stores no further list for that long. Two days later,
- * the sweep frees the attributes of a file that such a mount has open and that has no name, as with
- * O_TMPFILE. Files that have a name keep theirs. */
+ * Such a *hold* depends on a connection. It ends if the program is connected to no node for three
+ * days, or if it connects again and stores no further list for that long. Two days later, the sweep
+ * frees the lists that still have no file. */
 #ifndef NODE_SWEEP_VIEW_H
 #define NODE_SWEEP_VIEW_H
 
@@ -22,10 +20,9 @@
 
 struct sweep_view {
     /* A connected client may need a list of extended attributes that has no file yet, and does not
-     * rewrite it: a mount before 0.4.0, or another program that has stored such a list. */
+     * rewrite it: a program other than a mount that has stored such a list. */
     bool needs_hold;
-    /* The node leads the control group of a cluster that is no standby, and all nodes report their
-     * holds. */
+    /* The node leads the control group of a cluster that is no standby. */
     bool is_turn;
     /* Changes soon after each write to the node's partitions. It is 0 if the node has none. */
     uint64_t digest;

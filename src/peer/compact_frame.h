@@ -1,5 +1,5 @@
 /* The compact form of a Raft frame's payload (peer_frame.h), for frames that have beats and no
- * entries. Those are nearly all that idle nodes send. From LEVEL_0_7 on.
+ * entries. Those are nearly all that idle nodes send.
  *
  * Each record is stored as its difference from the one before it, so a beat takes one or two bytes
  * instead of 24. The receiver gets the same payload back, byte for byte. No frame depends on an

@@ -11,11 +11,10 @@
  * long an answer usually takes, with the delays.
  *
  * Each frame also carries the sender's opinion of the link, which node/monitor/slow_network.h forms
- * and uses. Nodes before 0.3.0 send zeroes, and ignore the fields. A zeroed struct knows nothing.
+ * and uses. A zeroed struct knows nothing.
  *
  * cairn_round_trip_us is the median of a node's links. A node that leads nothing gets an echo twice
- * a second, because the comparison of clocks needs one. Measuring begins when all nodes run 0.3.0.
- */
+ * a second, because the comparison of clocks needs one. */
 #ifndef PEER_DISTANCE_H
 #define PEER_DISTANCE_H
 

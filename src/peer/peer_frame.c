@@ -379,7 +379,7 @@ static bool pack_and_send(struct peer *peer, size_t first, size_t last, size_t r
         frame.request_id = distance_stamp(&peer->distance, peer->own_now_us);
         frame.deadline_ms = peer->distance.opinion;
     }
-    if (is_of_beats && peer->may_compact) {
+    if (is_of_beats) {
         return send_compact(peer, &frame);
     }
     return conn_try_send_pieces(peer->conn, &frame, pieces, entry_count + 1);

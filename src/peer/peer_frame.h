@@ -11,8 +11,8 @@
  *       24    8 changes: the sender's count of them (raft.h, raft_config) as the frame leaves
  *       32    4 what a batch of the sender's log takes, µs, 0 = not known
  *       36    4 1: the sender's disk is slow or full (node/monitor/slow_disk.h), its network is slow, or it is stopping;
- *               3: it cannot even store deletes, which releases before 0.4.0 read as 1;
- *               4: its only flaw is a cut link (node/monitor/cut_link.h), which releases before 0.6.0 read as 1
+ *               3: it cannot even store deletes;
+ *               4: its only flaw is a cut link (node/monitor/cut_link.h)
  *       40    4 what a flush of the sender's store takes, µs, 0 = not known
  *       44    4 beat count
  *       48    8 stamp: the sender's monotonic clock when it made the first of the beats, ms
@@ -58,7 +58,7 @@ struct peer_beat {
     uint32_t group;
     enum peer_beat_kind { PEER_BEAT = 1, PEER_BEAT_FOLLOWED, PEER_BEAT_REFUSED } kind;
     uint64_t term, echo;
-    bool no_lease; /* sent as PEER_BEAT_NO_LEASE in the kind; from LEVEL_0_4 on */
+    bool no_lease; /* sent as PEER_BEAT_NO_LEASE in the kind */
 };
 
 /* The way to one other node. Embedded by its owner; a zeroed struct has no connection. */
@@ -94,7 +94,6 @@ struct peer {
     uint64_t own_wall_us; /* what the own wall clock shows as frames leave, 0: they don't tell */
     bool owes_clock;      /* send a frame even if it is empty, to report own_wall_us */
     uint64_t own_now_us;  /* the monotonic time as frames leave; 0: they carry no timing */
-    bool may_compact;     /* set by the owner: the cluster is at LEVEL_0_7 */
     struct distance distance;
     struct peer_disk {
         uint32_t log_us, flush_us; /* 0: not known */

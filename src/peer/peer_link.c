@@ -104,7 +104,7 @@ void peer_link_greet(struct peer_link *link)
     send_hello(link->links, link, link->conn, FRAME_HELLO, NULL, 0);
 }
 
-/* A probe is a hello that asks for one in return. Nodes before release 0.2.0 do not answer it. */
+/* A probe is a hello that asks for one in return. */
 static void probe(struct peer_link *link, uint64_t now_us)
 {
     link->nudged_us = now_us;
@@ -153,7 +153,7 @@ static void probe_for(const struct peer_link *asker)
 
 bool peer_link_works(const struct peer_link *link)
 {
-    bool is_answer_owed = link->level >= LEVEL_0_2 && link->probed_us > link->heard_us;
+    bool is_answer_owed = link->probed_us > link->heard_us;
     return link->peer.conn &&
            !(is_answer_owed && env_now_us(link->links->env) - link->probed_us >= PROBE_US);
 }
@@ -182,7 +182,7 @@ bool peer_link_reaches(const struct peer_link *link, uint64_t node_id)
             return false;
         }
     }
-    return link->level >= LEVEL_0_2;
+    return link->level != 0; /* a peer that has never greeted has reported nothing */
 }
 
 size_t peer_links_list_broken(const struct peer_links *links, uint8_t out[8 * LIMIT_NODES])
@@ -226,7 +226,7 @@ static void settle_hello(struct peer_link *link, const Cairn__V1__Hello *hello)
     link->greet_us = link->rival_boot_id = 0;
     link->attempts = 0;
     link->boot_id = hello->boot_id;
-    link->level = hello->level ? hello->level : LEVEL_FIRST;
+    link->level = hello->level;
     link->heard_us = env_now_us(links->env);
     link->cannot_reach.size = 0;
     if (hello->cannot_reach.len > 0 && hello->cannot_reach.len <= (size_t)8 * LIMIT_NODES) {

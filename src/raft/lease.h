@@ -14,8 +14,7 @@
  * machine suspended as a whole) is outside of what a lease can bear.
  *
  * A promise also delays the election after the leader has died. So a leader asks only for
- * LEASE_ASK_TIMEOUTS election timeouts after a lease read (raft_want_lease). Below LEVEL_0_4 every
- * append asks, because earlier releases neither send nor read the flag.
+ * LEASE_ASK_TIMEOUTS election timeouts after a lease read (raft_want_lease).
  *
  * Staleness. Let c be defined like p, but for all appends that were followed, with or without a promise.
  * The leader hears a follower's stamp f at its own time l. Once c > l, a majority followed an append that was sent
@@ -71,7 +70,6 @@ struct lease {
     uint64_t applied;  /* as told last */
     uint64_t fresh_ms; /* own clock: everything acknowledged before is applied here; 0: not known */
     bool was_ordered;  /* L2 */
-    bool is_on_demand; /* set by the driver; false: every append asks for a lease */
     struct lease_peer peers[LIMIT_RAFT_PEERS];
 };
 
@@ -84,7 +82,7 @@ void lease_promise(struct lease *lease, uint64_t now_ms, uint64_t timeout_ms);
 /* Whether an append that is sent now asks for a lease. */
 static inline bool lease_is_asked(const struct lease *lease, uint64_t now_ms)
 {
-    return !lease->is_on_demand || now_ms < lease->wanted_until_ms;
+    return now_ms < lease->wanted_until_ms;
 }
 /* A follower followed an append that asks for a lease. lease_heard_append must be called too. */
 void lease_heard_ask(struct lease *lease, uint64_t stamp, uint64_t now_ms, uint64_t timeout_ms);

@@ -52,7 +52,7 @@ enum raft_message_type {
     RAFT_IMAGE_REPLY,
     RAFT_FILL,       /* leader asks for the payload of the entry (index, log_term), which is damaged at home */
     RAFT_FILL_REPLY, /* brings it: one entry behind `index` */
-    /* Between the drivers, from LEVEL_MEMBERS on: may a replica end that the topology of epoch `sequence` doesn't name any more? */
+    /* Between the drivers: may a replica end that the topology of epoch `sequence` doesn't name any more? */
     RAFT_LEAVE,
     RAFT_LEAVE_REPLY, /* granted: it is no member, and will never be one again */
     RAFT_MESSAGE_MAX,

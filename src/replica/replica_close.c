@@ -93,16 +93,9 @@ static bool end_log(struct replica *replica)
 
 bool replica_forget(struct replica *replica)
 {
-    struct raft *raft = &replica->raft;
-    bool can_end_log = replica->host->feature_level >= LEVEL_MEMBERS;
     CHECK(replica->is_closing);
-    if (is_reading_log(replica) || (can_end_log && !end_log(replica)) ||
-        !store_replica_drop(replica->store)) {
+    if (is_reading_log(replica) || !end_log(replica) || !store_replica_drop(replica->store)) {
         return false;
-    }
-    if (!can_end_log && raft->last_index >= raft->log_start) {
-        /* Keep the group with an empty log, so that it pins no segment. */
-        log_reset(replica->host->log, replica->group.group, raft->last_index + 1, raft->term);
     }
     replica_close(replica);
     return true;

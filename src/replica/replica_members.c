@@ -14,7 +14,7 @@
  * member when it has nearly caught up. A step that cannot be proposed now is not an error: a later
  * call derives it again.
  *
- * From feature level 15, `cairn topology replicas` writes one topology that has the new number and
+ * `cairn topology replicas` writes one topology that has the new number of replicas, and
  * names the new replicas. Each primary then adds its members one at a time. It waits until two new
  * replicas have caught up if it can reach both, so that a group has an even size only briefly.
  * While a group has four members, two of them may share a zone, so `cairn health` does not promise
@@ -34,7 +34,7 @@
  *
  * A primary that must leave hands over first. A member is removed first only if the group has the
  * maximum of 9 members, or if its successor is on the same node, which means that the old replica
- * no longer exists. A primary of release 0.1.0 still removes an absent member first. */
+ * no longer exists. */
 #include <stddef.h>
 
 #include "base/check.h"
@@ -421,7 +421,7 @@ bool replica_steer(struct replica *replica)
     const struct raft_members *now = raft_members_newest(raft);
     struct view view;
     if (replica->is_steered || raft->role != RAFT_LEADER || replica->is_closing ||
-        replica->host->feature_level < LEVEL_MEMBERS || replica->target_epoch < now->epoch) {
+        replica->target_epoch < now->epoch) {
         return false;
     }
     assess(replica, &view);
@@ -475,8 +475,7 @@ void replica_ask_to_leave(struct replica *replica, uint64_t now_ms)
 {
     bool is_kept = replica_is_kept(replica, replica->self_node_id) && replica->raft.leader != 0;
     if (replica_is_wanted(replica) || is_kept || replica->is_dismissed ||
-        now_ms < replica->leave_asked_ms + LEAVE_PAUSE_MS ||
-        replica->host->feature_level < LEVEL_MEMBERS) {
+        now_ms < replica->leave_asked_ms + LEAVE_PAUSE_MS) {
         return;
     }
     replica->leave_asked_ms = now_ms;
@@ -532,7 +531,6 @@ bool replica_is_dismissed(const struct replica *replica)
 
 void replica_use_level(struct replica *replica)
 {
-    replica->raft.lease.is_on_demand = replica->host->feature_level >= LEVEL_0_4;
     replica->is_steered = false;
     replica_keep_members(replica);
 }

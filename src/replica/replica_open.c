@@ -329,17 +329,7 @@ static int open_replica(const struct replica_host *host, const struct topology_p
                         uint64_t epoch, uint64_t self_node_id, const struct log_group_start *start,
                         bool is_offline, struct replica **out, struct err *err)
 {
-    const struct topology_replica *own = replica_member_of(group, self_node_id);
     bool is_new;
-    /* Replica ids did not change before LEVEL_MEMBERS, so a smaller id in the log is an error. A
-     * greater id is valid: the saved topology is then older than the log, as after a crash soon
-     * after an upgrade. */
-    if (start && own && start->replica < own->id && host->feature_level < LEVEL_MEMBERS) {
-        return err_set(
-            err, ERR_CORRUPT,
-            "part=%u: the log belongs to replica %lu, but the topology names replica %lu",
-            group->group, start->replica, own->id);
-    }
     uint64_t self = find_self(host, group, self_node_id, &is_new);
     if (self == 0) {
         return err_set(err, ERR_BUSY,

@@ -3,8 +3,7 @@
  * A move must not stop users' writes. So a *learner*, a replica that is not yet a member of its
  * group, takes neither entries nor snapshot pieces once the node is close to refusing writes.
  * Members are exempt, because a majority may need them. A replica that is behind cannot know whether
- * it has become a member, so the primary says that in each append and offer. Primaries before 0.5.0
- * do not, and their learners count as members. */
+ * it has become a member, so the primary says that in each append and offer. */
 #include "replica/replica_private.h"
 
 enum { STORE_MARGIN_PART = 32 }; /* this part of the store's limit is left to users' writes */

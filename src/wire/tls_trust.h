@@ -54,8 +54,7 @@ void tls_trust_fini(struct tls_trust *trust);
 
 /* Identifies the holder of `certificate`, which the caller has verified. `own` is this side's
  * certificate. A plain certificate can be a node's only if `own` is plain too, if a member is
- * known to use its key, or while the cluster is upgrading: older nodes accept every plain
- * certificate, so any member may have one. False if there is no memory. */
+ * known to use its key, or if it is for one of `keyless_addresses`. False if there is no memory. */
 bool tls_trust_identify(const struct tls_trust *trust, struct x509_st *own,
                         struct x509_st *certificate, struct env_identity *out);
 

@@ -38,7 +38,7 @@ sub frame {
     return $head . pack('V', $f{head_crc} // crc32c($head)) . $f{message} . $f{payload};
 }
 
-my $hello = frame(type => 1, verb => 0, message => "\x08\x01\x10\x01");
+my $hello = frame(type => 1, verb => 0, message => "\x08\x01\x10\x01\x98\x01\x7f");    # protocol 1, level 127
 
 sub dial {
     return IO::Socket::INET->new(PeerAddr => $address, Timeout => 5) || die "connect: $!";

@@ -98,7 +98,7 @@ def pending_watches(hello, count):
 
 
 def native():
-    hello = frame(HELLO, 0, b"\x08\x01\x10\x01")
+    hello = frame(HELLO, 0, b"\x08\x01\x10\x01\x98\x01\x7f")  # protocol 1, level 127
     verbs = [int(number) for number in re.findall(r"^VERB\(\w+, (\d+)", read("src/tbl/verbs.def"), re.M)]
     check("the table of verbs was read", len(verbs) > 20)
     with growth_below("a hello with many items", 16):

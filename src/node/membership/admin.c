@@ -143,12 +143,6 @@ static int pause_moves(struct admin *admin, bool is_paused)
 
 static int gather_primaries(struct admin *admin, bool is_gathered)
 {
-    if (is_gathered && admin->changed.feature_level < LEVEL_0_6) {
-        return err_set(admin->err, ERR_UNSUPPORTED,
-                       "gathering the primaries needs feature level %d, but the cluster uses %u: "
-                       "upgrade all nodes, and remove their --feature-level-max",
-                       LEVEL_0_6, admin->changed.feature_level);
-    }
     primaries_set_gathered(&admin->changed, is_gathered);
     buf_printf(admin->text, "the primaries are being %s", is_gathered ? "gathered" : "spread");
     return 0;
@@ -303,12 +297,6 @@ static int take_replicas(struct admin *admin)
         replicas > LIMIT_REPLICAS) {
         return err_set(admin->err, ERR_USAGE, "'%.80s' is not a number of replicas from 1 to %d",
                        admin->request->node, LIMIT_REPLICAS);
-    }
-    if (changed->feature_level < LEVEL_0_4) {
-        return err_set(admin->err, ERR_UNSUPPORTED,
-                       "raising the number of replicas needs feature level %d, but the cluster "
-                       "uses %u: upgrade all nodes, and remove their --feature-level-max",
-                       LEVEL_0_4, changed->feature_level);
     }
     if (replicas < changed->replicas) {
         return err_set(admin->err, ERR_USAGE,
@@ -470,11 +458,6 @@ int admin_handle(void *ctx, const Cairn__V1__NodeRequest *request, struct buf *t
                            ? "this node is not the primary of the control group"
                            : "the control group has no primary: a majority of its nodes may be "
                              "unreachable (see `cairn health`)");
-    }
-    if (topology->feature_level < LEVEL_MEMBERS) {
-        return err_set(
-            err, ERR_FORMAT,
-            "admin requests need Cairn 0.1.0 or later on every node: finish the upgrade");
     }
     struct admin admin = { node, request, *topology, text, err };
     admin.changed.epoch++;

@@ -19,10 +19,8 @@
  * effect logs `event=node_weight`. A node whose --weight is not in effect logs a warning with the
  * cause.
  *
- * When the cluster reaches level 13, a founding node that still has weight 1 gets the --weight that
- * 0.1.0 ignored. For other nodes the present option is only recorded, and later changes apply. A
- * 0.1.0 node that leads the control group does not check the address of a joining node, and drops
- * the zone of a node that starts without --zone.
+ * The topologies of 0.1.0 record no option. In such data, a founding node that still has weight 1
+ * gets its --weight. For other nodes the present option is only recorded, and later changes apply.
  *
  * An absent node is replaced after 30 minutes by default. A restart, an upgrade or a power cut is
  * usually over by then, and copying data for those would cost more than it saves. The absent node
@@ -97,14 +95,12 @@ static void apply_weight(const struct node *node, const struct topology *changed
 }
 
 /* The option applies only when it differs from the previous start, so that a restart does not undo
- * `cairn topology apply`. It needs LEVEL_0_2, because a control group primary of release 0.1.0
- * would drop the recorded option. */
+ * `cairn topology apply`. */
 static bool take_weight(const struct node *node, const struct topology *changed,
                         struct topology_node *of, uint32_t option)
 {
     uint32_t previous = previous_weight_option(node, of);
-    if (changed->feature_level < LEVEL_0_2 || option == WEIGHT_OPTION_UNKNOWN ||
-        option == previous) {
+    if (option == WEIGHT_OPTION_UNKNOWN || option == previous) {
         return false;
     }
     if (previous != WEIGHT_OPTION_UNKNOWN && option != WEIGHT_OPTION_ABSENT) {
@@ -137,9 +133,8 @@ static void check_own_weight(struct node *node)
     const struct topology *topology = node->groups.topology;
     const struct topology_node *own = topology_find_node(topology, node->id);
     uint32_t option = balance_weight_option(node);
-    bool is_upgraded = topology->feature_level >= LEVEL_0_2;
     if (node->is_weight_checked || !own || option == WEIGHT_OPTION_ABSENT ||
-        (is_upgraded && own->weight_option != option)) {
+        own->weight_option != option) {
         return;
     }
     node->is_weight_checked = true;
@@ -148,7 +143,6 @@ static void check_own_weight(struct node *node)
         return;
     }
     const char *cause = own->is_leaving || own->former_weight > 0 ? "the node is drained"
-                        : !is_upgraded ? "not all nodes run release 0.2.0 yet"
                         : weight == 0
                             ? "an admin request set it, or no other node could take the replicas"
                             : "an admin request or an earlier release set it";
@@ -306,8 +300,7 @@ bool balance_replace(struct node *node, struct topology *changed)
             of->is_replaced = false;
             is_changed = true;
         } else if (!of->is_replaced && !of->is_leaving && of->weight > 0 && is_late &&
-                   changed->feature_level >= LEVEL_MEMBERS && !changed->is_paused &&
-                   may_replace(node, changed, of->id)) {
+                   !changed->is_paused && may_replace(node, changed, of->id)) {
             LOG_WARN(node->logger, "event=node_replaced name=%s away_s=%lu", of->name,
                      (now_us - link->away_us) / 1000000);
             of->is_replaced = is_changed = true;

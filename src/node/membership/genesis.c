@@ -220,23 +220,6 @@ static const char *own_address(const struct node *node)
     return node->config.advertise ? node->config.advertise : node->config.listen;
 }
 
-/* Earlier releases do not scale the limits that decide how entries are applied (limit_scaled). Once
- * the cluster is formed, its feature level keeps them out. */
-static int check_partitions(const struct node *node, struct err *err)
-{
-    for (size_t i = 0; i < node->links.count; i++) {
-        const struct peer_link *link = node->links.items[i];
-        if (node->config.partitions < LIMIT_PARTITIONS_BASE && link->level < LEVEL_0_4) {
-            return err_set(err, ERR_UNSUPPORTED,
-                           "cannot form the cluster: fewer than %d partitions need feature level "
-                           "%d, but %s supports only %u (upgrade it, remove its "
-                           "--feature-level-max, or raise --partitions)",
-                           LIMIT_PARTITIONS_BASE, LEVEL_0_4, link->name, link->level);
-        }
-    }
-    return 0;
-}
-
 static int make_genesis(struct node *node, struct err *err)
 {
     struct arena arena = { 0 };
@@ -314,7 +297,7 @@ void genesis_try_to_found(struct node *node)
         }
     }
     struct err err;
-    if (check_partitions(node, &err) != 0 || make_genesis(node, &err) != 0) {
+    if (make_genesis(node, &err) != 0) {
         node_fail(node, &err);
         return;
     }

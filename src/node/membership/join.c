@@ -385,11 +385,6 @@ void join_ask(struct join *join, const Cairn__V1__Hello *hello, struct err *err)
                 "other nodes can reach");
     } else if (node_check_peer_level(node, hello, err) != 0 || check_claim(node, hello, err) != 0) {
         return;
-    } else if (topology->feature_level < LEVEL_MEMBERS) {
-        err_set(err, ERR_BUSY, /* the node asks again */
-                "the cluster '%s' accepts no new nodes until all its nodes run Cairn 0.1.0 or "
-                "later: finish the upgrade",
-                topology->cluster_name);
     } else {
         struct request *request = &join->join_requests[0];
         for (size_t i = 0; i < REQUESTS_MAX; i++) {

@@ -153,7 +153,7 @@ bool revocations_update(struct node *node, struct topology *changed)
     const struct topology *now = node->groups.topology;
     bool is_changed = false;
 
-    if (!node->config.tls || changed->feature_level < LEVEL_0_2) {
+    if (!node->config.tls) {
         return false;
     }
     for (size_t i = 0; i < changed->node_count; i++) {
@@ -342,10 +342,6 @@ int revocations_serve(struct node *node, const Cairn__V1__NodeRequest *request,
 
     if (!node->config.tls) {
         return err_set(err, ERR_USAGE, "this cluster does not use TLS, so it has no certificates");
-    }
-    if (changed->feature_level < LEVEL_0_2) {
-        return err_set(err, ERR_UNSUPPORTED,
-                       "revocations need Cairn 0.2.0 or later on every node: finish the upgrade");
     }
     if (request->change == CAIRN__V1__NODE_CHANGE__CERT_LIST) {
         list(node, changed, text);

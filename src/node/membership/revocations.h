@@ -4,9 +4,8 @@
  * revoke` refuses to revoke a member's certificate without --force.
  *
  * node_topology.c and admin.c call these functions, only on the primary of the control group (the
- * Raft group that stores the topology). They change nothing until every node runs 0.2.0
- * (LEVEL_0_2). `changed` is the next topology; it borrows its list from the node until the next
- * call.
+ * Raft group that stores the topology). `changed` is the next topology; it borrows its list from
+ * the node until the next call.
  *
  * From LEVEL_0_8 on, the entry of a removed node also has the time at which its removal was
  * requested. It then revokes every node certificate for that name from before (base/issuance.h),

@@ -10,8 +10,7 @@
  * A clock whose bounds are wide, but prove it to be far, counts with its nearer bound. A wrong
  * clock is still found if its error exceeds the round trip by 2 seconds. A node corrects its time
  * only by the amount that the bounds prove, and the last agreed date stands while it lies within
- * them. Nodes before 0.3.0 do not measure round trips. While the cluster has such a node, all
- * readings are taken to be prompt.
+ * them.
  *
  * A majority agrees if the clocks of a majority of all nodes lie within AGREE_US of each other. A
  * clock further than FAR_US from their middle looks wrong. A clock between the two limits, such as

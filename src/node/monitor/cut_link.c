@@ -1,14 +1,11 @@
 /* Finds out whether this node is an end of a cut link; see cut_link.h. */
 #include "node/monitor/cut_link.h"
 
-#include "base/level.h"
 #include "node/node_private.h"
 
 enum {
     /* A witness is asked within a second, and its own probe has another second. */
     WITNESSED_US = 2500 * 1000,
-    /* Below LEVEL_0_6, a witness probes only after three seconds of silence. */
-    WITNESSED_BY_OLDER_US = 4500 * 1000,
     /* The first greetings on a connection precede its opening, and so list the receiver. */
     HANDSHAKE_US = 1000 * 1000,
     MENDED_US = 10 * 1000 * 1000,
@@ -19,8 +16,7 @@ enum evidence { EVIDENCE_NONE, EVIDENCE_RECENT, EVIDENCE_LASTING };
 /* Whether the peer said in its last greeting that it does not hear this node. */
 static bool is_unheard(const struct node *node, const struct peer_link *link)
 {
-    return link->level >= LEVEL_0_2 && link->told_us > link->connected_us + HANDSHAKE_US &&
-           !peer_link_reaches(link, node->id);
+    return link->told_us > link->connected_us + HANDSHAKE_US && !peer_link_reaches(link, node->id);
 }
 
 /* For a link that does not work. */
@@ -30,8 +26,7 @@ static enum evidence hear_witnesses(const struct node *node, const struct peer_l
     for (size_t i = 0; i < node->links.count && evidence != EVIDENCE_LASTING; i++) {
         const struct peer_link *witness = node->links.items[i];
         if (peer_link_works(witness) && peer_link_reaches(witness, link->node_id)) {
-            uint64_t wait_us = witness->level >= LEVEL_0_6 ? WITNESSED_US : WITNESSED_BY_OLDER_US;
-            bool is_new = witness->told_us >= link->doubted_us + wait_us;
+            bool is_new = witness->told_us >= link->doubted_us + WITNESSED_US;
             evidence = is_new ? EVIDENCE_LASTING : EVIDENCE_RECENT;
         }
     }

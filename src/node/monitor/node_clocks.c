@@ -18,28 +18,22 @@ enum {
 };
 
 /* Returns the longest that a frame can have been under way: its round trip if it echoes a stamp
- * (peer/distance.h), and otherwise the age of its connection.
- *
- * Nodes before 0.3.0 send no echoes, so their frames are taken to be prompt. 0.3.0 sends them
- * reliably only to primaries, and a node with a wrong clock must still learn when it is right. */
-static uint64_t transit_us(const struct node *node, const struct peer_link *link,
-                           const struct frame *frame)
+ * (peer/distance.h), and otherwise the age of its connection. */
+static uint64_t transit_us(const struct peer_link *link, const struct frame *frame)
 {
     uint32_t echo = (uint32_t)frame->request_id;
     if (echo != 0) {
         int32_t us = (int32_t)((uint32_t)link->heard_us - echo);
         return us > 0 ? (uint64_t)us : 0;
     }
-    bool expects_echoes = node->groups.topology->feature_level >= LEVEL_0_3 &&
-                          (link->level > LEVEL_0_3 || !node->clocks.own.is_wrong);
-    return expects_echoes ? link->heard_us - link->connected_us : 0;
+    return link->heard_us - link->connected_us;
 }
 
 void node_hear_clock(struct node *node, struct peer_link *link, const struct frame *frame)
 {
     uint64_t now_us = env_now_us(node->env);
     clock_health_record(&node->clocks, link->slot, now_us, env_wall_us(node->env), frame->trace_id,
-                        transit_us(node, link, frame) + (now_us - link->heard_us));
+                        transit_us(link, frame) + (now_us - link->heard_us));
     if (frame->request_id != 0 && clock_health_owes_echo(&node->clocks, link->slot, now_us)) {
         link->peer.owes_clock = true;
     }

@@ -136,8 +136,7 @@ void rollback_free(struct rollback *rollback)
 
 /* --- Reporting to peers */
 
-/* Packs one record. `member` is the replica that it describes, or 0 if the cluster's feature level
- * is below LEVEL_MEMBERS. */
+/* Packs one record. `member` is the replica that it describes. */
 static void pack_memory(uint8_t *at, uint32_t group, uint64_t member,
                         const struct raft_memory *memory)
 {
@@ -166,11 +165,11 @@ static uint32_t unpack_memory(const uint8_t *at, struct raft_memory *memory)
     return get_u32(at);
 }
 
-/* Whether the record describes this replica. A record without a replica id matches any replica. */
+/* Whether the record describes this replica. */
 static bool is_of(const uint8_t *record, const struct replica *replica)
 {
     uint32_t member = get_u32(record + 4) >> 1;
-    return member == 0 || member == (uint32_t)(replica_raft(replica)->config.self << 1) >> 1;
+    return member == (uint32_t)(replica_raft(replica)->config.self << 1) >> 1;
 }
 
 /* Whether the record describes a later replica on this node. The group has then replaced this one,
@@ -265,9 +264,8 @@ static void pack_memories(const struct node *node, uint64_t node_id, struct buf 
         if (member != 0) {
             struct raft_memory memory;
             raft_recall(replica_raft(replica), member, &memory);
-            pack_memory(buf_extend(out, RECALL_BYTES), replica_group(replica),
-                        node->host.feature_level >= LEVEL_MEMBERS ? member : 0, &memory);
-        } else if (replica && node->host.feature_level >= LEVEL_0_3) {
+            pack_memory(buf_extend(out, RECALL_BYTES), replica_group(replica), member, &memory);
+        } else if (replica) {
             pack_removed(node, replica, node_id, out);
         }
     }

@@ -13,7 +13,7 @@
  * It waits 2 s longer for a node that another one is connected to. Finally it dials each node that has not called, and waits for that
  * one attempt: a node that was recovered without this one never calls (membership/superseded.h).
  *
- * Record of a group in the field `memory`, RECALL_BYTES: group u32, has_led u32 (one bit; from LEVEL_MEMBERS on above it the lower 31 of the replica's
+ * Record of a group in the field `memory`, RECALL_BYTES: group u32, has_led u32 (one bit; above it the lower 31 of the replica's
  * id, since a node may have another one of the group later), then now, term, vote_term, voted_term, ack_term, index,
  * log_term of struct raft_memory, u64 each. */
 #ifndef NODE_ROLLBACK_H

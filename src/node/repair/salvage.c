@@ -404,7 +404,6 @@ static int make_topology(struct salvage *salvage, struct err *err)
         changed.standby_role = STANDBY_LOADING;
         changed.standby_turn++;
     }
-    changed.feature_level = old->feature_level > LEVEL_MEMBERS ? old->feature_level : LEVEL_MEMBERS;
     env_random(salvage->nodes[0]->env, changed.cluster_id, sizeof changed.cluster_id);
     changed.nodes = mem_zalloc(salvage->count * sizeof *changed.nodes);
     changed.node_count = 0;

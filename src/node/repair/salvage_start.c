@@ -209,8 +209,7 @@ static bool is_lifted(const struct node *node, struct replica *replica)
 void salvage_lift(struct node *node, struct replica *replica)
 {
     const struct topology *topology = node->groups.topology;
-    if (is_lifted(node, replica) || topology->feature_level < LEVEL_RAISE ||
-        replica_group(replica) == 0 || !replica_is_primary(replica)) {
+    if (is_lifted(node, replica) || replica_group(replica) == 0 || !replica_is_primary(replica)) {
         return;
     }
     const Cairn__Control__Salvaged *found =
@@ -219,17 +218,15 @@ void salvage_lift(struct node *node, struct replica *replica)
         lift_propose(node, replica, COMMAND_DROP,
                      span_of(found->damaged_chunks.data, found->damaged_chunks.len));
     }
-    if (topology->feature_level >= LEVEL_0_2) { /* V7 */
-        uint8_t room[HISTORY_STEP_BYTES_MAX];
-        struct history_step gap = { .action = HISTORY_GAP, .number = topology->versions_above };
-        lift_propose(node, replica, COMMAND_HISTORY, history_step_pack(&gap, room));
-    }
+    uint8_t room[HISTORY_STEP_BYTES_MAX];
+    struct history_step gap = { .action = HISTORY_GAP, .number = topology->versions_above };
+    lift_propose(node, replica, COMMAND_HISTORY, history_step_pack(&gap, room)); /* V7 */
     uint8_t value[COMMAND_RAISE_BYTES];
     put_u64(value, topology->versions_above);
     lift_propose(node, replica, COMMAND_RAISE, span_of(value, sizeof value));
 }
 
-/* Retries the version raises (V6) that were refused or had to wait for the feature level. */
+/* Retries the version raises (V6) that were refused. */
 static void lift_all(struct node *node)
 {
     bool is_due = node->groups.topology->versions_above != 0 && node->lifting == 0;

@@ -311,18 +311,10 @@ static void test_five_replicas(void (*ok)(void *ctx, bool passed, const char *na
 {
     struct small_cluster *cluster = MEM_NEW(struct small_cluster);
     cluster->node_count = cluster->replicas = 5;
-    cluster->level_max = LEVEL_0_3;
     small_cluster_begin(cluster, "failover");
-    ok(ctx, kill_primary(cluster, 1, 1) >= PROMISED_US && count(cluster).elections_fast == 0,
-       "failover: below feature level 15, followers wait for the timeout");
-    cluster->level_max = 0;
-    for (uint32_t node = 0; node < cluster->node_count; node++) {
-        small_cluster_run(cluster, 2 * SCRIPT_SECOND_US);
-        kill_node(cluster, node);
-        small_cluster_boot(cluster, node);
-    }
+    small_cluster_run(cluster, 2 * SCRIPT_SECOND_US);
     ok(ctx, kill_primary(cluster, 0, GROUPS - 1) <= FAST_US,
-       "failover: after the level has risen, five replicas elect at once");
+       "failover: five replicas elect at once");
     small_cluster_end(cluster);
     schedule_fini(&cluster->schedule);
     mem_free(cluster);

@@ -46,7 +46,6 @@ struct script *script_begin(const char *name, void (*ok)(void *ctx, bool passed,
     script_run(script, 10 * SCRIPT_SECOND_US);
     init_caller(script, &script->writer, SCRIPT_NODES);
     init_caller(script, &script->rival, SCRIPT_NODES + 1);
-    CHECK(core_topology(script->writer.core)->feature_level >= LEVEL_0_4);
     return script;
 }
 

@@ -29,9 +29,6 @@ static bool wait_for(struct world *world, bool (*is_done)(struct world *world))
 static void test_guest_crashes(struct tally *tally, struct world *world)
 {
     CHECK(world->guest.node); /* a seed that draws a single node has no guest */
-    for (uint32_t i = 0; i < world->node_count; i++) {
-        world->nodes[i].known_level = 0; /* the newest build: an older one lets no node join */
-    }
     CHECK(wait_for(world, world_is_formed));
     world_begin_guest(world);
     CHECK(wait_for(world, is_guest_in));

@@ -53,7 +53,6 @@ void small_cluster_boot(struct small_cluster *cluster, uint32_t number)
         .cluster_name = cluster->name,
         .partitions = cluster->partitions ? cluster->partitions : 16,
         .replicas = cluster->replicas ? cluster->replicas : REPLICAS,
-        .feature_level_max = cluster->level_max,
         .keep_replaced_ms = cluster->keep_replaced_ms,
         .flush_bytes = 64 << 10,
         .overlay_bytes = 64 << 20,

@@ -19,7 +19,6 @@ struct small_cluster {
     uint32_t partitions; /* likewise; 0: 16 */
     uint32_t replicas;   /* likewise; 0: 3 */
     uint64_t cold_seed;  /* likewise; 0: no cold reads */
-    uint32_t level_max;  /* for the nodes that start next; 0: none */
     uint32_t keep_replaced_ms; /* likewise; 0: the default */
     struct test_node {
         char name[16], host[32], address[48], *data;

@@ -164,8 +164,6 @@ enum linear_outcome session_outcome(enum cairn_verb verb, int status)
     case CAIRN_FENCED:
     case CAIRN_MOVED:
         return LINEAR_REFUSED;
-    case CAIRN_UNSUPPORTED:
-        return LINEAR_NOTHING;
     default:
         return is_read || err_info(status)->retry == ERR_RETRY_SAFE ? LINEAR_NOTHING
                                                                     : LINEAR_UNKNOWN;
@@ -337,12 +335,6 @@ static bool was_held_by_flush(const struct session *session)
     return writes && session->flush_waits != session->part->workload->flush_waits;
 }
 
-/* Whether the call was refused because some node may still be an older build. */
-static bool is_too_new(const struct session *session, int status)
-{
-    return status == CAIRN_UNSUPPORTED && session->part->workload->config.has_older_builds;
-}
-
 static void on_answers(void *arg, struct cairn_result *results, size_t count)
 {
     struct session *session = arg;
@@ -354,11 +346,7 @@ static void on_answers(void *arg, struct cairn_result *results, size_t count)
     end_call(session, "a call", CALM_US);
     CHECK(count == session->count);
     for (size_t i = 0; i < count; i++) {
-        bool may_be_too_new =
-            session->part->kind == WORKLOAD_RENAMES || session->part->kind == WORKLOAD_PATCH;
-        if (!may_be_too_new || !is_too_new(session, results[i].status)) {
-            judge_status(session, session->verbs[i], results[i].status);
-        }
+        judge_status(session, session->verbs[i], results[i].status);
         schedule_note(workload->schedule,
                       results[i].meta.version * 64 + (uint64_t)-results[i].status);
     }
@@ -485,9 +473,7 @@ static void on_outcome(void *arg, struct cairn_outcome *outcome)
                        !(session->reads_instead && outcome->status == CAIRN_TIMEOUT) &&
                        !(outcome->status == CAIRN_ABORTED && is_time_over(session));
     end_call(session, "a transaction", CALM_TRANSACTION_US);
-    if (!is_too_new(session, outcome->status)) {
-        judge_status(session, CAIRN_PUT, outcome->status);
-    }
+    judge_status(session, CAIRN_PUT, outcome->status);
     schedule_note(session->part->workload->schedule,
                   outcome->version * 64 + (uint64_t)-outcome->status);
     session->heard_outcome(session, outcome);
@@ -553,9 +539,7 @@ static void on_opened(void *arg, struct cairn_result *result)
         return; /* the world ends */
     }
     end_call(session, "a snapshot", CALM_US);
-    if (!is_too_new(session, result->status)) {
-        judge_status(session, CAIRN_GET, result->status);
-    }
+    judge_status(session, CAIRN_GET, result->status);
     schedule_note(session->part->workload->schedule, (uint64_t)-result->status);
     session->snapshot.id = result->meta.version;
     session->is_snapshot_calm = must_succeed(session);

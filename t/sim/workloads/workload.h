@@ -60,7 +60,6 @@ struct workload_config {
     uint32_t company_percent; /* of the linearizable gets: not alone under way, so that they go to one node of all (call.c) */
     bool takes_name_leases; /* some caches look up names as a mount does */
     uint32_t validate_percent; /* of WORKLOAD_TXN: reads from a tentative snapshot */
-    bool has_older_builds;    /* some nodes begin as a build without transactions and snapshots */
     bool judges_lives; /* WORKLOAD_EXPIRY, WORKLOAD_LOCKS: how long keys and locks lasted, too */
     bool has_long_lives; /* TTLs of the expiry workload outlast the queues of congested links */
     bool has_slow_links; /* slow transfers may restart a timeout any number of times */

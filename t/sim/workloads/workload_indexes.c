@@ -338,8 +338,7 @@ static void compare(struct session *session)
     own->digests[0] = own->digests[1] = 0;
     const struct topology *topology = core_topology(session->caller->core);
     own->numbers = (struct key_numbers){ span_of_string(MODEL_PREFIX), 0, 0 };
-    if (random_percent(random, own->reading == READ_TENTATIVE ? 50 : 20) && topology &&
-        topology->feature_level >= LEVEL_0_4) {
+    if (random_percent(random, own->reading == READ_TENTATIVE ? 50 : 20) && topology) {
         own->numbers.first = (int64_t)random_below(random, part->ids) - 20;
         own->numbers.count = (uint32_t)random_between(random, 1, part->ids);
     }

@@ -86,9 +86,7 @@ static void hear_written(struct session *session, const struct cairn_result *res
 
 static void hear_transacted(struct session *session, const struct cairn_outcome *outcome)
 {
-    note_written(session, outcome->status == CAIRN_UNSUPPORTED
-                              ? LINEAR_NOTHING
-                              : session_outcome(CAIRN_PUT, outcome->status));
+    note_written(session, session_outcome(CAIRN_PUT, outcome->status));
 }
 
 static void ask_write(struct session *session)

@@ -169,7 +169,7 @@ static void hear_outcome(struct session *session, const struct cairn_outcome *ou
     }
     if (session->part->workload->is_final) {
         part->final_failures += outcome->status == CAIRN_CONDITION_FAILED;
-        part->is_final_done = outcome->status == 0 || outcome->status == CAIRN_UNSUPPORTED;
+        part->is_final_done = outcome->status == 0;
     }
 }
 
@@ -272,7 +272,7 @@ static void ask_insert(struct session *session, enum intruder_kind kind)
     buf_append(&part->intruders, &intruder, sizeof intruder);
     struct cairn_request request = make_put(session, name_intruder(name, own->table, own->intruder),
                                             ROWS, own->intruder, &bytes);
-    if (kind == INTRUDER_EXPIRING && !session->part->workload->config.has_older_builds) {
+    if (kind == INTRUDER_EXPIRING) {
         request.attributes.mask = CAIRN_ATTR_TTL;
         request.attributes.expires_at_us = random_between(&session->part->random, 1000, 300000);
     }
@@ -351,13 +351,11 @@ static void add_range(struct session *session, struct span from, struct span to)
 
 static void hear_snapshot(struct session *session, int status)
 {
-    struct ranges_part *part = session->part->own;
     struct ranges_session *own = session->own;
     char names[3][NAME_BYTES];
     struct span from = name_row(names[0], own->table, 0),
                 to = name_row(names[1], own->table + 1, 0);
     if (status != 0) {
-        part->is_final_done = session->part->workload->is_final && status == CAIRN_UNSUPPORTED;
         return;
     }
     memset(own->rows, 0, sizeof own->rows);

@@ -879,11 +879,8 @@ static void expect_groups(struct world *world, bool (*propose)(struct world *wor
 static void live_with_new_groups(struct world *world)
 {
     LOG_INFO(&world->logger, "world: members are to change");
-    if (world_knows_members(world)) {
-        expect_groups(world, world_change_members, world_are_members_there);
-    }
+    expect_groups(world, world_change_members, world_are_members_there);
     LOG_INFO(&world->logger, "world: all groups are replaced");
-    world->may_reopen_deleted = !world_knows_members(world);
     expect_groups(world, world_replace_groups, world_are_groups_replaced);
 }
 

@@ -35,7 +35,7 @@ void world_judge_cold(struct world_node *of)
     if (world->workload.is_rotten || world->bias == BIAS_HEALTH) { /* that one damages stores */
         return;
     }
-    if (stats->damages > of->reopened) {
+    if (stats->damages > 0) {
         world_note_violation(world, "a store with cold reads found damage on a sound disk");
     }
     if (stats->moments_lost > 0 && !(gate && gate->refused > 0)) {

@@ -27,8 +27,7 @@ void world_run_compaction(struct schedule_event *event)
     struct random *random = &world->compaction.random;
     struct world_node *of = &world->nodes[random_below(random, world->machine_count)];
     struct node *node = of->server ? server_node(of->server) : NULL;
-    if (node && node->store && !node->is_stopped &&
-        node->groups.topology->feature_level >= LEVEL_0_3) {
+    if (node && node->store && !node->is_stopped) {
         LOG_INFO(&world->logger, "world: %s is asked to compact", of->name);
         judge_result(world, node);
         compaction_request(node);

@@ -17,7 +17,7 @@ enum {
     MOVER_PERCENT = 30, /* likewise */
     GUEST_PERCENT = 25, /* a node comes and goes */
     WATCHERS_PERCENT = 25,
-    OLDER_PERCENT = 40,    /* nodes begin as an older build */
+    OLDER_PERCENT = 40,    /* nodes begin as the previous release */
     KEPT_PERCENT = 10,     /* of those without a bias: WORKLOAD_KEPT beside others */
     EXPIRY_PERCENT = 10,   /* of those without a bias: WORKLOAD_EXPIRY beside others */
     LOCKS_PERCENT = 5,     /* ... WORKLOAD_LOCKS */
@@ -573,17 +573,13 @@ static void draw_slow_ways(struct world *world)
     }
 }
 
-/* In some runs nodes begin as an older build, and become the newest by and by: the cluster's level rises in the middle of trouble. */
+/* In some runs nodes begin as the previous release, and become the newest by and by: the cluster's level rises in the middle of trouble. */
 static void draw_builds(struct world *world)
 {
     struct random draw = shape_stream(world, 4); /* the others are what they were */
-    bool is_from_0_3 = world->bias == BIAS_CLOSES || world->bias == BIAS_REPLICAS;
-    uint32_t level = is_from_0_3 ? LEVEL_0_3 : LEVEL_FIRST;
-    if (random_percent(&draw, OLDER_PERCENT) &&
-        (world->bias < BIAS_TXNS || world->bias == BIAS_MEMBERS || world->bias == BIAS_RANGES ||
-         is_from_0_3)) {
+    if (random_percent(&draw, OLDER_PERCENT)) {
         for (uint32_t i = 0; i < world->node_count; i++) {
-            world->nodes[i].known_level = random_percent(&draw, 70) ? level : 0;
+            world->nodes[i].known_level = random_percent(&draw, 70) ? LEVEL_FLOOR : 0;
         }
     }
 }
@@ -680,32 +676,28 @@ static void on_snapshot_opened(void *ctx, uint64_t id)
 static void init_workload(struct world *world)
 {
     struct random rare = shape_stream(world, 6); /* others are what they were */
-    bool is_known = true; /* clusters of older builds refuse it */
-    for (uint32_t i = 0; i < world->node_count; i++) {
-        is_known = is_known && world->nodes[i].known_level == 0;
-    }
-    if (world->bias == BIAS_NONE && is_known && random_percent(&rare, EXPIRY_PERCENT)) {
+    if (world->bias == BIAS_NONE && random_percent(&rare, EXPIRY_PERCENT)) {
         world->mix |= 1u << WORKLOAD_EXPIRY;
     }
     struct random locks = shape_stream(world, 7); /* likewise */
-    if (world->bias == BIAS_NONE && is_known && random_percent(&locks, LOCKS_PERCENT)) {
+    if (world->bias == BIAS_NONE && random_percent(&locks, LOCKS_PERCENT)) {
         world->mix |= 1u << WORKLOAD_LOCKS;
     }
     struct random kept = shape_stream(world, 8); /* likewise */
-    if (world->bias == BIAS_NONE && is_known && random_percent(&kept, KEPT_PERCENT)) {
+    if (world->bias == BIAS_NONE && random_percent(&kept, KEPT_PERCENT)) {
         world->mix |= 1u << WORKLOAD_KEPT;
     }
     /* What others promise holds only for clients whose process runs. */
     bool may_stop = (world->mix & ~(1u << WORKLOAD_EXPIRY | 1u << WORKLOAD_LOCKS)) == 0;
     bool is_chunked =
-        is_known && (world->bias == BIAS_CHUNKS || world->bias == BIAS_FILES ||
-                     (world->bias == BIAS_HISTORY && random_percent(&rare, 50)) ||
-                     (world->bias == BIAS_INDEXES && random_percent(&rare, 20)) ||
-                     (world->bias == BIAS_NONE && random_percent(&rare, CHUNKS_PERCENT)));
+        world->bias == BIAS_CHUNKS || world->bias == BIAS_FILES ||
+        (world->bias == BIAS_HISTORY && random_percent(&rare, 50)) ||
+        (world->bias == BIAS_INDEXES && random_percent(&rare, 20)) ||
+        (world->bias == BIAS_NONE && random_percent(&rare, CHUNKS_PERCENT));
     world->chunk_bytes = is_chunked ? (uint32_t)random_between(&rare, 100, 500) : 0;
     world->mix |= is_chunked && world->bias == BIAS_NONE ? 1u << WORKLOAD_MOVES : 0;
     struct random looks = shape_stream(world, 8); /* likewise */
-    if (world->bias == BIAS_NONE && is_known && random_percent(&looks, LOOK_PERCENT)) {
+    if (world->bias == BIAS_NONE && random_percent(&looks, LOOK_PERCENT)) {
         world->mix |= 1u << WORKLOAD_LOOK;
     }
     struct random ranges = shape_stream(world, 10); /* likewise */
@@ -716,7 +708,7 @@ static void init_workload(struct world *world)
         may_stop = false;
     }
     struct random history = shape_stream(world, 11); /* likewise */
-    if (world->bias == BIAS_NONE && is_known && like >= RANGES_SEED && !world_program.live &&
+    if (world->bias == BIAS_NONE && like >= RANGES_SEED && !world_program.live &&
         random_percent(&history, HISTORY_PERCENT)) {
         world->mix |= 1U << WORKLOAD_HISTORY;
         may_stop = false;
@@ -742,7 +734,6 @@ static void init_workload(struct world *world)
         .validate_percent = world->bias == BIAS_DISTANCE || world->bias == BIAS_CLOSES
                                 ? (uint32_t)random_between(draw, 30, 85)
                                 : 0,
-        .has_older_builds = !is_known,
         .judges_lives = judges_lives(world),
         .judges_early = judges_early(world),
         .has_long_lives = world->bias == BIAS_CONGESTION,

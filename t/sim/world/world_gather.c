@@ -1,9 +1,7 @@
 /* Gathered primaries (cluster/primaries.h), with --gather and in some runs from WORLD_COLD_SEED on.
  * While faults strike, an operator gathers and spreads the primaries. The last setting stays for the
- * rest of the run. The ordinary checks judge what the clients read, and this file checks that:
- *
- *   G1  The primaries are never gathered below LEVEL_0_6.
- *   G2  If they are gathered in the end, partitions on the same nodes come to share a primary. */
+ * rest of the run. The ordinary checks judge what the clients read, and this file checks one
+ * thing: if the primaries are gathered in the end, partitions on the same nodes share a primary. */
 #include "sim/world/world_private.h"
 
 enum {
@@ -26,7 +24,6 @@ static struct node *find_control(struct world *world)
 static bool ask_for_other_setting(struct world *world, struct node *node)
 {
     bool gathers = !node->groups.topology->is_gathered;
-    uint32_t level = node->groups.topology->feature_level;
     Cairn__V1__NodeRequest request = CAIRN__V1__NODE_REQUEST__INIT;
     request.change = gathers ? CAIRN__V1__NODE_CHANGE__PRIMARIES_GATHER
                              : CAIRN__V1__NODE_CHANGE__PRIMARIES_SPREAD;
@@ -38,9 +35,6 @@ static bool ask_for_other_setting(struct world *world, struct node *node)
              gathers ? "gather" : "spread", status == 0 ? "proposed" : err.text);
     if (status != 0) {
         return !gathers;
-    }
-    if (gathers && level < LEVEL_0_6) {
-        world_note_violation(world, "G1: the primaries are gathered beside an earlier release");
     }
     world->report->gatherings += gathers;
     world->report->spreadings += !gathers;
@@ -99,6 +93,6 @@ void world_judge_gathering(struct world *world)
     uint64_t until_us = world->schedule.now_us + SHARED_MAX_US + world_images_max_us(world);
     if (world->report->gatherings > 0 && !world_run_until(world, until_us, are_primaries_shared) &&
         world->report->violations == 0) {
-        world_note_violation(world, "G2: partitions on the same nodes keep different primaries");
+        world_note_violation(world, "partitions on the same nodes keep different primaries");
     }
 }

@@ -29,7 +29,6 @@ enum {
     MOVE_PERCENT = 10,
     DIE_PERCENT = 30,      /* of the visits end with a loss for good */
     MID_MOVE_PERCENT = 50, /* per LOOK_US, while its group replaces an absent member */
-    STALLED_LOG_US = 2 * SECOND_US,
 };
 
 /* Returns the running node with the newest topology, not counting the guest, or NULL. */
@@ -101,7 +100,7 @@ static struct node *begin_change(struct world *world, struct topology *changed)
 {
     struct world_node *leader = world_find_leader(world, 0);
     struct node *node = leader ? server_node(leader->server) : NULL;
-    if (!node || node->groups.topology->feature_level < LEVEL_MEMBERS) {
+    if (!node) {
         return NULL;
     }
     const struct topology *old = node->groups.topology;
@@ -255,8 +254,7 @@ static void look(struct world *world, const struct node *newest)
     guest->epoch = listed && node_epoch(newest) > guest->epoch ? node_epoch(newest) : guest->epoch;
     switch (guest->state) {
     case GUEST_AWAY:
-        if (newest && !listed && !guest->is_over &&
-            newest->groups.topology->feature_level >= LEVEL_MEMBERS) {
+        if (newest && !listed && !guest->is_over) {
             enter(world);
         }
         break;
@@ -286,55 +284,6 @@ static void look(struct world *world, const struct node *newest)
             guest->id = 0;
         }
         break;
-    }
-}
-
-/* --- A power loss in the middle of an upgrade */
-
-static bool has_moved_group(struct node *node)
-{
-    for (size_t i = 0; node->followed && i < node->followed->partition_count; i++) {
-        const struct topology_partition *group = &node->followed->partitions[i];
-        if (group->since != 0 && node_find_replica(node, group->group)) {
-            return true;
-        }
-    }
-    return false;
-}
-
-static void end_stall(struct world *world)
-{
-    if (world->guest.log_delay_us != 0) {
-        world->nodes[world->victim].env->log_delay_us = world->guest.log_delay_us;
-        world->guest.log_delay_us = 0;
-        world->guest.is_upgrade_struck = true;
-    }
-}
-
-/* When the feature level rises, each replica writes its members to the log. The victim's log stalls
- * meanwhile, groups move, and the victim loses power as soon as it follows such a move. */
-static void strike_upgrade(struct world *world)
-{
-    struct world_node *victim = &world->nodes[world->victim];
-    struct node *node = victim->server ? server_node(victim->server) : NULL;
-    bool are_all_newer = true;
-    for (uint32_t i = 0; i < world->node_count; i++) {
-        are_all_newer &= world->nodes[i].known_level == 0;
-    }
-    if (!node || !node->log || !are_all_newer || world->guest.is_upgrade_struck) {
-        return;
-    }
-    if (world->guest.log_delay_us == 0) {
-        if (node->host.feature_level < LEVEL_MEMBERS) {
-            LOG_INFO(&world->logger, "world: the log of %s stalls", victim->name);
-            world->guest.log_delay_us = victim->env->log_delay_us;
-            victim->env->log_delay_us = STALLED_LOG_US;
-        }
-    } else if (!has_moved_group(node)) {
-        move_one(world);
-    } else if (!node->saving) {
-        end_stall(world);
-        world_strike_end(victim, ENV_SIM_POWER_LOSS);
     }
 }
 
@@ -439,9 +388,6 @@ static void run_look(struct schedule_event *event)
     struct world *world = container_of(event, struct world, guest.next);
     judge_all_members(world);
     look(world, find_newest(world));
-    if (!world->guest.is_over && world->bias == BIAS_MEMBERS) {
-        strike_upgrade(world);
-    }
     if (world->guest.uninformed) {
         restart_uninformed(world);
     }
@@ -472,7 +418,6 @@ void world_begin_guest(struct world *world)
 void world_end_guest(struct world *world)
 {
     world->guest.is_over = true;
-    end_stall(world);
     if (!world->guest.node && world->bias != BIAS_REPLICAS) {
         judge_placement(world);
     }
@@ -602,12 +547,6 @@ bool world_replace_groups(struct world *world)
 bool world_change_members(struct world *world)
 {
     return propose_groups(world, change_members);
-}
-
-bool world_knows_members(const struct world *world)
-{
-    const struct node *newest = find_newest((struct world *)world);
-    return newest && newest->groups.topology->feature_level >= LEVEL_MEMBERS;
 }
 
 static bool has_only_wanted(const struct node *node)

@@ -220,8 +220,6 @@ static void run_start(struct schedule_event *event)
     world->report->boots++;
     int status = server_start(&node->env->env, &node->logger, &config, &node->server, &err);
     if (status == 0) {
-        const struct store *store = server_node(node->server)->store;
-        node->reopened = store && world->may_reopen_deleted ? store_counters(store)->damages : 0;
         world_judge_leftovers(node);
         if (node->log_flips_due > 0) {
             schedule_add(&world->schedule, &node->rot,

@@ -43,7 +43,6 @@ struct world_node {
     } debt;
     uint64_t could_flush_us; /* when last no compaction held its flushes back */
     uint32_t starts;
-    uint64_t reopened;      /* deleted replicas that its last start has opened again */
     uint32_t known_level; /* of its build; 0: the newest */
     struct mem_gates gates;
     /* Countdowns that have struck, as last counted. */
@@ -125,8 +124,6 @@ struct world {
         uint64_t id, until_us;
         uint64_t epoch; /* of the newest topology that was seen to list it */
         uint64_t founders_below; /* replicas with smaller ids began their groups */
-        uint32_t log_delay_us;   /* the victim's own, while its log stalls in an upgrade; else 0 */
-        bool is_upgrade_struck;
         struct world_node *uninformed; /* is down until the guest has joined again; or NULL */
         uint32_t visits;
         bool has_left, is_dead, is_over;
@@ -143,9 +140,6 @@ struct world {
     /* world_history.c: when it last read the clocks, and the number of starts by then. */
     uint64_t clocks_noted_us, boots_noted;
     bool is_index_damaged; /* on the victim; see world_indexes.c */
-    /* Groups were replaced before LEVEL_MEMBERS, where a log cannot record that a replica has ended.
-     * A node that crashes before it saves the topology opens its deleted replicas as damaged. */
-    bool may_reopen_deleted;
     uint32_t wrong_clocks; /* a bit for each node whose wall clock has been wrong */
     struct schedule_event strike, heal_links;
     struct {
@@ -366,7 +360,6 @@ bool world_are_groups_replaced(struct world *world);
 /* Proposes one that names other members of the groups that stand. Every group has those that the newest topology names, and no node has another
  * replica. */
 bool world_change_members(struct world *world);
-bool world_knows_members(const struct world *world); /* all builds do */
 bool world_are_members_there(struct world *world);
 
 /* --- world_judge.c */

@@ -3,12 +3,11 @@
  * The workloads and checkers are those of any run. In addition:
  *
  *   R1  The number never falls, and a request for a lower one is refused.
- *   R2  It does not change below feature level 15.
- *   R3  The primary of a partition that lacks members counts it in partitions_under_replicated. In
+ *   R2  The primary of a partition that lacks members counts it in partitions_under_replicated. In
  *       the end, no node counts any.
- *   R4  The diagnosis is not `ok` while a partition lacks members, and it never promises more lost
+ *   R3  The diagnosis is not `ok` while a partition lacks members, and it never promises more lost
  *       nodes than the members of every group allow. In the end it misses no replica.
- *   R5  In the end, keys and backups survive the loss of any minority of that number of nodes. */
+ *   R4  In the end, keys and backups survive the loss of any minority of that number of nodes. */
 #include <stdarg.h>
 #include <stdio.h>
 #include <sys/param.h>
@@ -111,7 +110,7 @@ static uint64_t measure_under_replicated(struct node *node)
     return counters.partitions_under_replicated;
 }
 
-/* R1 to R3. */
+/* R1 and R2. */
 static void judge_node(struct world *world, struct node *node)
 {
     const struct topology *topology = node->groups.topology;
@@ -123,20 +122,17 @@ static void judge_node(struct world *world, struct node *node)
         world->raise.seen = topology->replicas;
         world->raise.epoch = topology->epoch;
     }
-    expect(world, topology->replicas == world->replicas || topology->feature_level >= LEVEL_0_4,
-           "R2: %s has %u replicas at level %u", node->config.name, topology->replicas,
-           topology->feature_level);
     for (size_t i = 1; i < node->groups.count; i++) {
         const struct replica *replica = node->groups.replicas[i];
         thin += replica && replica_is_primary(replica) &&
                 replica_topology(replica)->replica_count < (int)topology->replicas;
     }
     expect(world, thin == 0 || measure_under_replicated(node) >= thin,
-           "R3: %s leads %lu partitions that lack members, and reports fewer", node->config.name,
+           "R2: %s leads %lu partitions that lack members, and reports fewer", node->config.name,
            thin);
 }
 
-/* R4. It lets time pass. */
+/* R3. It lets time pass. */
 static void judge_diagnosis(struct world *world)
 {
     struct diagnosis diagnosis;
@@ -147,9 +143,9 @@ static void judge_diagnosis(struct world *world)
         int members = bound_members(world, i);
         bool is_reported = json_object_get(json_array_get(groups, i), "members") != NULL;
         expect(world, i == 0 || !is_reported || diagnosis.health != HEALTH_OK || members >= wanted,
-               "R4: ok, but partition %u has %d of %lld members", i, members, wanted);
+               "R3: ok, but partition %u has %d of %lld members", i, members, wanted);
         expect(world, !diagnosis.has_survival || 2 * diagnosis.survival.nodes < members,
-               "R4: %d nodes may be lost, but group %u has %d members", diagnosis.survival.nodes, i,
+               "R3: %d nodes may be lost, but group %u has %d members", diagnosis.survival.nodes, i,
                members);
     }
     diagnosis_fini(&diagnosis);
@@ -250,20 +246,20 @@ static void complete(struct world *world)
     }
 }
 
-/* R3 and R4. */
+/* R2 and R3. */
 static void judge_complete(struct world *world)
 {
     struct diagnosis diagnosis;
     for (uint32_t i = 0; i < world->node_count && world->report->violations == 0; i++) {
         expect(world, measure_under_replicated(running(&world->nodes[i])) == 0,
-               "R3: %s still reports missing replicas", world->nodes[i].name);
+               "R2: %s still reports missing replicas", world->nodes[i].name);
     }
     probe_diagnose(world, &diagnosis);
-    expect(world, !diagnosis_says(&diagnosis, "fewer than"), "R4: replicas are called missing");
+    expect(world, !diagnosis_says(&diagnosis, "fewer than"), "R3: replicas are called missing");
     diagnosis_fini(&diagnosis);
 }
 
-/* R5. Half of the runs lose members of the control group. */
+/* R4. Half of the runs lose members of the control group. */
 static void lose_minority(struct world *world)
 {
     struct topology *topology = topology_ref(running(&world->nodes[0])->groups.topology);
@@ -283,8 +279,8 @@ static void lose_minority(struct world *world)
     world->health.topology = topology;
     probe_abilities(world, &abilities);
     topology_unref(topology);
-    expect(world, abilities.served == abilities.all, "R5: keys fail after a minority is lost");
-    expect(world, abilities.can_back_up, "R5: backups fail after a minority is lost");
+    expect(world, abilities.served == abilities.all, "R4: keys fail after a minority is lost");
+    expect(world, abilities.can_back_up, "R4: backups fail after a minority is lost");
     world->report->raises_survived++;
 }
 

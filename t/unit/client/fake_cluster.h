@@ -812,6 +812,7 @@ static struct topology *fake_make_topology(void)
     memset(topology->cluster_id, 7, 16);
     topology->cluster_name = mem_strdup("fake");
     topology->hash_seed = 42;
+    topology->feature_level = LEVEL_KNOWN;
     topology->replicas = 3;
     topology->next_replica_id = 1;
     topology->node_count = FAKE_NODES;

@@ -9,7 +9,6 @@
 
 #include "../timing.h"
 #include "base/hash.h"
-#include "base/level.h"
 #include "base/mem.h"
 #include "cluster/placement.h"
 #include "cluster/plan.h"
@@ -450,17 +449,15 @@ static char *const place_names[] = { "a", "b", "c", "d", "e", "f", "g", "h" };
 static void make_zones(struct topology *topology, const char *zones, uint32_t replicas)
 {
     make(topology, strlen(zones), 16, replicas);
-    topology->feature_level = LEVEL_0_4;
     for (size_t i = 0; zones[i]; i++) {
         topology->nodes[i].zone = place_names[zones[i] - 'a'];
     }
 }
 
-static int count_voters(const char *zones, uint32_t replicas, uint32_t level, uint64_t away)
+static int count_voters(const char *zones, uint32_t replicas, uint64_t away)
 {
     struct topology topology;
     make_zones(&topology, zones, replicas);
-    topology.feature_level = level;
     topology.epoch++;
     plan_maintain(&topology, NULL, away);
     int count = topology.partitions[0].replica_count;
@@ -470,23 +467,21 @@ static int count_voters(const char *zones, uint32_t replicas, uint32_t level, ui
 
 static void the_control_group_is_as_large_as_is_safe(void **state)
 {
-    assert_int_equal(count_voters("abcc", 3, LEVEL_0_4, 0), 3);
-    assert_int_equal(count_voters("abccc", 3, LEVEL_0_4, 0), 3);
-    assert_int_equal(count_voters("abbcc", 3, LEVEL_0_4, 0), 5);
-    assert_int_equal(count_voters("abcd", 3, LEVEL_0_4, 0), 4);
-    assert_int_equal(count_voters("aaaaa", 3, LEVEL_0_4, 0), 5);
-    assert_int_equal(count_voters("aaaaaaaa", 7, LEVEL_0_4, 0), 7);
-    assert_int_equal(count_voters("abcc", 3, LEVEL_0_3, 0), 4);
-    assert_int_equal(count_voters("aaaaaaaa", 7, LEVEL_0_3, 0), 5);
+    assert_int_equal(count_voters("abcc", 3, 0), 3);
+    assert_int_equal(count_voters("abccc", 3, 0), 3);
+    assert_int_equal(count_voters("abbcc", 3, 0), 5);
+    assert_int_equal(count_voters("abcd", 3, 0), 4);
+    assert_int_equal(count_voters("aaaaa", 3, 0), 5);
+    assert_int_equal(count_voters("aaaaaaaa", 7, 0), 7);
 }
 
 static void the_control_group_keeps_the_voters_of_its_majority(void **state)
 {
     struct topology topology;
     make_zones(&topology, "abccc", 3);
-    topology.feature_level = LEVEL_0_3;
+    struct topology_partition first = topology.partitions[0]; /* five replicas */
     plan(&topology, NULL);
-    topology.feature_level = LEVEL_0_4;
+    topology.partitions[0] = first;
     plan_maintain(&topology, NULL, 3); /* zones a and b are away */
     assert_int_equal(topology.partitions[0].replica_count, 5);
     plan_maintain(&topology, NULL, 1);
@@ -522,7 +517,6 @@ static void the_control_group_survives_what_every_partition_survives(void **stat
         struct topology topology;
         size_t zones = 1 + draw(5), hosts = 1 + draw(8);
         make(&topology, 1 + draw(12), 16, draw(2) ? 3 : 1 + (uint32_t)draw(LIMIT_REPLICAS));
-        topology.feature_level = LEVEL_0_4;
         for (size_t i = 0; i < topology.node_count; i++) {
             topology.nodes[i].zone = place_names[draw(zones)];
             topology.nodes[i].host = place_names[draw(hosts)];

@@ -184,6 +184,24 @@ static int receive(struct peer *peer, struct span payload)
     return peer_receive(peer, payload, &events, NULL, &answered);
 }
 
+/* The frame that the peer sends now, until the next. */
+static struct frame sent_frame(struct peer *peer)
+{
+    struct frame frame;
+    size_t need;
+    struct err err;
+    flush(peer);
+    wire.task->run(wire.task);
+    wire.events->on_written(wire.ctx, NULL);
+    assert_true(frame_parse(span_of(wire.written, wire.size), &frame, &need, &err) > 0);
+    return frame;
+}
+
+static struct span sent(struct peer *peer)
+{
+    return sent_frame(peer).payload;
+}
+
 static void beats_share_a_frame_and_its_least_stamp(void **state)
 {
     static const struct peer_beat beats[] = { { 7, PEER_BEAT, 3, 111, false },
@@ -196,12 +214,9 @@ static void beats_share_a_frame_and_its_least_stamp(void **state)
         peer_beat(&peer, &beats[i], stamps[i]);
     }
     assert_false(peer_may_wait(&peer));
-    send(&peer, RAFT_APPEND, 0);
+    send(&peer, RAFT_APPEND, 1);        /* without an entry, the frame would be compact */
     assert_false(peer_may_wait(&peer)); /* beats make a frame urgent */
-    flush(&peer);
-    wire.task->run(wire.task);
-    size_t size = PEER_HEAD_BYTES + 3 * PEER_BEAT_BYTES + PEER_MESSAGE_BYTES;
-    assert_true(wire.size >= size);
+    size_t size = sent(&peer).size;
     uint8_t *payload = wire.written + wire.size - size;
     assert_int_equal(receive(&peer, span_of(payload, size)), 0);
     assert_int_equal(heard.beat_count, 3);
@@ -226,40 +241,20 @@ static void beats_share_a_frame_and_its_least_stamp(void **state)
     close_peer(&peer);
 }
 
-/* The frame that the peer sends now, until the next. */
-static struct frame sent_frame(struct peer *peer)
-{
-    struct frame frame;
-    size_t need;
-    struct err err;
-    flush(peer);
-    wire.task->run(wire.task);
-    wire.events->on_written(wire.ctx, NULL);
-    assert_true(frame_parse(span_of(wire.written, wire.size), &frame, &need, &err) > 0);
-    return frame;
-}
-
-static struct span sent(struct peer *peer)
-{
-    return sent_frame(peer).payload;
-}
-
 static void only_beats_without_entries_are_compact(void **state)
 {
     const struct peer_beat beat = { 7, PEER_BEAT_FOLLOWED, 3, 111, true };
     struct peer peer;
     bool is_answered;
     open_peer(&peer);
-    for (unsigned i = 0; i < 8; i++) {
+    for (unsigned i = 0; i < 4; i++) {
         bool has_beat = i & 1, has_entry = i & 2;
-        peer.may_compact = i & 4;
         if (has_beat) {
             peer_beat(&peer, &beat, 1000);
         }
         send(&peer, RAFT_APPEND, has_entry);
         struct frame frame = sent_frame(&peer);
-        assert_int_equal(frame.verb,
-                         peer.may_compact && has_beat && !has_entry ? PEER_COMPACT : PEER_PLAIN);
+        assert_int_equal(frame.verb, has_beat && !has_entry ? PEER_COMPACT : PEER_PLAIN);
         heard = (struct heard){ 0 };
         assert_int_equal(peer_receive_frame(&peer, &frame, &events, NULL, &is_answered), 0);
         assert_int_equal(heard.message_count, 1);

@@ -8,7 +8,6 @@
 
 #include <cmocka.h>
 
-#include "base/level.h"
 #include "peer/peer_link.h"
 
 enum { SILENCE_US = 300000, TICK_US = 50000, SECOND_US = 1000000 };
@@ -353,7 +352,6 @@ static void a_node_that_a_peer_misses_is_probed(void **state)
     uint8_t packed[128], id[8];
     assert_int_equal(greet_from(links, 1, ""), 0);
     missed->node_id = 9;
-    missed->level = LEVEL_0_2;
     missed->conn = make_conn("z:1");
     peer_link_open(missed);
 
@@ -386,7 +384,6 @@ static void a_broken_link_is_explained(void **state)
     struct peer_link *link = links->items[0];
     assert_explained(link, "not connected yet");
     assert_int_equal(greet_from(links, 1, ""), 0);
-    link->level = LEVEL_0_2;
     pass(3 * SECOND_US);
     peer_links_nudge(links);
     pass(SECOND_US);

@@ -685,6 +685,7 @@ static inline void world_node_start(struct world *world, int id)
     config.changes = &node->changes;
     config.ctx = node;
     raft_init(&node->raft, &config, &start, node->now_ms);
+    node->raft.lease.wanted_until_ms = UINT64_MAX; /* as if lease reads never ceased */
     if (node->is_damaged) {
         raft_need_image(&node->raft);
     } else {

@@ -7,7 +7,7 @@ static struct world *led_world(int count)
 {
     struct world *w = world_new(count);
     world_elect(w, 1);
-    world_raft(w, 1)->lease.is_on_demand = true;
+    world_raft(w, 1)->lease.wanted_until_ms = 0;
     world_run(w, 2ULL * WORLD_T_MS);
     return w;
 }

@@ -73,7 +73,7 @@ static void is_read_while_the_log_forgets_it(void **state)
 static struct replica *retire_flushed(struct world *world)
 {
     world_init(world, ENTRIES, &alone);
-    world->host.feature_level = LEVEL_MEMBERS;
+    world->host.feature_level = LEVEL_KNOWN;
     world_pass(world, SECOND_US);
     struct replica *former = world->replica;
     replica_retire(former);

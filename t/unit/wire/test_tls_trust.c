@@ -75,11 +75,12 @@ static void a_plain_certificate_is_a_nodes_only_where_nodes_use_such(void **stat
     assert_true(identify(&trust, own_plain, plain).is_node);
     assert_false(identify(&trust, own_plain, alice).is_node);
 
-    trust.is_upgrading = true;
     tls_trust_copy(&trust, &copy);
+    tls_trust_add_keyless_address(&copy, "db3.example:7400");
+    assert_false(identify(&copy, own, plain).is_server);
+    tls_trust_add_keyless_address(&copy, "db1.example:7400");
     assert_true(identify(&copy, own, plain).is_node);
     assert_false(identify(&copy, own, alice).is_server);
-    trust.is_upgrading = false;
     assert_false(tls_trust_equal(&trust, &copy));
 
     assert_true(tls_certificate_fingerprints(plain, &fingerprints));
