@@ -223,10 +223,9 @@ groups:
           runbook: docs/guides/repair.md#a-full-node
           entry: "--map-bytes"
 
-      # The log can grow to three times its budget. Nodes before 0.5.0 report only the free bytes,
-      # where 0 means unknown.
+      # The log can grow to three times its budget.
       - alert: CairnDiskAlmostFull
-        expr: (cairn_disk_room_bytes or cairn_disk_free_bytes > 0) < 3 * cairn_log_budget_bytes
+        expr: cairn_disk_room_bytes < 3 * cairn_log_budget_bytes
         for: 10m
         labels: { severity: warning }
         annotations:

@@ -360,8 +360,8 @@ tests:
     interval: 1m
     input_series:
       - *one_is_up
-      - { series: 'cairn_disk_free_bytes{instance="bad"}', values: 1400x12 }
-      - { series: 'cairn_disk_free_bytes{instance="good"}', values: 1600x12 }
+      - { series: 'cairn_disk_room_bytes{instance="bad"}', values: 1400x12 }
+      - { series: 'cairn_disk_room_bytes{instance="good"}', values: 1600x12 }
       - { series: 'cairn_log_budget_bytes{instance="bad"}', values: 512x12 }
       - { series: 'cairn_log_budget_bytes{instance="good"}', values: 512x12 }
       - { series: 'cairn_disk_free_bytes{instance="emptied"}', values: 100x12 }
@@ -370,7 +370,6 @@ tests:
       - { series: 'cairn_disk_free_bytes{instance="filled"}', values: 100x12 }
       - { series: 'cairn_disk_room_bytes{instance="filled"}', values: 1400x12 }
       - { series: 'cairn_log_budget_bytes{instance="filled"}', values: 512x12 }
-      - { series: 'cairn_disk_free_bytes{instance="unknown"}', values: 0x12 }
       - { series: 'cairn_log_budget_bytes{instance="unknown"}', values: 512x12 }
     promql_expr_test:
       - { expr: *firing, eval_time: 9m, exp_samples: [] }

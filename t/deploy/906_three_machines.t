@@ -235,11 +235,6 @@ $upgrade->follow('Upgrade the clients',
         prints('cat /mnt/app/mode', qr/\Alive\z/)),
     'postgresql-' => changes('stat -c %z /usr/lib/postgresql/*/lib/cairn_fdw.so', 'db2'),
     'ALTER'       => prints("$psql app -c 'TABLE pg_available_extensions'", qr/^cairn_fdw\|([\d.]+)\|\1\|/m));
-$upgrade->follow('Going back',
-    'sed' => prints('cat /etc/fstab', qr/ hard,inplace,allow_other,_netdev,nofail,x-systemd.after=local-fs.target,x-systemd.mount-timeout=infinity,uid=/));
-$upgrade->follow('From 0.5.0 or earlier', '--boot' => all_of(
-    output_has(qr{again: sudo cairn mount --boot -o '?uid=\d+,gid=\d+'? :/app /mnt/app$}m),
-    prints('cat /etc/fstab /mnt/app/mode', qr/\A.*,nowait,.*\nlive\z/)));
 $backup->follow('Stop backing up', 'disable' => prints('pgrep -cu cairn-backup || cairn backups list', qr{\A0\n(?!.*/backup/cairn)}s));
 
 # --- Volumes

@@ -77,8 +77,8 @@ my $FROM_INDEX = qr/\b(?:pip[3x]?\s+install|(?:uv|poetry)\s+add)\s+(?:-\S+\s+)*[
 like("pip3 install $_", $FROM_INDEX, "$_ comes from an index") for 'cairn', '-U cairn==1';
 is(join(' ', grep { read_page($_) =~ $FROM_INDEX } @files), '', 'no page or message installs the Python package by its name');
 
-# --- The manual describes the current release. Only the pages on upgrades say what was different before.
-for my $page (grep { m{^docs/} && !m{^docs/(internals/|guides/upgrade|reference/releases)} && read_page($_) !~ /\A\*This page is generated/ } @pages) {
+# --- The manual describes the current release. Only the upgrade guide says what was different before.
+for my $page (grep { m{^docs/} && !m{^docs/(internals/|guides/upgrade)} && read_page($_) !~ /\A\*This page is generated/ } @pages) {
     my @remarks = (prose($page) =~ s/`[^`]*`//gr) =~ /(?<![\d.])(0\.\d+\.0(?![.\d]\d)|level(?:\]\([^)]*\))?\s+1\d\b)/g;
     is("@remarks", '', "$page names no release or feature level");
 }
@@ -92,7 +92,7 @@ my %MANUAL = (
         undo upgrade volumes) ],
     reference => [ qw(
         backup clients cluster commands errors history limits messages metrics mount options
-        releases sql sql-functions values) ],
+        sql sql-functions values) ],
     internals => [ qw(
         architecture decisions formats glossary safety testing) ],
 );
