@@ -147,6 +147,20 @@ syswrite $early, frame(verb => 1, message => "\x0a\x06canary");
 my ($bytes) = answer($early);
 is(status_of($bytes), -80, 'a request before hello is a protocol error');
 
+# Clients below the floor of the feature level. The first release announces no level. A hello that
+# names no program either is a node's check of an address.
+for my $case ([ 'a client of level 17', "\x32\x05cairn\x98\x01\x11", -83 ],
+    [ 'a client without a level', "\x32\x05cairn", -83 ], [ 'a check of the address', '', 0 ]) {
+    my ($what, $fields, $status) = @$case;
+    my $old = dial();
+    syswrite $old, frame(type => 1, verb => 0, message => "\x08\x01\x10\x01$fields");
+    my ($greeting) = answer($old);
+    is(status_of($greeting), $status, "the answer to $what");
+    like($greeting, qr/this client is older than Cairn [\d.]+: upgrade it/, 'names the remedy') if $status;
+    syswrite $old, frame(verb => 1, message => "\x0a\x06canary");
+    is(status_of((answer($old))[0]), -80, 'and it is served no request');
+}
+
 # A frame that never ends, and one cut off at every byte.
 my $slow = dial();
 syswrite $slow, substr $hello, 0, 30;

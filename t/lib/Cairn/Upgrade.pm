@@ -9,6 +9,7 @@ use Exporter 'import';
 use File::Find;
 use File::Temp qw(tempdir);
 use IO::Handle;
+use List::Util qw(max);
 use Cairn::Json qw(decode_json);
 use Test::More;
 use Cairn::Bytes qw(file_digest);
@@ -17,7 +18,7 @@ use Cairn::HistoryAdmin qw(json_of);
 use Cairn::Releases qw(latest_release release_of releases);
 
 our @EXPORT_OK = qw(latest_release release_of releases released_build released_level released_path
-    recorded_backup checksums counters_of level_of wait_level start_refused rechunk);
+    recorded_backup checksums counters_of level_of wait_level start_refused store_format rechunk);
 
 # Returns the build directory of the latest release (mk/released.mk), or a path in it. Without the
 # git history it does not exist, and the caller skips the checks that need it.
@@ -86,6 +87,15 @@ sub checksums {
     };
     find({ no_chdir => 1, wanted => $add }, $directory);
     return \%sums;
+}
+
+# Returns the format number of a data directory's store (src/store/store_identity.c). LMDB's free
+# pages may still have lower ones.
+sub store_format {
+    my ($directory) = @_;
+    open my $file, '<:raw', "$directory/store/data.mdb" or die "$directory: $!";
+    my $bytes = do { local $/; <$file> };
+    return max(map {ord} $bytes =~ /CAIRNSTO(.)\0\0\0/gs) // die "$directory: the store has no identity";
 }
 
 # Starts a node with these options. Checks that it exits with 1, logs the reason, and leaves its
