@@ -148,8 +148,6 @@ struct request {
         const Cairn__V1__IndexesRequest *index_listing;
     };
     struct ordering *ordering;
-    struct join *join;             /* joined_value.c */
-    struct resolution *resolution; /* old_clients.c */
     Cairn__V1__UsersRequest *users_change;
     union { /* by handler; verb_history_private.h */
         struct history_request *history;
@@ -194,21 +192,6 @@ extern const struct request_verb verb_clients, verb_active;
 extern const struct request_verb verb_kv, verb_scan, verb_txn, verb_outcome, verb_stage,
     verb_snapshot, verb_step, verb_pin, verb_topology, verb_status, verb_watch, verb_users,
     verb_node, verb_raise, verb_fences, verb_lease_renew, verb_lease_acquire, verb_lookup;
-
-/* Who asks can tell a reference to a large value from a value. */
-static inline bool request_knows_large(const struct request *request)
-{
-    const struct request_origin *origin = request->origin;
-    return !origin || origin->is_node || origin->level >= LEVEL_LARGE;
-}
-extern const char request_large_text[];
-/* ... and a name from a file (base/name.h). */
-static inline bool request_knows_names(const struct request *request)
-{
-    const struct request_origin *origin = request->origin;
-    return !origin || origin->is_node || origin->level >= LEVEL_NAMES;
-}
-extern const char request_names_text[];
 
 static inline struct requests *request_owner(const struct request *request)
 {

@@ -1,10 +1,8 @@
 /* Requests on keys when nothing is open any more: what may be read is read, who read alone is judged, then all is answered at once
  * (verb_kv.c). */
-#include "base/name.h"
 #include "base/slice.h"
 #include "request/history/past_read.h"
 #include "request/files/tickets.h"
-#include "request/old_clients.h"
 #include "request/sampler.h"
 #include "request/usage/quota_guard.h"
 #include "request/verb_kv_private.h"
@@ -482,35 +480,6 @@ static void answer_multi(struct request *request)
     request_answer(request, 0, 0, &response.base, pieces, count);
 }
 
-void kv_answer(struct request *request)
-{
-    if (kv_is_multi(request)) {
-        answer_multi(request);
-    } else {
-        answer_single(request);
-    }
-}
-
-const char request_large_text[] = "the value has more than 8 MiB, which this client cannot read; "
-                                  "upgrade it to a newer version of Cairn";
-
-const char request_names_text[] = "the file has hard links, which this client does not support; "
-                                  "upgrade it to a newer version of Cairn";
-
-/* A client of before names would take one for an empty file, and doesn't know why it can't write to it. */
-static void refuse_names(struct request *request)
-{
-    for (size_t i = 0; i < request->operation_count && !request_knows_names(request); i++) {
-        struct operation *operation = &request->operations[i];
-        bool is_name = operation->has_record && attributes_are_name(&operation->record.attributes);
-        if (is_name || operation->status == ERR_LINKED) {
-            operation->has_record = false;
-            operation->status = ERR_UNSUPPORTED;
-            operation->text = request_names_text;
-        }
-    }
-}
-
 /* Locks last for as long as their transaction needs; the primary sees their end first. False: one is waited for. */
 static bool pass_locks(struct request *request)
 {
@@ -601,12 +570,11 @@ static void settle(struct request *request, struct bulk_work *work)
         }
         sampler_note_read(request_owner(request)->sampler, &request->operations[i]);
     }
-    refuse_names(request);
     request_set_kind(request, MEM_ANSWER);
-    if (request_knows_large(request)) {
-        kv_answer(request);
+    if (kv_is_multi(request)) {
+        answer_multi(request);
     } else {
-        old_clients_answer_gets(request);
+        answer_single(request);
     }
 }
 

@@ -117,7 +117,5 @@ void kv_follow_hide(struct request *request, struct operation *operation);
 
 /* Answers when nothing is open any more. May free the request. */
 void kv_settle(struct request *request);
-/* Sends the results of all operations, and frees the request. */
-void kv_answer(struct request *request);
 
 #endif

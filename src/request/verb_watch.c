@@ -282,9 +282,7 @@ static struct change_page_entry make_entry(const struct watching *watching,
         made.entry.attributes = change->attributes;
     }
     bool is_there = change->kind != CHANGE_DELETE && change->kind != CHANGE_EXPIRE;
-    bool is_reference = change->attributes.form != FORM_INLINE;
-    bool wants_value =
-        !watching->asked->meta_only && (!is_reference || request_knows_large(watching->request));
+    bool wants_value = !watching->asked->meta_only;
     if (wants_value) {
         changes_note_wanted(watching->changes, change);
     }
@@ -293,9 +291,6 @@ static struct change_page_entry make_entry(const struct watching *watching,
         find_value(watching, change, slot, &made.entry.value)) {
         made.entry.flags |= SCAN_PAGE_VALUE;
         made.entry.size = change->value_size;
-    }
-    if (!request_knows_large(watching->request)) {
-        made.entry.attributes.form = FORM_INLINE;
     }
     return made;
 }

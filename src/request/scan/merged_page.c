@@ -36,7 +36,6 @@
  * (number_cursor.h). It uses no index, and waits only for transactions that write those keys. */
 #include "base/check.h"
 #include "base/merge.h"
-#include "base/name.h"
 #include "request/scan/count_page.h"
 #include "request/scan/index_page.h"
 #include "request/scan/number_cursor.h"
@@ -364,12 +363,11 @@ static bool cut_if_cold(const struct request *request, int status)
 /* --- Plain pages */
 
 /* With more than the key; the attributes are set if the flags say so. */
-static void make_entry(const struct scan_source *source, uint8_t wanted, bool knows_large,
+static void make_entry(const struct scan_source *source, uint8_t wanted,
                        struct scan_page_entry *entry)
 {
     if (!has_record(source)) {
         *entry = source->entry;
-        entry->attributes.form = knows_large ? entry->attributes.form : FORM_INLINE;
         return;
     }
     const struct record *record = &source->record;
@@ -383,7 +381,6 @@ static void make_entry(const struct scan_source *source, uint8_t wanted, bool kn
     if (record->attributes.mask != 0) {
         entry->flags |= SCAN_PAGE_ATTRIBUTES;
         entry->attributes = record->attributes;
-        entry->attributes.form = knows_large ? record->attributes.form : FORM_INLINE;
     }
 }
 
@@ -394,8 +391,7 @@ struct filling {
     size_t begin, bytes_max; /* bytes before the first entry; where the page should end */
     size_t count, limit;     /* entries: now, at most */
     uint8_t wanted;
-    size_t value_bytes_max;        /* 0: any */
-    bool knows_large, knows_names; /* the client supports large values, hard links */
+    size_t value_bytes_max; /* 0: any */
     bool wants_ids;
     bool folds;
     size_t fold_from, skips;
@@ -414,25 +410,10 @@ static void filling_init(struct filling *filling, struct request *request, struc
         .bytes_max = page->size + scan_bytes_max(request->scan),
         .wanted = wanted_flags(asked),
         .value_bytes_max = asked->value_bytes_max,
-        .knows_large = request_knows_large(request),
-        .knows_names = request_knows_names(request),
         .wants_ids = asked->wants_ids,
         .folds = asked->folds,
         .fold_from = asked->fold_from,
     };
-}
-
-static bool is_reference(const struct scan_source *source)
-{
-    const struct attributes *attributes =
-        has_record(source) ? &source->record.attributes : &source->entry.attributes;
-    return attributes->form != FORM_INLINE;
-}
-
-static bool is_name(const struct scan_source *source)
-{
-    return attributes_are_name(has_record(source) ? &source->record.attributes
-                                                  : &source->entry.attributes);
 }
 
 /* Room for an entry and, by what those before it took, for all that may follow: so a page is moved
@@ -458,19 +439,8 @@ static int filling_add(struct filling *filling, const struct scan_source *source
     bool is_bare = filling->wanted == 0;
     size_t subdirectory_size =
         filling->folds ? scan_page_subdirectory(source->key, filling->fold_from).size : 0;
-    bool is_joined =
-        !filling->knows_large && filling->wanted & SCAN_PAGE_VALUE && is_reference(source);
-    if (is_joined) { /* it gets a page of its own: see old_clients.h */
-        if (filling->count > 0) {
-            return 0;
-        }
-        filling->limit = 1;
-    }
-    if (!filling->knows_names && filling->wanted & SCAN_PAGE_VALUE && is_name(source)) {
-        return err_set(err, ERR_UNSUPPORTED, "%s", request_names_text);
-    }
     if (!is_bare) {
-        make_entry(source, filling->wanted, filling->knows_large || is_joined, &entry);
+        make_entry(source, filling->wanted, &entry);
         if (filling->wants_ids && (entry.flags & SCAN_PAGE_ATTRIBUTES) &&
             (entry.attributes.mask & ATTRIBUTE_IDENTITY)) {
             entry.flags |= SCAN_PAGE_IDENTITY;
@@ -649,7 +619,7 @@ static int query_head(const struct scan *scan, struct query_page *query, struct 
     if (is_absent(scan, source)) {
         query_page_skip(query, source->key);
     } else {
-        make_entry(source, SCAN_PAGE_META | SCAN_PAGE_VALUE, true, &entry);
+        make_entry(source, SCAN_PAGE_META | SCAN_PAGE_VALUE, &entry);
         status = query_page_add(query, &entry, err);
     }
     status = status < 0 ? status : advance(source, err);

@@ -20,7 +20,6 @@
 #include "base/check.h"
 #include "base/level.h"
 #include "request/history/past_read.h"
-#include "request/old_clients.h"
 #include "request/scan/query_page.h"
 #include "request/scan/scan_instant.h"
 #include "request/scan/scan_origins.h"
@@ -719,9 +718,7 @@ static void scan_settle(struct request *request)
         struct blob *page = buf_take_blob(&payload);
         struct conn_piece piece = { blob_span(page), page };
         uint16_t flags = status == 1 ? FRAME_MORE : 0;
-        bool is_joined = !request_knows_large(request) &&
-                         old_clients_answer_page(request, flags, &response, piece.bytes);
-        if (!is_joined && !scan_instant_hold(request, flags, &response, page)) {
+        if (!scan_instant_hold(request, flags, &response, page)) {
             request_answer(request, 0, flags, &response.base, &piece, 1);
         }
         blob_unref(page);

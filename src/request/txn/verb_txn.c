@@ -56,7 +56,6 @@
 #include "request/files/tickets.h"
 #include "request/files/xattr_guard.h"
 #include "request/held_payloads.h"
-#include "request/old_clients.h"
 #include "request/sampler.h"
 #include "request/txn/verb_txn_private.h"
 #include "request/usage/quota_guard.h"
@@ -452,10 +451,6 @@ static void note(struct txn *txn, uint32_t step, int status, uint64_t reported)
         txn->has_xattrs = is_condition && reported == XATTR_GUARD_REFUSED;
         txn->refusal = txn->steps[step].lock_use.refusal;
         txn->failed_group = txn->is_staged ? txn->steps[step].group : 0;
-        if (status == ERR_CONDITION_FAILED &&
-            old_clients_is_resolved(txn->steps[step].request, txn->failed)) {
-            txn->status = ERR_ABORTED; /* the client's next attempt compares again */
-        }
     }
 }
 
@@ -894,9 +889,6 @@ static void txn_start(struct request *request, const struct frame *frame)
     struct span batch = message->staged ? span_of(NULL, 0) : frame->payload;
     int status = message->staged ? 0 : held_payloads_exchange(request, session, &batch);
     status = status ? status : tickets_take(request, message->tickets, message->lock_place, batch);
-    if (status == 0 && !message->staged && old_clients_resolve(request, frame)) {
-        return;
-    }
     if (status == 0 && message->tickets.len == 0) {
         status = tickets_take_renames(request, &batch);
     }
@@ -1026,9 +1018,6 @@ static void stage_start(struct request *request, const struct frame *frame)
     }
     int status =
         tickets_take(request, message->tickets, (ProtobufCBinaryData){ 0 }, span_of(NULL, 0));
-    if (status == 0 && old_clients_resolve(request, frame)) {
-        return;
-    }
     status = status ? status : judge_items(request, frame->payload, message->group);
     if (status != 0) {
         request_fail(
