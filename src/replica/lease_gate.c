@@ -132,9 +132,7 @@ static void bar(const struct search *search, struct holder *holder)
     struct cache_leases *cache_leases = search->cache_leases;
     holder->refused_until_us = env_now_us(cache_leases->env) + CACHE_LEASE_PAUSE_US;
     holder_hand_back(cache_leases, holder);
-    /* A client of 0.1.0 is renewed once more, by the response that tells it to drop everything. */
-    uint64_t until_us = holder->until_us + (holder->sequence == 0 ? CACHE_LEASE_US : 0);
-    bar_entry(search->gate, cache_leases, search->index, until_us);
+    bar_entry(search->gate, cache_leases, search->index, holder->until_us);
 }
 
 /* Lets the latest unsent recall of this gate stand for the item too, if it is the same or the
@@ -457,30 +455,6 @@ bool lease_gate_would_stall(struct lease_gate *gate, struct cache_leases *cache_
 
 /* --- A holder's recalls */
 
-/* For a client of 0.1.0: the hashes of the recall's names in directories that it holds. */
-static void append_hashes(const struct holder *holder, const struct recall *recall, struct buf *out)
-{
-    struct span directory, name;
-    bool is_below;
-    if (recall->kind & CACHE_LEASE_PREFIX) {
-        put_u64(buf_extend(out, 8), CACHE_LEASE_HASH_ALL);
-        return;
-    }
-    struct span path = path_of(recall);
-    path.size -= (recall->kind & CACHE_LEASE_BELOW) != 0;
-    size_t before = out->size;
-    for (size_t at = 0; cache_lease_next_name(path, &at, &directory, &name, &is_below);) {
-        uint64_t hash = cache_lease_name_hash(name);
-        is_below |= (recall->kind & CACHE_LEASE_BELOW) != 0;
-        bool is_suppressed = is_below && hashtab_find(&holder->suppressed, hash);
-        bool is_leased = hashtab_find(&holder->leases, cache_lease_directory_hash(directory));
-        /* The client acknowledges only responses that have a name. */
-        if ((is_leased && !is_suppressed) || (at > path.size && out->size == before)) {
-            put_u64(buf_extend(out, 8), hash | (is_below ? CACHE_LEASE_HASH_BELOW : 0));
-        }
-    }
-}
-
 bool holder_take_recalls(struct cache_leases *cache_leases, struct holder *holder, struct buf *out)
 {
     LIST_FOR(at, &holder->open)
@@ -491,15 +465,10 @@ bool holder_take_recalls(struct cache_leases *cache_leases, struct holder *holde
         }
         if (out->size >= RESPONSE_BYTES ||
             !buf_try_reserve(out, env_gate(cache_leases->env, MEM_REQUEST),
-                             8 * (recall->size + 1ul))) {
+                             CACHE_LEASE_ITEM_BYTES)) {
             return out->size > 0;
         }
-        if (holder->sequence == 0) {
-            append_hashes(holder, recall, out);
-        } else {
-            cache_lease_append_item(out,
-                                    (struct cache_lease_item){ recall->kind, path_of(recall) });
-        }
+        cache_lease_append_item(out, (struct cache_lease_item){ recall->kind, path_of(recall) });
         holder->sent = recall->number;
         holder->ever_sent = holder->sent > holder->ever_sent ? holder->sent : holder->ever_sent;
     }

@@ -15,10 +15,6 @@
  * request only points to one. A hold for an unknown holder or an old incarnation fails with
  * ERR_NOT_FOUND, and the client repeats it after its next renewal.
  *
- * A client of 0.1.0 sends no sequence numbers. It gets name hashes for recalls, holds only
- * directories, and takes every successful response for a renewal. The recall of a prefix drops the
- * whole cache of such a client.
- *
  * Each node tells the client how many nodes a lease can do without, and the client uses the least
  * of these numbers. A growing group has fewer members than the topology names. So a node counts
  * only the committed members of its groups, and reports 0 until it has opened a replica that is
@@ -35,7 +31,6 @@
  * expires. */
 #include <sys/param.h>
 
-#include "base/level.h"
 #include "replica/cache_leases.h"
 #include "request/request_private.h"
 #include "request/usage/quota_list.h"
@@ -54,16 +49,6 @@ struct acquisition {
         uint64_t index;
     } of[]; /* per group, the last entry not yet known to be committed */
 };
-
-static int check_level(const struct request *request, const char **text)
-{
-    *text = NULL;
-    if (request->host->groups->topology->feature_level < LEVEL_PROMISE) {
-        *text = "cache leases require a newer version of Cairn; upgrade all nodes";
-        return ERR_UNSUPPORTED;
-    }
-    return 0;
-}
 
 /* --- The verb promise */
 
@@ -159,24 +144,6 @@ static void leave_holder(struct request *request)
     }
 }
 
-/* Tells a client of 0.1.0 to drop everything, by a recall that is never settled. It takes the
- * response for a renewal, so it gets only one. */
-static int end_released_holder(const struct request *request, struct holder *holder,
-                               struct buf *names)
-{
-    if (holder->knows_end ||
-        !buf_try_reserve(names, env_gate(request->host->env, MEM_REQUEST), 8)) {
-        return ERR_BUSY;
-    }
-    put_u64(buf_extend(names, 8), CACHE_LEASE_HASH_ALL);
-    holder->until_us = request->started_us + CACHE_LEASE_US;
-    holder->knows_end = true;
-    return 0;
-}
-
-/* The number of that recall. The client shifts it left by 6 bits. */
-static const uint64_t end_number = UINT64_MAX >> 8;
-
 static void renew_answer(struct request *request)
 {
     struct cache_leases *cache_leases = request->host->cache_leases;
@@ -195,14 +162,11 @@ static void renew_answer(struct request *request)
     }
     if (!holder->is_ending) {
         status = holder_take_recalls(cache_leases, holder, &recalls) ? 0 : ERR_NO_MEMORY;
-    } else if (holder->sequence == 0) {
-        status = end_released_holder(request, holder, &recalls);
     }
-    *(holder->sequence == 0 ? &response.names : &response.recalls) =
-        (ProtobufCBinaryData){ recalls.size, recalls.data };
+    response.recalls = (ProtobufCBinaryData){ recalls.size, recalls.data };
     response.ends = holder->is_ending;
     response.reign = holder->incarnation;
-    response.asked = holder->knows_end ? end_number : holder->sent;
+    response.asked = holder->sent;
     response.settled = holder_settled(cache_leases, holder, false);
     response.spare = count_spare(request);
     const struct quota_list *quotas = request_owner(request)->quotas;
@@ -235,15 +199,9 @@ static struct request *request_of(const struct holder *holder)
 static bool take_acknowledgements(struct cache_leases *cache_leases, struct holder *holder,
                                   const Cairn__V1__PromiseRequest *asked)
 {
-    if (asked->ends || (holder->knows_end && asked->dropped == end_number)) { /* H6 */
+    if (asked->ends) { /* H6 */
         holder_end(cache_leases, holder);
         return false;
-    }
-    /* A suppression must not take effect while the client is still dropping the name. */
-    for (size_t at = 0; at + 8 <= asked->muted.len && asked->dropped >= asked->heard; at += 8) {
-        uint64_t name = get_u64(asked->muted.data + at);
-        holder_suppress(cache_leases, holder, cache_leases_suppression(name, CACHE_LEASE_ADDS));
-        holder_suppress(cache_leases, holder, cache_leases_suppression(name, CACHE_LEASE_REMOVES));
     }
     if (holder_owed_us(cache_leases, holder) > CACHE_LEASE_SLOW_US) {
         holder->refused_until_us = env_now_us(cache_leases->env) + CACHE_LEASE_PAUSE_US;
@@ -259,6 +217,10 @@ static int renew_lease(struct request *request, const Cairn__V1__PromiseRequest 
     struct cache_leases *cache_leases = request->host->cache_leases;
     struct holder *holder = cache_leases_find(cache_leases, asked->holder);
     uint64_t incarnation = asked->reign;
+    if (asked->sequence == 0) {
+        err_set(err, ERR_BAD_REQUEST, "the renewal of a cache lease has no sequence number");
+        return ERR_BAD_REQUEST;
+    }
     if (holder && asked->sequence < holder->sequence) {
         return ERR_CANCELLED; /* it comes from an earlier connection */
     }
@@ -296,8 +258,6 @@ static int renew_lease(struct request *request, const Cairn__V1__PromiseRequest 
 
 static void renew_start(struct request *request, const struct frame *frame)
 {
-    const char *text;
-    int status = check_level(request, &text);
     const Cairn__V1__PromiseRequest *asked = message_unpack(&cairn__v1__promise_request__descriptor,
                                                             &request->allocator, frame->message);
     request->renewal = asked ? request_try_alloc(request, sizeof *request->renewal) : NULL;
@@ -309,9 +269,9 @@ static void renew_start(struct request *request, const struct frame *frame)
     *request->renewal = (struct renewal){ .request = request, .wants_groups = asked->wants_groups };
     struct err err;
     err.code = 0;
-    status = status == 0 ? renew_lease(request, asked, &holder, &err) : status;
+    int status = renew_lease(request, asked, &holder, &err);
     if (status != 0) {
-        request_fail(request, status, err.code != 0 ? err.text : text);
+        request_fail(request, status, err.code != 0 ? err.text : NULL);
         return;
     }
     request->renewal->question.holder = holder;
@@ -440,20 +400,6 @@ static int change_lease(const struct request *request, struct holder *holder,
     return holder_change(request->host->cache_leases, holder, item, *is_partial);
 }
 
-/* For a client of 0.1.0, to which one refusal fails the whole request. */
-static int change_directories(const struct request *request, struct holder *holder,
-                              ProtobufCBinaryData list, uint8_t kind)
-{
-    struct span rest = span_of(list.data, list.len);
-    struct cache_lease_item item = { .kind = kind };
-    bool is_partial;
-    int status = 0;
-    while (status == 0 && cache_lease_next_directory(&rest, &item.path)) {
-        status = change_lease(request, holder, item, &is_partial);
-    }
-    return status == 0 && rest.size > 0 ? ERR_BAD_REQUEST : status;
-}
-
 static int change_leases(struct request *request, const Cairn__V1__HoldRequest *asked,
                          ProtobufCBinaryData *grants)
 {
@@ -461,12 +407,6 @@ static int change_leases(struct request *request, const Cairn__V1__HoldRequest *
     if (!holder || holder->incarnation != asked->reign || asked->sequence < holder->sequence ||
         holder->rights != rights_of(request)) {
         return ERR_NOT_FOUND;
-    }
-    if (holder->sequence == 0) {
-        int status = change_directories(request, holder, asked->left, CACHE_LEASE_RETURN);
-        return status != 0
-                   ? status
-                   : change_directories(request, holder, asked->folders, CACHE_LEASE_DIRECTORY);
     }
     holder->sequence = asked->sequence;
     if (asked->exempt) {
@@ -494,8 +434,6 @@ static int change_leases(struct request *request, const Cairn__V1__HoldRequest *
 
 static void acquire_start(struct request *request, const struct frame *frame)
 {
-    const char *text;
-    int status = check_level(request, &text);
     const Cairn__V1__HoldRequest *asked =
         message_unpack(&cairn__v1__hold_request__descriptor, &request->allocator, frame->message);
     if (!asked) {
@@ -503,12 +441,12 @@ static void acquire_start(struct request *request, const struct frame *frame)
         return;
     }
     ProtobufCBinaryData grants = { 0 };
-    status = status == 0 ? change_leases(request, asked, &grants) : status;
+    int status = change_leases(request, asked, &grants);
     if (status == 0 && !note_logs(request)) {
         status = ERR_NO_MEMORY;
     }
     if (status != 0) {
-        request_fail(request, status, text);
+        request_fail(request, status, NULL);
         return;
     }
     request->acquisition->grants = grants;

@@ -66,7 +66,6 @@ static struct holder *renew(struct fixture *fixture, uint64_t id)
     int status = cache_leases_renew(&fixture->cache_leases, id, holder ? holder->incarnation : 0, 0,
                                     &holder);
     assert_int_equal(status, 0);
-    holder->sequence = 1;
     return holder;
 }
 
@@ -221,28 +220,6 @@ static void what_lies_deeper_touches_a_name_below(void **state)
     change(&fixture, holder, CACHE_LEASE_DIRECTORY | CACHE_LEASE_RETURN, "a/");
     put(&fixture, 10, "a/b");
     assert_string_equal(told(&fixture, holder), "");
-    end(&fixture);
-}
-
-static void a_client_of_0_1_gets_hashes(void **state)
-{
-    struct fixture fixture;
-    struct buf names = { 0 };
-    begin(&fixture);
-    struct holder *holder = hold(&fixture, 1, "a/");
-    change(&fixture, holder, CACHE_LEASE_DIRECTORY, "");
-    holder->sequence = 0;
-    put(&fixture, 1, "a/b");
-    put(&fixture, 2, "c/d/e");
-    assert_true(holder_take_recalls(&fixture.cache_leases, holder, &names));
-    const uint64_t expected[] = {
-        cache_lease_name_hash(span_of_string("a")) | CACHE_LEASE_HASH_BELOW,
-        cache_lease_name_hash(span_of_string("a/b")),
-        cache_lease_name_hash(span_of_string("c")) | CACHE_LEASE_HASH_BELOW,
-    };
-    assert_int_equal(names.size, sizeof expected);
-    assert_memory_equal(names.data, expected, sizeof expected);
-    buf_fini(&names);
     end(&fixture);
 }
 
@@ -406,7 +383,6 @@ int main(void)
         cmocka_unit_test(nobody_is_waited_for_when_his_time_is_over),
         cmocka_unit_test(what_was_dropped_is_settled_when_it_is_committed_or_replaced),
         cmocka_unit_test(what_lies_deeper_touches_a_name_below),
-        cmocka_unit_test(a_client_of_0_1_gets_hashes),
         cmocka_unit_test(a_partial_lease_hides_unreadable_keys),
         cmocka_unit_test(many_recalls_become_a_prefix),
         cmocka_unit_test(a_staged_transaction_recalls_its_directories),

@@ -1,10 +1,11 @@
 /* The number of nodes that a cache lease can do without, as a node reports it while its group has
- * other members than the topology plans. */
+ * other members than the topology plans. Also tests the refusal of a malformed renewal. */
 #include "primary_fixture.h"
 
 enum { NO_ANSWER = 1000 };
 
 static uint32_t reported;
+static int answered_status;
 
 static int record_lease(void *ctx)
 {
@@ -14,7 +15,10 @@ static int record_lease(void *ctx)
 static void on_answer(struct request_origin *origin, const struct frame *frame,
                       const struct conn_piece *pieces, size_t count)
 {
-    assert_int_equal(frame->status, 0);
+    answered_status = frame->status;
+    if (frame->status != 0) {
+        return;
+    }
     Cairn__V1__PromiseResponse *response =
         cairn__v1__promise_response__unpack(NULL, frame->message.size, frame->message.data);
     assert_non_null(response);
@@ -23,7 +27,7 @@ static void on_answer(struct request_origin *origin, const struct frame *frame,
 }
 
 /* The node has a replica of the first partition. `is_missing` plans one of the second here too. */
-static uint32_t spare_of(int members, int planned, bool is_missing)
+static void renew(int members, int planned, bool is_missing, uint64_t sequence)
 {
     struct primary primary;
     primary_init_members(&primary, members);
@@ -34,7 +38,8 @@ static uint32_t spare_of(int members, int planned, bool is_missing)
 
     Cairn__V1__PromiseRequest asked = CAIRN__V1__PROMISE_REQUEST__INIT;
     uint8_t packed[64];
-    asked.holder = asked.sequence = 1;
+    asked.holder = 1;
+    asked.sequence = sequence;
     asked.at_once = true;
     struct frame frame = {
         .type = FRAME_REQUEST,
@@ -51,6 +56,12 @@ static uint32_t spare_of(int members, int planned, bool is_missing)
 
     cache_leases_fini(&primary.world.cache_leases);
     primary_fini(&primary);
+}
+
+static uint32_t spare_of(int members, int planned, bool is_missing)
+{
+    renew(members, planned, is_missing, 1);
+    assert_int_equal(answered_status, 0);
     return reported;
 }
 
@@ -77,6 +88,13 @@ static void test_unopened_replica(void **state)
     assert_int_equal(spare_of(5, 5, true), 0);
 }
 
+/* The node could not tell such a renewal from one that an earlier connection has sent. */
+static void test_renewal_without_sequence(void **state)
+{
+    renew(3, 3, false, 0);
+    assert_int_equal(answered_status, ERR_BAD_REQUEST);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -84,6 +102,7 @@ int main(void)
         cmocka_unit_test(test_growing_group),
         cmocka_unit_test(test_group_that_may_shrink),
         cmocka_unit_test(test_unopened_replica),
+        cmocka_unit_test(test_renewal_without_sequence),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
