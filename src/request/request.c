@@ -335,21 +335,6 @@ void request_answer_get(struct request *request, const struct get_answer *get, s
     request_answer_packed(request, 0, 0, message, &piece, has_value ? 1 : 0);
 }
 
-/* Counts a refusal with ERR_SHARE, and returns the error to send. Releases before 0.3.0 do not know
- * it, so they get the error that they got at the node's limit. */
-static int note_share_refusal(const struct request *request)
-{
-    const struct request_origin *origin = request->origin;
-    uint32_t level =
-        origin->is_node ? request->host->groups->topology->feature_level : origin->level;
-    if (request->account && !origin->is_node) {
-        request->account->load.counts.refusals++;
-    }
-    return level >= LEVEL_0_3                                                ? ERR_SHARE
-           : request->verb == VERB_HISTORY || request->verb == VERB_ROW_LOCK ? ERR_LIMIT
-                                                                             : ERR_BUSY;
-}
-
 void request_answer_packed(struct request *request, int status, uint16_t flags, struct span message,
                            const struct conn_piece *pieces, size_t count)
 {
@@ -362,7 +347,10 @@ void request_answer_packed(struct request *request, int status, uint16_t flags, 
     if (request->origin) {
         struct frame frame = answer_head(request);
         frame.flags = flags;
-        frame.status = status == ERR_SHARE ? note_share_refusal(request) : status;
+        frame.status = status;
+        if (status == ERR_SHARE && request->account && !request->origin->is_node) {
+            request->account->load.counts.refusals++;
+        }
         frame.message = message;
         size_t size = message.size;
         for (size_t i = 0; i < count; i++) {

@@ -109,7 +109,6 @@ int request_refuse_writer(struct request *request)
                                       : "the cluster is not a standby";
         return ERR_DENIED;
     }
-    /* Older clients would report the error, which they do not know, as an internal one. */
     request->refused = err_info(ERR_READ_ONLY)->text;
-    return request->origin->level >= LEVEL_0_3 ? ERR_READ_ONLY : ERR_DENIED;
+    return ERR_READ_ONLY;
 }

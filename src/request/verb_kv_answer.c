@@ -4,7 +4,6 @@
 #include "request/history/past_read.h"
 #include "request/files/tickets.h"
 #include "request/sampler.h"
-#include "request/usage/quota_guard.h"
 #include "request/verb_kv_private.h"
 #include "store/history/store_history.h"
 #include "store/large/store_freeing.h"
@@ -307,11 +306,6 @@ static void count_operation(struct counters *counters, const struct operation *o
     }
 }
 
-static int status_of(const struct operation *operation)
-{
-    return operation->status == ERR_QUOTA ? quota_error_for(operation->request) : operation->status;
-}
-
 /* What is known beyond the status, if that is of the kind that it explains. */
 static const char *text_of(const struct operation *operation)
 {
@@ -350,7 +344,7 @@ static void answer_single(struct request *request)
     if (request->verb == VERB_INDEXES) {
         indexes_finish(request, operation);
     }
-    int status = status_of(operation);
+    int status = operation->status;
     if (request->verb == VERB_USERS && operation->has_record) {
         operation->record.value = users_without_secret(operation->record.value);
     }
@@ -419,7 +413,7 @@ static OperationResult *make_result(const struct operation *operation, struct mu
 {
     OperationResult *out = &room->result;
     cairn__v1__operation_result__init(out);
-    out->status = status_of(operation);
+    out->status = operation->status;
     out->version = operation->result.version;
     out->time = operation->result.time;
     out->existed = operation->result.existed;

@@ -22,7 +22,6 @@ enum usage_kind {
     /* One hard link, which a USAGE_KEYS row counts without bytes. The name is its key, `count` is
      * the number of its inode, and `bytes` is the size of that row's name. */
     USAGE_LINK,
-    /* The other kinds are sent only with `wants_all`. */
     USAGE_XATTRS, /* like USAGE_LINK, for a key that has an attribute list; its row has its bytes */
     USAGE_NAMES,  /* `bytes` of keys and of the heads of their records */
     USAGE_SNAPSHOTS, /* the part of USAGE_HISTORY that no rule needs */

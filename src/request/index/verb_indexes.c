@@ -7,7 +7,7 @@
  *
  * A listing normally reads the control group. If its `list_version` is not 0, that is one more than
  * the oldest version which the client accepts. The node then answers from its own copy, unless that
- * is older. A client of 0.3.0 gets the definitions without the values of absent members.
+ * is older.
  *
  * Creating an index needs the rights to read and to write its whole prefix. Its owner or an
  * administrator may change and remove it. Whoever could have created an uncommitted index may discard
@@ -98,11 +98,7 @@ static int pack_visible(const struct request *request, const struct index_list *
     for (size_t i = 0; status == 0 && i < list->count; i++) {
         if (is_wanted(request->index_listing, &list->items[i]) &&
             (!user || may_see(user, &list->items[i]))) {
-            struct index_definition index = list->items[i];
-            if (!request->index_listing->reads_absent) {
-                memset(index.absent, 0, sizeof index.absent);
-            }
-            status = index_definition_pack(&index, out);
+            status = index_definition_pack(&list->items[i], out);
         }
     }
     return status;

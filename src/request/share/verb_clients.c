@@ -8,7 +8,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/level.h"
 #include "request/audit.h"
 #include "request/request_private.h"
 #include "request/share/verb_top.h"
@@ -74,17 +73,6 @@ void requests_remove_client(struct requests *requests, struct request_origin *or
 
 /* --- Listing */
 
-/* Releases before 0.4.0 send no version, but each has its own feature level. */
-static const char *version_of(const struct request_client *client)
-{
-    uint32_t level = client->origin->level;
-    return client->version[0]   ? client->version
-           : level >= LEVEL_0_4 ? ""
-           : level == LEVEL_0_3 ? "0.3.0"
-           : level == LEVEL_0_2 ? "0.2.0"
-                                : "0.1.0";
-}
-
 static char *text_of(const char *text)
 {
     return (char *)(uintptr_t)text;
@@ -134,7 +122,7 @@ static void add_client(struct listing *listing, const struct request_client *cli
     entry.id = id;
     entry.address = text_of(origin->principal->from);
     entry.protocol = "cairn";
-    entry.version = text_of(version_of(client));
+    entry.version = text_of(client->version);
     entry.certificate_expiry_s = client->expiry_s;
     entry.program = (ProtobufCBinaryData){ strlen(client->program), (uint8_t *)client->program };
     entry.age_ms = (request->started_us - client->since_us) / 1000;

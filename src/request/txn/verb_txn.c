@@ -848,7 +848,7 @@ static void weighed(struct request *request)
         return;
     }
     txn_discard_if_full(request, status);
-    request_fail(request, status == ERR_QUOTA ? quota_error_for(request) : status, text);
+    request_fail(request, status, text);
 }
 
 static void weigh(struct request *request)

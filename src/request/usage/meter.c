@@ -17,7 +17,6 @@
 #include "request/usage/meter.h"
 
 #include "base/check.h"
-#include "base/level.h"
 #include "proto/usage.pb-c.h"
 #include "request/request_private.h"
 #include "request/usage/meter_charges.h"
@@ -52,8 +51,7 @@ struct meter {
     uint64_t *read_at; /* by partition: the log index up to which its cells are current, or 0 */
     struct meter_total *totals;
     struct reading *readings;
-    bool wants_inodes;  /* a hard link has been seen */
-    bool wants_charges;
+    bool wants_inodes;    /* a hard link has been seen */
     bool was_space_short; /* in the last round */
     bool is_summed;     /* the totals are those of the cells */
     bool is_confirming; /* this round has followed the last after a short pause (M3) */
@@ -72,11 +70,6 @@ static struct mem_gate *gate_of(const struct requests *requests)
     return env_gate(requests->host.env, MEM_SCAN);
 }
 
-static bool knows_charges(const struct requests *requests)
-{
-    return requests->host.groups->topology->feature_level >= LEVEL_0_4;
-}
-
 static bool is_current(const struct meter *meter)
 {
     const struct requests *requests = meter->requests;
@@ -84,7 +77,6 @@ static bool is_current(const struct meter *meter)
     return control && replica_is_primary(control) && requests->quotas &&
            requests->quotas->prefixes_hash == meter->prefixes_hash &&
            requests->quotas->count == meter->quota_count &&
-           knows_charges(requests) == meter->wants_charges &&
            requests->host.groups->topology->partition_count - 1 == meter->partition_count;
 }
 
@@ -194,8 +186,7 @@ static void end_round(struct meter *meter)
     }
     if (!meter->is_summed) {
         meter->is_summed = meter_totals_sum(&meter->figures, gate_of(requests), meter->totals) &&
-                           (!meter->wants_charges ||
-                            meter_charges_sum(&meter->figures, gate_of(requests), meter->totals));
+                           meter_charges_sum(&meter->figures, gate_of(requests), meter->totals);
     }
     meter->is_confirming = meter->is_summed && !take_totals(meter) && !meter->is_confirming;
     uint64_t pause_us = meter->is_confirming             ? PAUSE_US_CONFIRMING
@@ -362,7 +353,7 @@ static void ask_page(struct meter *meter)
     asked.prefixes_hash = meter->prefixes_hash;
     asked.since = meter->read_at[meter->partition];
     asked.wants_inodes = meter->wants_inodes;
-    asked.wants_charges = meter->wants_charges;
+    asked.wants_charges = true;
     asked.history_bytes =
         meter_cell_of(&meter->figures, meter->partition, meter->quota_count + METER_HISTORY)->bytes;
     asked.history_slack = meter->was_space_short ? 0 : asked.history_bytes / HISTORY_SLACK_PARTS;
@@ -405,7 +396,6 @@ static struct meter *meter_new(struct requests *requests)
         .requests = requests,
         .timer.fire = on_timer,
         .prefixes_hash = requests->quotas->prefixes_hash,
-        .wants_charges = knows_charges(requests),
         .quota_count = quotas,
         .partition_count = partitions,
         .read_at = mem_try_zalloc(gate, partitions * sizeof *meter->read_at),

@@ -65,14 +65,13 @@ static size_t count_quotas(const struct request *request)
     return list ? list->count : 0;
 }
 
-static void answer_list(struct request *request, const struct rights_user *user, bool with_charges)
+static void answer_list(struct request *request, const struct rights_user *user)
 {
     struct buf packed = { 0 };
     bool has_memory = true;
     for (size_t i = 0; i < count_quotas(request) && has_memory; i++) {
         struct quota quota = meter_read(request_owner(request), i);
         quota.inodes.size = 0;
-        quota.charge_bytes = with_charges ? quota.charge_bytes : 0;
         if (quota_is_visible(&quota, user)) {
             has_memory = quota_pack(&quota, env_gate(request->host->env, MEM_ANSWER), &packed);
         }
@@ -159,7 +158,7 @@ void quota_admin_serve(struct request *request, const Cairn__V1__UsageRequest *a
                record.version > request_owner(request)->settings[SETTING_QUOTAS].version) {
         request_park(request); /* the node is about to take the list that it has applied */
     } else if (asked->quota->action == ACTION(LIST)) {
-        answer_list(request, user, asked->quota->reads_charges);
+        answer_list(request, user);
     } else {
         change_list(request, asked);
     }

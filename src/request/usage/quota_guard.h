@@ -90,11 +90,4 @@ void quota_weights_add_packed(struct quota_weights *weights, struct span packed)
 int quota_weights_judge(struct request *request, const struct quota_weights *weights,
                         const char **text);
 
-/* The error for the request's sender: clients before 0.3.0 do not know ERR_QUOTA. */
-static inline int quota_error_for(const struct request *request)
-{
-    const struct request_origin *origin = request->origin;
-    return !origin || origin->is_node || origin->level >= LEVEL_0_3 ? ERR_QUOTA : ERR_STORE_FULL;
-}
-
 #endif

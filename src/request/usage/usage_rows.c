@@ -52,9 +52,6 @@ static bool is_row(const struct rows *rows, size_t end, const struct usage_row *
 static bool add(struct rows *rows, const struct usage_row *row)
 {
     size_t *last_end = &rows->last_ends[row->kind];
-    if (row->kind > USAGE_LINK && !rows->asked->wants_all) {
-        return true;
-    }
     if (!is_row(rows, *last_end, row)) {
         uint64_t hash = hash_key(row->kind, row->name);
         *last_end = (uintptr_t)hashtab_find(&rows->ends, hash);
@@ -96,7 +93,7 @@ static bool visit_key(struct key_walk *walk, struct span key, const struct recor
         (is_link ? internal_content_of : internal_xattrs_of)(&record->attributes);
     struct usage_row named = { is_link ? USAGE_LINK : USAGE_XATTRS, side.number, row.name.size,
                                key };
-    bool is_named = is_link || (side.kind != INTERNAL_NONE && rows->asked->wants_all);
+    bool is_named = is_link || side.kind != INTERNAL_NONE;
     return add(rows, &row) && add(rows, &more) &&
            (!is_named || usage_page_add(rows->page, rows->gate, &named));
 }
@@ -221,7 +218,7 @@ int usage_rows_make(const struct request *request, const Cairn__V1__UsageRequest
     int status = 0;
     next->phase = asked->phase;
     next->after = asked->after;
-    next->has_all = asked->wants_all;
+    next->has_all = true;
     while (next->phase < PHASE(DONE) && (status = run_phase(&rows, next, err)) == 0) {
         next->phase++;
     }

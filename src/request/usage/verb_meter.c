@@ -22,7 +22,6 @@ struct metering {
     struct key_walk walk;
     struct request *request;
     const struct quota_list *list;
-    bool wants_charges;
     bool *is_changed; /* by index, with enum meter_extra after the quotas */
     Cairn__V1__MeterPart *part;
     struct buf links; /* of `part`, as are the charges */
@@ -56,10 +55,8 @@ static void find_changes(struct metering *metering, const Cairn__V1__MeterReques
     uint64_t now = store_history_bytes(store), before = asked->history_bytes;
     bool *extras = metering->is_changed + metering->list->count;
     extras[METER_INODES] &= asked->wants_inodes;
-    extras[METER_XATTRS] &= asked->wants_charges;
-    extras[METER_INDEXES] = asked->wants_charges;
-    extras[METER_HISTORY] =
-        asked->wants_charges && (now > before ? now - before : before - now) > asked->history_slack;
+    extras[METER_INDEXES] = true;
+    extras[METER_HISTORY] = (now > before ? now - before : before - now) > asked->history_slack;
 }
 
 static bool add_links(struct metering *metering, const uint64_t *numbers, size_t count)
@@ -80,10 +77,8 @@ static bool visit_key(struct key_walk *walk, struct span key, const struct recor
     }
     metering->part->keys++;
     metering->part->bytes += record_size(record);
-    if (metering->wants_charges) {
-        meter_charges_add(&metering->charges, &metering->list->items[metering->part->index], key,
-                          &record->attributes, key_walk_overhead(key, record));
-    }
+    meter_charges_add(&metering->charges, &metering->list->items[metering->part->index], key,
+                      &record->attributes, key_walk_overhead(key, record));
     if (!attributes_are_name(&record->attributes)) {
         return true;
     }
@@ -99,10 +94,8 @@ static bool visit_inode(struct key_walk *walk, struct span key, const struct rec
     if (id.kind != INTERNAL_CONTENT || !span_equal(key, internal_key_format(id, text))) {
         return true; /* a link count */
     }
-    if (metering->wants_charges) {
-        meter_charges_add(&metering->charges, NULL, key, &record->attributes,
-                          key_walk_overhead(key, record));
-    }
+    meter_charges_add(&metering->charges, NULL, key, &record->attributes,
+                      key_walk_overhead(key, record));
     uint64_t inode[] = { id.number, record_size(record), record->time };
     return add_links(metering, inode, 3);
 }
@@ -209,7 +202,6 @@ static void answer_page(struct request *request, const Cairn__V1__MeterRequest *
         .walk = { .store = store }, /* an expired key counts until its removal shows as a change */
         .request = request,
         .list = list,
-        .wants_charges = asked->wants_charges,
         .is_changed = request_try_alloc(request, part_count),
         .charges = { .list = list,
                      .gate = env_gate(request->host->env, MEM_SCAN),
