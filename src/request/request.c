@@ -11,7 +11,6 @@
 
 #include "base/check.h"
 #include "base/hlc.h"
-#include "base/level.h"
 #include "query/index_definition.h"
 #include "request/audit.h"
 #include "request/held_payloads.h"
@@ -546,9 +545,7 @@ static struct account *find_account(struct requests *requests, struct request_or
     struct pacing *pacing = &requests->pacing;
     struct account *account = origin->account;
     if (origin->is_node) {
-        const struct topology *topology = requests->host.groups->topology;
-        bool is_tagged = frame->trace_id != 0 && topology && topology->feature_level >= LEVEL_0_3;
-        account = is_tagged ? accounts_find_tag(requests, frame->trace_id) : NULL;
+        account = frame->trace_id != 0 ? accounts_find_tag(requests, frame->trace_id) : NULL;
     } else if (!account || origin->account_seen != requests->access.changes) {
         account = accounts_identify(requests, origin);
     }

@@ -72,10 +72,6 @@ int request_refuse_write(struct request *request, const struct batch_item *write
 bool request_take_author(const struct request *request, const Cairn__V1__Session *session,
                          struct author *out)
 {
-    uint32_t level = request->host->groups->topology->feature_level;
-    if (level < LEVEL_0_2) {
-        return true;
-    }
     if (request_is_judged(request)) {
         out->user = span_of_string(request->origin->principal->user->name);
     } else if (session && session->user[0] && request->origin && request->origin->is_node) {
@@ -83,9 +79,6 @@ bool request_take_author(const struct request *request, const Cairn__V1__Session
     }
     if (session && session->claim[0]) {
         out->claim = span_of_string(session->claim);
-        if (level < LEVEL_0_3) { /* the sender has learned of that level first */
-            out->claim = author_split(out->claim).claim;
-        }
     }
     return out->user.size <= AUTHOR_USER_BYTES_MAX && author_text_is_valid(out->claim);
 }

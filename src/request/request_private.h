@@ -272,8 +272,7 @@ static inline int request_judge_write(struct request *request, const struct batc
                                                      : status;
 }
 /* Finds the author of a write that has just arrived; `session` may be NULL. The result is borrowed
- * for this turn, and empty below LEVEL_0_2. Returns false if the claim or a forwarded user is
- * malformed. */
+ * for this turn. Returns false if the claim or a forwarded user is malformed. */
 bool request_take_author(const struct request *request, const Cairn__V1__Session *session,
                          struct author *out);
 /* Cuts a scan's range down to what may be read of it, in the request's memory; see rights_narrow. ERR_DENIED: nothing; ERR_NO_MEMORY. */

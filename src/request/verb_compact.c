@@ -1,7 +1,6 @@
 /* The verb compact: starts or cancels the compaction of this node's store, or reports on it. It is
  * for administrators, is never forwarded, and is answered at once. node/compaction.c does the
  * work, and the client is client/compact_call.h. */
-#include "base/level.h"
 #include "request/audit.h"
 #include "request/request_private.h"
 
@@ -17,10 +16,6 @@ static void compact_start(struct request *request, const struct frame *frame)
     if (!request_is_by_admin(request)) {
         request_fail(request, request_deny(request, "compact", span_of(NULL, 0)),
                      "only an administrator may compact a store");
-        return;
-    }
-    if (host->groups->topology->feature_level < LEVEL_0_3) {
-        request_fail(request, ERR_UNSUPPORTED, "compaction needs Cairn 0.3.0 on all nodes");
         return;
     }
     if (asked->action != CAIRN__V1__COMPACT_REQUEST__ACTION__REPORT) {

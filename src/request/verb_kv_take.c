@@ -4,9 +4,7 @@
 #include "base/batch_note.h"
 #include "base/file_id.h"
 #include "base/internal_key.h"
-#include "base/name.h"
 #include "base/patch.h"
-#include "request/history/past_read.h"
 #include "request/files/tickets.h"
 #include "base/units.h"
 #include "request/held_payloads.h"
@@ -89,9 +87,6 @@ static int judge_large(const struct request *request, const Operation *from, str
     if (from->space == CAIRN__V1__SPACE__KEYS && !is_reference) {
         return 0;
     }
-    if (request->host->groups->topology->feature_level < LEVEL_LARGE) {
-        return ERR_VALUE_TOO_LARGE;
-    }
     if (from->space == CAIRN__V1__SPACE__KEYS) {
         return from->is_control || !reference_unpack(value, &reference) ? ERR_BAD_REQUEST
                : reference.size > most                                  ? ERR_VALUE_TOO_LARGE
@@ -126,27 +121,12 @@ static const char *name_value_limit(struct request *request, struct span value)
     if (value.size > LIMIT_VALUE_BYTES) {
         return "8 MiB in one request";
     }
-    if (request->host->groups->topology->feature_level < LEVEL_LARGE) {
-        return "8 MiB until all nodes are upgraded";
-    }
     char *text = request_try_alloc(request, TEXT_BYTES);
     if (text) {
         snprintf(text, TEXT_BYTES, "%s (this node's --value-bytes)",
                  units_format_bytes(request->host->value_bytes_max, size));
     }
     return text;
-}
-
-static bool needs_expiry(const Operation *from)
-{
-    return from->fence != 0 || (from->attributes && from->attributes->ttl_ms != 0);
-}
-
-static bool uses_ids(const Operation *from)
-{
-    return from->space == CAIRN__V1__SPACE__NOTES || from->ancestors.len > 0 ||
-           from->condition == CAIRN__V1__CONDITION__FILE_ID ||
-           (from->attributes && (from->attributes->id != 0 || from->attributes->ctime_us != 0));
 }
 
 static int judge_follow(const Operation *from)
@@ -169,9 +149,7 @@ static const char *find_patch_fault(const Operation *from, struct span value)
                : patch_find_fault(value);
 }
 
-/* A client appends or patches only when it has seen the feature level, so this node is about to
- * learn of it. */
-static int judge_partial(const struct request *request, const Operation *from, struct span value)
+static int judge_partial(const Operation *from, struct span value)
 {
     bool is_patch = from->condition == CAIRN__V1__CONDITION__PATCH;
     if (from->kind != CAIRN__V1__OPERATION__KIND__PUT || from->space != CAIRN__V1__SPACE__KEYS ||
@@ -180,8 +158,7 @@ static int judge_partial(const struct request *request, const Operation *from, s
                   : internal_key_is_inside(span_of(from->key.data, from->key.len)))) {
         return ERR_BAD_REQUEST;
     }
-    uint32_t needed = is_patch ? LEVEL_0_4 : LEVEL_0_3;
-    return request->host->groups->topology->feature_level < needed ? ERR_BUSY : 0;
+    return 0;
 }
 
 static int judge_operation(const struct request *request, const Operation *from, struct span value)
@@ -191,17 +168,6 @@ static int judge_operation(const struct request *request, const Operation *from,
     }
     if (value.size > LIMIT_VALUE_BYTES) {
         return ERR_VALUE_TOO_LARGE;
-    }
-    if (needs_expiry(from) && request->host->groups->topology->feature_level < LEVEL_EXPIRY) {
-        return ERR_UNSUPPORTED; /* some node would not know the command */
-    }
-    if (from->attributes && (from->attributes->mask & ATTRIBUTE_MODE) &&
-        (from->attributes->mode & NAME_MODE_MASK) == NAME_MODE &&
-        request->host->groups->topology->feature_level < LEVEL_NAMES) {
-        return ERR_UNSUPPORTED;
-    }
-    if (request->host->groups->topology->feature_level < LEVEL_0_2 && uses_ids(from)) {
-        return ERR_UNSUPPORTED;
     }
     if (from->space == CAIRN__V1__SPACE__NOTES) {
         return judge_follow(from);
@@ -213,8 +179,7 @@ static int judge_operation(const struct request *request, const Operation *from,
          from->session->lowest > from->session->number)) {
         return ERR_BAD_REQUEST;
     }
-    return is_partial(from) ? judge_partial(request, from, value)
-                            : judge_large(request, from, value);
+    return is_partial(from) ? judge_partial(from, value) : judge_large(request, from, value);
 }
 
 /* A write is judged like an item of a transaction. */
@@ -268,12 +233,9 @@ static bool begin_operation(struct request *request, struct operation *operation
             is_of_key) {
             operation->consistency = CAIRN__V1__CONSISTENCY__LEASE;
             operation->is_tentative = true;
-        } else {
-            status = kv_is_past_read(operation) && is_of_key
-                         ? past_admit(request, operation->max_staleness_ms)
-                         : ERR_BAD_REQUEST;
+        } else if (!kv_is_past_read(operation) || !is_of_key || operation->max_staleness_ms == 0) {
+            status = ERR_BAD_REQUEST;
         }
-        operation->text = status == ERR_UNSUPPORTED ? past_level_text : NULL;
     }
     if (status == 0 && !operation->is_control && !kv_is_read(operation)) {
         status = request_judge_writer(request);

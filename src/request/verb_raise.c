@@ -9,7 +9,6 @@
  * which request.c calls, sends the commands as steps (verb_txn_private.h) that are freed with the
  * request. The answer is a success only if every partition has applied its command. Otherwise it is
  * ERR_UNAVAILABLE, and the client may repeat the request. */
-#include "base/level.h"
 #include "proto/client.pb-c.h"
 #include "request/audit.h"
 #include "request/txn/verb_txn_private.h"
@@ -51,10 +50,6 @@ static int judge(struct request *request, uint64_t above, const char **text)
     if (request_is_judged(request) && !request->origin->principal->user->is_admin) {
         *text = "only an administrator may raise key versions, as a restore does";
         return ERR_DENIED;
-    }
-    if (request->host->groups->topology->feature_level < LEVEL_RAISE) {
-        *text = "raising key versions requires a newer version of Cairn; upgrade all nodes";
-        return ERR_UNSUPPORTED;
     }
     return above > above_max ? ERR_LIMIT : request_judge_writer(request);
 }

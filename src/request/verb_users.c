@@ -45,7 +45,7 @@ static void answer_self(struct request *request)
         }
         user.name = (char *)(uintptr_t)found->name;
         user.is_admin = found->is_admin;
-        if (user.is_backup) { /* released clients know only the grants */
+        if (user.is_backup) { /* its right to read all keys is shown as a grant */
             user.reads = &all_keys;
             user.n_reads = 1;
         }
@@ -70,11 +70,6 @@ static int judge_list(const struct request *request, const struct rights *rights
     uint32_t level = request->host->groups->topology->feature_level;
     if (!rights_have_admin(rights)) {
         return err_set(err, ERR_BAD_REQUEST, "at least one user must be an administrator");
-    }
-    for (size_t i = 0; level < LEVEL_0_3 && i < rights->count; i++) {
-        if (rights->users[i].is_backup) {
-            return err_set(err, ERR_UNSUPPORTED, "backup users need Cairn 0.3.0 on all nodes");
-        }
     }
     /* A node of 0.7.0 may have stored the record of a restored list, without knowing it. */
     const struct rights *known = request_owner(request)->access.rights;
@@ -151,7 +146,7 @@ static int complete_list(struct request *request, const struct rights *rights, s
     } else {
         buf_append_span(&packed, sent);
     }
-    if (rights->count > 0 && level >= LEVEL_0_2) {
+    if (rights->count > 0) {
         add_secret(request, &packed);
     }
     int status = 0;
@@ -192,8 +187,7 @@ void requests_add_ticket_secret(struct requests *requests)
     const struct rights *rights = requests->access.rights;
     const struct replica *control = groups_find(requests->host.groups, 0);
     if (!rights || rights->count == 0 || rights->ticket_secret || !control ||
-        !replica_is_primary(control) ||
-        requests->host.groups->topology->feature_level < LEVEL_0_2) {
+        !replica_is_primary(control)) {
         return;
     }
     struct request *request = request_begin_own(requests, &verb_kv, TIMEOUT_MS);
@@ -252,11 +246,6 @@ static void users_start(struct request *request, const struct frame *frame)
     }
     if (message->is_self) {
         answer_self(request);
-        return;
-    }
-    if (request->host->groups->topology->feature_level < LEVEL_USERS) {
-        request_fail(request, ERR_UNSUPPORTED,
-                     "users require a newer version of Cairn; upgrade all nodes");
         return;
     }
     if (message->is_change) {

@@ -9,7 +9,6 @@
  * handlers in verb_fences. Only administrators may ask. While the partition has no primary, the
  * request is retried until its deadline and then fails with ERR_UNAVAILABLE. The listing's state is
  * freed with the request. */
-#include "base/level.h"
 #include "request/request_private.h"
 
 struct fence_listing {
@@ -82,10 +81,6 @@ static void fences_start(struct request *request, const struct frame *frame)
     }
     if (!request_may_back_up(request)) {
         request_fail(request, ERR_DENIED, "only an administrator or a backup user may list fences");
-        return;
-    }
-    if (topology->feature_level < LEVEL_0_2) {
-        request_fail(request, ERR_UNSUPPORTED, "listing fences needs Cairn 0.2.0 on all nodes");
         return;
     }
     asked->partition = asked->partition ? asked->partition : 1; /* 0 is the control group */

@@ -180,8 +180,7 @@ static struct internal_id created_by(const struct request *request, const struct
     }
     struct internal_id id = internal_key_parse(write->key);
     bool is_writer = user_of(request)->of[RIGHTS_WRITE].count > 0;
-    bool is_lock_place = id.kind == INTERNAL_XATTR_LIST && write->value.size == 0 &&
-                         request->host->groups->topology->feature_level >= LEVEL_0_4;
+    bool is_lock_place = id.kind == INTERNAL_XATTR_LIST && write->value.size == 0;
     bool may_create =
         id.kind == INTERNAL_SESSION || is_lock_place ||
         (is_writer && (id.kind == INTERNAL_CONTENT || id.kind == INTERNAL_XATTR_LIST));
@@ -371,8 +370,7 @@ static bool deletes_stale_session(const struct request *request, const struct ba
     if (write->kind != BATCH_DELETE || write->condition != BATCH_IF_VERSION) {
         return false;
     }
-    if (request->verb == VERB_DELETE &&
-        request->host->groups->topology->feature_level >= LEVEL_0_4) {
+    if (request->verb == VERB_DELETE) {
         return true;
     }
     return request->shown && request->shown->tickets.size == TICKET_BYTES &&
@@ -556,8 +554,8 @@ bool tickets_allow_references(const struct request *request, const struct batch_
 {
     const struct attributes *attributes = &write->attributes;
     const uint32_t number = ATTRIBUTE_UID | ATTRIBUTE_GID;
-    if (attributes->mask == 0 || request->host->groups->topology->feature_level < LEVEL_0_2) {
-        return true; /* below that level there are no tickets, and a reference gives no access */
+    if (attributes->mask == 0) {
+        return true;
     }
     bool is_partial = attributes_are_name(attributes)
                           ? (attributes->mask & number) != number

@@ -37,8 +37,7 @@ struct blob *xattr_guard_check(const struct request *request, struct replica *re
     struct err err;
     int status = command_unpack_blob(packed, &command, &err);
     CHECK(status == 0);
-    if (command.number == 0 || command.feature_level < LEVEL_0_2 ||
-        !is_refused(replica_store(replica), &command)) {
+    if (command.number == 0 || !is_refused(replica_store(replica), &command)) {
         return NULL;
     }
     struct command refusal = { .type = COMMAND_ABORT,

@@ -14,7 +14,6 @@
  * that time. */
 #include "request/history/past_read.h"
 
-#include "base/level.h"
 #include "store/txn/txn_table.h"
 
 enum {
@@ -26,15 +25,7 @@ enum {
 };
 
 const char past_future_text[] = "the time is in the future";
-const char past_level_text[] = "history needs Cairn 0.2.0 or later on all nodes";
 const char past_waiting_text[] = "the partition has not settled all writes up to that time yet";
-
-int past_admit(const struct request *request, uint64_t time)
-{
-    return request->host->groups->topology->feature_level < LEVEL_0_2 ? ERR_UNSUPPORTED
-           : time == 0                                                ? ERR_BAD_REQUEST
-                                                                      : 0;
-}
 
 /* P2. Returns the index of the last part that may have been prepared before `time`, or 0. */
 static uint64_t last_prepared_before(struct store_replica *store, uint64_t time)

@@ -19,10 +19,7 @@
 
 #include "request/request_private.h"
 
-extern const char past_future_text[], past_level_text[], past_waiting_text[];
-
-/* Checks a request that has just arrived. Returns 0, ERR_UNSUPPORTED or ERR_BAD_REQUEST. */
-int past_admit(const struct request *request, uint64_t time);
+extern const char past_future_text[], past_waiting_text[];
 
 /* Whether no change of the key, or of a key in [from, to), can still get a commit time at or before
  * `time`. An empty bound is open. */

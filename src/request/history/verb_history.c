@@ -15,7 +15,6 @@
 #include <stdio.h>
 
 #include "base/hash.h"
-#include "base/level.h"
 #include "base/point.h"
 #include "cluster/backup_report.h"
 #include "request/audit.h"
@@ -102,8 +101,7 @@ static void measured(struct broadcast *broadcast)
         rule->since = broadcast->is_complete ? rule->since : 0;
         rule->since_us = hlc_to_us(rule->since) < date_us ? hlc_to_us(rule->since) : date_us;
     }
-    if (history->asked->largest_count > 0 && listed->n_rules > 0 && broadcast->is_complete &&
-        history->request->host->groups->topology->feature_level >= LEVEL_0_3) {
+    if (history->asked->largest_count > 0 && listed->n_rules > 0 && broadcast->is_complete) {
         history_find_largest(history);
     } else {
         history_answer_listed(history);
@@ -505,8 +503,8 @@ static void history_lost(struct forward *forward)
 
 /* --- Arrival */
 
-/* Turns KEEP_FILTERED into a KEEP, which all nodes then understand with its filter. */
-static int validate_filter(const struct request *request, HistoryRequest *asked, struct err *err)
+/* Checks a rule's filter, and turns KEEP_FILTERED into a KEEP. */
+static int validate_filter(HistoryRequest *asked, struct err *err)
 {
     char text[ACCESS_TEXT_BYTES];
     struct span bad;
@@ -514,10 +512,6 @@ static int validate_filter(const struct request *request, HistoryRequest *asked,
         asked->action == HISTORY_ACTION(KEEP_FILTERED) ? HISTORY_ACTION(KEEP) : asked->action;
     if (asked->exclusions.len == 0 && asked->max_versions == 0) {
         return 0;
-    }
-    if (!request->origin->is_node && request->host->groups->topology->feature_level < LEVEL_0_3) {
-        return err_set(err, ERR_UNSUPPORTED,
-                       "exclusions and limits on versions need Cairn 0.3.0 on all nodes");
     }
     if (asked->max_versions > HISTORY_VERSIONS_MAX) {
         return err_set(err, ERR_USAGE, "the limit on versions can be at most %d",
@@ -529,17 +523,10 @@ static int validate_filter(const struct request *request, HistoryRequest *asked,
                    : 0;
 }
 
-/* Checks the actions of feature level 14, and turns SNAPSHOT_CREATE_EXPIRING into a
+/* Checks lifetimes, schedules and records of backups, and turns SNAPSHOT_CREATE_EXPIRING into a
  * SNAPSHOT_CREATE. */
-static int validate_new(const struct request *request, HistoryRequest *asked, struct err *err)
+static int validate_periodic(HistoryRequest *asked, struct err *err)
 {
-    bool is_new = asked->action >= HISTORY_ACTION(SNAPSHOT_CREATE_EXPIRING) || asked->life_us != 0;
-    if (is_new && !request->origin->is_node &&
-        request->host->groups->topology->feature_level < LEVEL_0_3) {
-        return err_set(
-            err, ERR_UNSUPPORTED,
-            "expiring snapshots, schedules and records of backups need Cairn 0.3.0 on all nodes");
-    }
     if (asked->life_us > keep_us_max || asked->every_us > keep_us_max) {
         return err_set(err, ERR_USAGE, "a lifetime or an interval can be at most 100 years");
     }
@@ -648,9 +635,8 @@ static int authorize(struct request *request, HistoryRequest *asked, struct err 
 /* On a standby, a rule or a schedule would also record the states in the middle of a layer. */
 static int judge_standby(struct request *request, const HistoryRequest *asked, struct err *err)
 {
-    bool is_recording = asked->action == HISTORY_ACTION(KEEP) ||
-                        asked->action == HISTORY_ACTION(KEEP_FILTERED) ||
-                        asked->action == HISTORY_ACTION(SCHEDULE_SET);
+    bool is_recording =
+        asked->action == HISTORY_ACTION(KEEP) || asked->action == HISTORY_ACTION(SCHEDULE_SET);
     int status = is_recording ? request_judge_writer(request) : 0;
     return status ? err_set(err, status, "%s", request->refused) : 0;
 }
@@ -726,10 +712,6 @@ static void audit(struct request *request, const HistoryRequest *asked)
 static void history_start(struct request *request, const struct frame *frame)
 {
     struct err err;
-    if (request->host->groups->topology->feature_level < LEVEL_0_2) {
-        request_fail(request, ERR_UNSUPPORTED, "history needs Cairn 0.2.0 on all nodes");
-        return;
-    }
     HistoryRequest *asked = message_unpack(&cairn__v1__history_request__descriptor,
                                            &request->allocator, frame->message);
     struct history_request *history = request_try_alloc(request, sizeof *history);
@@ -738,16 +720,13 @@ static void history_start(struct request *request, const struct frame *frame)
         request_fail_unpack(request);
         return;
     }
-    if (validate_filter(request, asked, &err) != 0 || validate_new(request, asked, &err) != 0 ||
+    if (validate_filter(asked, &err) != 0 || validate_periodic(asked, &err) != 0 ||
         validate(asked, &err) != 0 || judge_standby(request, asked, &err) != 0 ||
         (!request->origin->is_node && authorize(request, asked, &err) != 0)) {
         request_fail(request, err.code, err.text);
         return;
     }
     audit(request, asked);
-    if (request->host->groups->topology->feature_level < LEVEL_0_3) {
-        asked->claim = (char *)(uintptr_t)protobuf_c_empty_string;
-    }
     *history = (struct history_request){ .request = request, .asked = asked, .purging = purging };
     purging->history = history;
     request->history = history;

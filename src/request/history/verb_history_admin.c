@@ -32,7 +32,6 @@
  *    stalled node causes at most one pause, and each node ends its pause by its own timer.
  * A5 A pending snapshot for which no request or schedule waits is removed. */
 #include "base/check.h"
-#include "base/level.h"
 #include "request/history/verb_history_private.h"
 #include "request/large/chunk_holds.h"
 
@@ -461,9 +460,6 @@ void history_change(struct history_request *history)
 bool requests_tend_history(struct requests *requests, const struct history_view *view)
 {
     struct history_admin *admin = requests->history;
-    if (requests->host.groups->topology->feature_level < LEVEL_0_2) {
-        return false;
-    }
     if (view->is_full) {
         chunk_holds_note_full(requests->chunk_holds);
     }

@@ -116,14 +116,13 @@ static bool is_provisional(const BackupRecord *backup)
 
 static BackupRecord record_of(const struct request_host *host, const HistoryRequest *asked)
 {
-    uint32_t level = host->groups->topology->feature_level;
     BackupRecord backup = CAIRN__V1__BACKUP_RECORD__INIT;
     backup.name = asked->name;
     backup.user = asked->user;
     backup.every_us = asked->every_us;
     backup.time = asked->time;
-    backup.troubles = level >= LEVEL_0_4 ? asked->troubles : 0;
-    backup.cause = level >= LEVEL_0_5 ? asked->cause : backup.cause;
+    backup.troubles = asked->troubles;
+    backup.cause = asked->cause;
     backup.reported_us = history_date_us(host);
     backup.reported_time = request_time(host);
     backup.failed_us = asked->troubles & BACKUP_FAILED ? backup.reported_us : 0;
@@ -164,12 +163,7 @@ bool backups_apply(struct history_admin *admin, const HistoryRequest *asked)
 {
     struct catalog *catalog = &admin->catalog;
     HistoryCatalog *all = catalog->message;
-    uint32_t level = admin->requests->host.groups->topology->feature_level;
     bool is_report = asked->action == HISTORY_ACTION(BACKUP_REPORT);
-    if ((level < LEVEL_0_4 && !is_backup(asked->troubles)) ||
-        (level < LEVEL_0_5 && (asked->troubles & (BACKUP_FAILED | BACKUP_COPY)))) {
-        return true;
-    }
     for (size_t i = all->n_backups; is_report && i-- > 0;) {
         const BackupRecord *other = all->backups[i];
         if ((asked->troubles & BACKUP_MISSING) && is_taken(other->troubles, other->time)) {
@@ -217,10 +211,6 @@ static void checked(struct broadcast *broadcast)
 void backups_check(struct history_request *history)
 {
     struct request *request = history->request;
-    if (request->host->groups->topology->feature_level < LEVEL_0_7) {
-        request_fail(request, ERR_UNSUPPORTED, "checking a backup needs feature level 18");
-        return;
-    }
     StepRequest message = CAIRN__V1__HISTORY_STEP_REQUEST__INIT;
     message.step = HISTORY_STEP(UNCHANGED);
     message.time = history->asked->time;

@@ -14,7 +14,7 @@
  *
  * The catalog remembers the last 1,024 tokens.
  *
- * A snapshot's entry has its creator's user and, from feature level 14 on, the creator's claim. A
+ * A snapshot's entry has its creator's user and claim; an entry that 0.2.0 stored has no claim. A
  * removal with a claim of the kind `uid:` must match both. A mount sends one for each local user
  * except root and the user who mounted.
  *
@@ -30,7 +30,6 @@
 #include <stdio.h>
 
 #include "base/check.h"
-#include "base/level.h"
 #include "request/history/rule_overlap.h"
 #include "request/history/verb_history_private.h"
 #include "request/usage/quota_guard.h"
@@ -258,9 +257,7 @@ static int judge_rule(const struct catalog *catalog, const HistoryRequest *asked
 
 size_t catalog_capacity(const struct catalog *catalog)
 {
-    const struct requests *requests = catalog->requests;
-    bool may_grow = requests->host.groups->topology->feature_level >= LEVEL_0_3;
-    return share_capacity(SHARE_NAMED_SNAPSHOTS, requests->access.is_on && may_grow);
+    return share_capacity(SHARE_NAMED_SNAPSHOTS, catalog->requests->access.is_on);
 }
 
 static int judge_share(const struct catalog *catalog, const HistoryRequest *asked, size_t used,

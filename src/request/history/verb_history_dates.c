@@ -6,8 +6,8 @@
  * period* is a line that gives each date its approximate commit time. The primaries bisect their
  * journals within WINDOW_US of that, for the last change that is not dated later.
  *
- * Every node follows the present period, and the coordinator records it in the catalog, from
- * LEVEL_0_5 on. If several nodes stop at once, its last minute may be forgotten.
+ * Every node follows the present period, and the coordinator records it in the catalog. If
+ * several nodes stop at once, its last minute may be forgotten.
  *
  * A date is refused unless its window lies in one period, and no other line has that date. Clocks
  * that are wrong together look steady too, so two kinds of period do not count:
@@ -16,7 +16,6 @@
  *   S2  Those of a skew that ends early, because the date overtakes the log's time. The clocks may
  *       have been behind. A long outage or a greater jump ahead looks the same. */
 #include "base/hlc.h"
-#include "base/level.h"
 #include "request/history/past_read.h"
 #include "request/history/verb_history_private.h"
 
@@ -117,7 +116,7 @@ bool dates_edit(struct history_admin *admin)
     /* A new coordinator may be the last node that knows the period's recent part. */
     uint64_t spare_us = dates->term == admin->term ? RECORD_US : 0;
     dates->term = admin->term;
-    if (all->n_rules > 0 && admin->requests->host.groups->topology->feature_level >= LEVEL_0_5 &&
+    if (all->n_rules > 0 &&
         !(record(catalog, &dates->previous, 0) && record(catalog, &dates->present, spare_us))) {
         return false;
     }

@@ -24,7 +24,6 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "base/level.h"
 #include "request/history/verb_history_private.h"
 
 enum {
@@ -222,7 +221,6 @@ static const HistoryCatalog *load_catalog(struct history_admin *admin)
     const struct request_host *host = &admin->requests->host;
     struct replica *control = groups_find(host->groups, 0);
     return control && replica_is_primary(control) &&
-                   host->groups->topology->feature_level >= LEVEL_0_3 &&
                    catalog_load(&admin->catalog, host, control) == 0
                ? admin->catalog.message
                : NULL;

@@ -23,7 +23,6 @@
 #include <stdio.h>
 
 #include "base/date.h"
-#include "base/level.h"
 #include "base/point.h"
 #include "request/history/verb_history_private.h"
 
@@ -243,7 +242,7 @@ static void search_date(struct request *request, uint64_t date_us)
     StepRequest message = CAIRN__V1__HISTORY_STEP_REQUEST__INIT;
     struct broadcast_plan plan = { .message = &message, .timeout_us = BROADCAST_US };
     enum dates_verdict verdict = dates_plan(history_of(request), date_us, &message);
-    if (verdict == DATES_REFUSE || request->host->groups->topology->feature_level < LEVEL_0_5) {
+    if (verdict == DATES_REFUSE) {
         fail_skewed(request);
     } else if (verdict == DATES_WAIT) {
         request_park(request);

@@ -18,8 +18,8 @@
  *
  * S1 A rule is trimmed only while no other consumer is larger, and only if all of them together are
  *    large enough to matter. A node that is full of present data keeps its little history.
- * S2 From LEVEL_0_3, linked inodes and extended attributes are a consumer of their own. Every rule
- *    has their changes, so counting them would trim a rule for the files of others.
+ * S2 Linked inodes and extended attributes are a consumer of their own. Every rule has their
+ *    changes, so counting them would trim a rule for the files of others.
  * S3 The period of a log that was read in the last SPARED_US is spared in its rules, unless the
  *    node has been short of space for SPARED_MOST_US. Every undo begins with a log. One that does
  *    not fit fills the store until its staged writes expire, and must not thereby destroy the
@@ -32,7 +32,6 @@
  * S3 spares a period for three to six minutes, and writes may be refused meanwhile. The staged
  * writes of an undo that did not fit expire after a minute. The entries of history are admitted
  * like deletes, so all of this works on a full store. */
-#include "base/level.h"
 #include "request/history/verb_history_private.h"
 #include "request/large/chunk_holds.h"
 #include "request/usage/quota_guard.h"
@@ -119,17 +118,15 @@ static struct store_replica *find_store(const struct request_host *host, uint32_
                : NULL;
 }
 
-static uint64_t consumer_bytes(const struct request_host *host, const struct store_replica *store,
-                               size_t consumer)
+static uint64_t consumer_bytes(const struct store_replica *store, size_t consumer)
 {
-    bool is_apart = host->groups->topology->feature_level >= LEVEL_0_3; /* S2 */
     const struct history_rule_state *rule;
     if (consumer != SPACE_LINKED) {
         rule = store_history_rule(store, consumer);
-        return rule->bytes - (is_apart ? rule->shared_bytes : 0);
+        return rule->bytes - rule->shared_bytes; /* S2 */
     }
     uint64_t bytes = 0;
-    for (size_t i = 0; is_apart && (rule = store_history_rule(store, i)); i++) {
+    for (size_t i = 0; (rule = store_history_rule(store, i)); i++) {
         bytes = rule->shared_bytes > bytes ? rule->shared_bytes : bytes;
     }
     return bytes;
@@ -149,7 +146,7 @@ static struct share measure_share(const struct history_admin *admin)
     struct share share = { .oldest = UINT64_MAX };
     for (uint32_t group = 1; group < host->groups->count; group++) {
         struct store_replica *store = find_store(host, group, space->generation);
-        uint64_t bytes = store ? consumer_bytes(host, store, space->consumer) : 0, oldest, wall_us;
+        uint64_t bytes = store ? consumer_bytes(store, space->consumer) : 0, oldest, wall_us;
         struct err err;
         if (bytes == 0 ||
             (space->consumer == SPACE_LINKED
@@ -177,9 +174,9 @@ static bool choose_consumer(struct history_admin *admin, uint64_t used_bytes)
         const struct store_replica *store = find_store(host, group, space->generation);
         any = store ? store : any;
         for (size_t i = 0; store && store_history_rule(store, i); i++) {
-            bytes[i] += consumer_bytes(host, store, i);
+            bytes[i] += consumer_bytes(store, i);
         }
-        bytes[SPACE_LINKED] += store ? consumer_bytes(host, store, SPACE_LINKED) : 0;
+        bytes[SPACE_LINKED] += store ? consumer_bytes(store, SPACE_LINKED) : 0;
     }
     if (space->stuck_bytes > bytes[SPACE_LINKED]) {
         space->stuck_bytes = bytes[SPACE_LINKED];

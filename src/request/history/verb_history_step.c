@@ -7,7 +7,6 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "base/level.h"
 #include "base/name.h"
 #include "request/history/past_read.h"
 #include "request/history/verb_history_private.h"
@@ -196,9 +195,6 @@ static bool pack_policy(const struct step_work *work, const struct store_replica
                                                  .max_bytes = rule->max_bytes,
                                                  .exclusions = span_of_field(rule->exclusions),
                                                  .max_versions = rule->max_versions };
-        /* The new topology may still be on its way here. */
-        is_packed = !history_rule_has_filter(&policy.rules[i]) ||
-                    work->request->host->groups->topology->feature_level >= LEVEL_0_3;
     }
     if (is_packed && (policy.base == 0 || !list_differences(work, store, &policy))) {
         policy.base = 0;
@@ -503,8 +499,7 @@ static void purge(struct step_work *work, struct replica *replica)
     }
     if (release.scopes.size > 0) {
         if (release.key.size >= INTERNAL_KEY_BYTES ||
-            release.scopes.size > HISTORY_SCOPES_BYTES_MAX ||
-            work->request->host->groups->topology->feature_level < LEVEL_0_3) {
+            release.scopes.size > HISTORY_SCOPES_BYTES_MAX) {
             return;
         }
         step.action = HISTORY_RELEASE;
@@ -780,10 +775,6 @@ static void step_start(struct request *request, const struct frame *frame)
 {
     if (!request->origin->is_node) {
         request_fail(request, ERR_UNKNOWN_VERB, "only cluster nodes may send this request");
-        return;
-    }
-    if (request->host->groups->topology->feature_level < LEVEL_0_2) {
-        request_fail(request, ERR_UNAVAILABLE, NULL); /* the new topology is on its way */
         return;
     }
     size_t count = request->host->groups->count;

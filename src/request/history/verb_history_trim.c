@@ -31,7 +31,6 @@
  */
 #include "base/date.h"
 #include "base/hash.h"
-#include "base/level.h"
 #include "request/history/verb_history_private.h"
 
 enum {
@@ -371,7 +370,7 @@ static uint64_t mark_churn(const struct request_host *host)
         struct replica *replica = history_find_primary(host, group);
         churn += replica ? store_history_churn(replica_store(replica)) : 0;
     }
-    return host->groups->topology->feature_level >= LEVEL_0_3 ? churn / CHURN_BYTES : 0;
+    return churn / CHURN_BYTES;
 }
 
 static void growth_reported(struct broadcast *broadcast)

@@ -137,7 +137,7 @@ static int seal_resume(struct request *request, Cairn__V1__JournalResponse *page
         return 0;
     }
     if (!secret_of(request) || page->resume.len > HISTORY_POSITION_BYTES_MAX) {
-        return ERR_UNAVAILABLE; /* the cluster creates its secret soon after the level has risen */
+        return ERR_UNAVAILABLE; /* see requests_add_ticket_secret */
     }
     uint8_t *sealed = request_try_alloc(request, JOURNAL_POSITION_SEALED_BYTES);
     if (!sealed) {
@@ -326,13 +326,9 @@ static int take_request(struct request *request, Cairn__V1__JournalRequest *aske
 {
     const struct topology *topology = request->host->groups->topology;
     bool is_key = asked->scope == CAIRN__V1__JOURNAL_REQUEST__SCOPE__KEY;
-    int status = past_admit(request, asked->until);
-    if (status != 0) {
-        return status;
-    }
-    if (asked->scope > CAIRN__V1__JOURNAL_REQUEST__SCOPE__INTERNAL || asked->since > asked->until ||
-        asked->key.len > LIMIT_KEY_BYTES || (is_key && asked->key.len == 0) ||
-        (asked->is_commit && asked->since + 1 != asked->until) ||
+    if (asked->scope > CAIRN__V1__JOURNAL_REQUEST__SCOPE__INTERNAL || asked->until == 0 ||
+        asked->since > asked->until || asked->key.len > LIMIT_KEY_BYTES ||
+        (is_key && asked->key.len == 0) || (asked->is_commit && asked->since + 1 != asked->until) ||
         !open_position(request, &asked->after)) {
         return ERR_BAD_REQUEST;
     }
@@ -347,6 +343,7 @@ static int take_request(struct request *request, Cairn__V1__JournalRequest *aske
     journal->asked = asked;
     journal_keys_init(&journal->keys, asked);
     request->journal = journal;
+    int status = 0;
     if (tickets.size > 0) {
         ProtobufCBinaryData kept = { tickets.size,
                                      memcpy(journal + 1, tickets.data, tickets.size) };
@@ -367,9 +364,7 @@ static void journal_start(struct request *request, const struct frame *frame)
     int status = take_request(request, asked, frame->payload);
     if (status != 0) {
         request_fail(request, status,
-                     status == ERR_UNSUPPORTED   ? past_level_text
-                     : status == ERR_BAD_REQUEST ? "malformed request for the log of changes"
-                                                 : NULL);
+                     status == ERR_BAD_REQUEST ? "malformed request for the log of changes" : NULL);
         return;
     }
     journal_dispatch(request);

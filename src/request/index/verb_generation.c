@@ -10,7 +10,6 @@
  * read that one key, because a refused writer has to. Such a user may also take a shared lock on
  * the key. */
 #include "base/hlc.h"
-#include "base/level.h"
 #include "query/generation_list.h"
 #include "request/request_private.h"
 
@@ -177,8 +176,6 @@ static void generation_start(struct request *request, const struct frame *frame)
     struct generation_list list = request_generations(request_owner(request));
     if (!asked) {
         request_fail_unpack(request);
-    } else if (request->host->groups->topology->feature_level < LEVEL_0_4) {
-        request_fail(request, ERR_UNAVAILABLE, "generations need feature level 15");
     } else if (list.changes < asked->changes) {
         request_fail(request, ERR_BUSY, "this node has not received the newest generations yet");
     } else if (asked->raises) {

@@ -19,7 +19,6 @@
  * the node removes the key index. Other users cannot displace it, so SQL may add key indexes only to
  * the first half of the list. */
 #include "base/check.h"
-#include "base/level.h"
 #include "query/index_definition.h"
 #include "query/index_name.h"
 #include "request/audit.h"
@@ -30,18 +29,6 @@ typedef Cairn__V1__IndexesRequest IndexesRequest;
 
 enum { PREFIXES_MAX = 64 };  /* a listing with more gets all indexes */
 enum { DISPLACED_MAX = 64 }; /* key indexes that one large definition can displace */
-
-struct capacity {
-    size_t count, per_user, bytes;
-};
-
-/* Nodes of 0.3.0 refuse a list with more indexes than they allow. */
-static struct capacity capacity_of(const struct request *request)
-{
-    return request->host->groups->topology->feature_level < LEVEL_0_4
-               ? (struct capacity){ 256, 64, 128 << 10 }
-               : (struct capacity){ LIMIT_INDEXES, LIMIT_INDEXES_PER_USER, LIMIT_INDEX_LIST_BYTES };
-}
 
 /* One edit of the list. With neither member set, the list is already as the client wants it. */
 struct change {
@@ -189,11 +176,6 @@ static int plan_creation(struct request *request, const IndexesRequest *asked,
     status = status != 0 ? status : judge_prefix(request, fresh->prefix, err);
     if (status != 0) {
         return status;
-    }
-    if (index_definition_is_new(fresh) &&
-        request->host->groups->topology->feature_level < LEVEL_0_4) {
-        return err_set(err, ERR_UNSUPPORTED,
-                       "this index needs feature level 15: upgrade all nodes to Cairn 0.4.0");
     }
     const struct index_definition *found = index_list_find_name(list, fresh->prefix, fresh->name);
     if (found) {
@@ -357,7 +339,6 @@ static int judge_room(const struct request *request, const struct changes *chang
     const struct index_list *list = request_owner(request)->indexes;
     const struct index_definition *fresh = changes->items[0].fresh;
     const struct rights_user *user = restricted_user(request);
-    struct capacity capacity = capacity_of(request);
     size_t reserved = user ? LIMIT_INDEXES_RESERVED : 0, count = 0, owned = 0;
     for (size_t i = 0; list && i < list->count; i++) {
         if (changed(changes, &list->items[i])) {
@@ -365,11 +346,11 @@ static int judge_room(const struct request *request, const struct changes *chang
             owned += user && strcmp(list->items[i].owner, user->name) == 0;
         }
     }
-    if (user && owned >= capacity.per_user) {
+    if (user && owned >= LIMIT_INDEXES_PER_USER) {
         return err_set(err, ERR_LIMIT, "user %s already has %zu indexes; remove one first",
                        user->name, owned);
     }
-    if (count >= capacity.count - reserved) {
+    if (count >= LIMIT_INDEXES - reserved) {
         return err_set(err, ERR_LIMIT, "the cluster already has %zu indexes%s; remove one first",
                        count, user ? ", and the rest is reserved for administrators" : "");
     }
@@ -380,11 +361,11 @@ static int judge_room(const struct request *request, const struct changes *chang
     if (status != 0) {
         return err_set(err, status, "cannot pack the list of indexes");
     }
-    if (bytes > capacity.bytes - capacity.bytes / capacity.count * reserved) {
+    if (bytes > LIMIT_INDEX_LIST_BYTES - LIMIT_INDEX_LIST_BYTES / LIMIT_INDEXES * reserved) {
         return err_set(err, ERR_LIMIT, "the list of indexes is full; remove one first");
     }
     if (is_key_index(fresh) && index_name_is_uncommitted(fresh->name) &&
-        (count >= capacity.count / 2 || bytes > capacity.bytes / 2)) {
+        (count >= LIMIT_INDEXES / 2 || bytes > LIMIT_INDEX_LIST_BYTES / 2)) {
         return err_set(err, ERR_LIMIT,
                        "the list of indexes is half full, and the rest is reserved for indexes "
                        "whose names do not end in " INDEX_NAME_OF_KEY);
@@ -475,10 +456,6 @@ static int plan_change(struct request *request, const IndexesRequest *asked,
     if (asked->list_version > (list ? list->version : 0)) {
         return err_set(err, ERR_BUSY, "this node has not received the newest indexes yet");
     }
-    if (asked->action >= CAIRN__V1__INDEXES_REQUEST__ACTION__EDIT &&
-        request->host->groups->topology->feature_level < LEVEL_0_4) {
-        return err_set(err, ERR_UNSUPPORTED, "that change of an index needs feature level 15");
-    }
     switch (asked->action) {
     case CAIRN__V1__INDEXES_REQUEST__ACTION__CREATE:
         status = plan_creation(request, asked, fresh, changes->items, err);
@@ -505,8 +482,6 @@ static void indexes_start(struct request *request, const struct frame *frame)
     struct err err;
     if (!asked) {
         request_fail_unpack(request);
-    } else if (request->host->groups->topology->feature_level < LEVEL_0_3) {
-        request_fail(request, ERR_UNSUPPORTED, "indexes need Cairn 0.3.0 or later on all nodes");
     } else if (asked->action == CAIRN__V1__INDEXES_REQUEST__ACTION__LIST) {
         request->index_listing = asked;
         list_indexes(request, asked->list_version);

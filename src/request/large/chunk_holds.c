@@ -3,7 +3,6 @@
 
 #include <stdio.h>
 
-#include "base/level.h"
 #include "request/large/hold_table.h"
 #include "store/large/store_freeing.h"
 #include "store/txn/txn_table.h"
@@ -51,11 +50,6 @@ static uint64_t now_ms_of(const struct chunk_holds *holds)
 static uint64_t ago(const struct chunk_holds *holds, uint64_t ms)
 {
     return now_ms_of(holds) > ms ? now_ms_of(holds) - ms : 0;
-}
-
-static bool has_level(const struct request_host *host)
-{
-    return host->groups->topology && host->groups->topology->feature_level >= LEVEL_0_6;
 }
 
 struct chunk_holds *chunk_holds_new(struct requests *requests)
@@ -112,7 +106,7 @@ void chunk_holds_tend(struct chunk_holds *holds)
     bool is_waiting = holds->running_ms < holds->awaited_until_ms;
     bool is_back =
         (holds->is_cut_off && !is_cut_off) || (has_stalled(holds, period_ms) && !is_waiting);
-    if (is_back && has_level(host)) {
+    if (is_back && host->groups->topology) {
         holds->awaited_until_ms = now_ms + AWAITED_PERIODS * period_ms; /* K4 */
     }
     holds->is_cut_off = is_cut_off;
@@ -270,8 +264,6 @@ static void start_chunk_hold(struct request *request, const struct frame *frame)
         hear_peer(request, asked, frame->payload);
     } else if (!asked || asked->is_full || asked->client || asked->relay_to.len / 8 > LIMIT_NODES) {
         request_fail_unpack(request);
-    } else if (!has_level(request->host)) {
-        request_fail(request, ERR_UNSUPPORTED, "holds need Cairn 0.6.0 or later on all nodes");
     } else {
         serve_client(request, asked, frame->payload);
     }
@@ -312,9 +304,6 @@ void chunk_holds_note_full(struct chunk_holds *holds)
 {
     const struct request_host *host = &holds->requests->host;
     uint64_t now_ms = now_ms_of(holds);
-    if (!has_level(host)) {
-        return; /* no reader could protect its value */
-    }
     holds->full_since_ms = now_ms < holds->full_until_ms ? holds->full_since_ms : now_ms;
     holds->full_until_ms = now_ms + SHORT_MS;
     note_shortage(holds);

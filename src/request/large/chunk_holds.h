@@ -1,4 +1,4 @@
-/* Holds keep the chunks of a replaced value for as long as a client has it open. From LEVEL_0_6.
+/* Holds keep the chunks of a replaced value for as long as a client has it open.
  *
  * A client sends every node the ranges of its open contents (client/large/content_hold.c), and
  * renews them once in each *period*. A node remembers them for --keep-replaced, and verb_large.c

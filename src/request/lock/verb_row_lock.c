@@ -5,7 +5,6 @@
  * case the answer names the blockers, and the lock keeps its place in the queue until its owner
  * asks again or releases it. With wait_ms 0 it does not queue. */
 #include "base/internal_key.h"
-#include "base/level.h"
 #include "request/lock/row_locks_private.h"
 
 enum {
@@ -212,8 +211,6 @@ static void start(struct request *request, const struct frame *frame)
     }
     if (!message) {
         request_fail_unpack(request);
-    } else if (request->host->groups->topology->feature_level < LEVEL_0_3) {
-        request_fail(request, ERR_UNAVAILABLE, "row locks need Cairn 0.3.0 or later on all nodes");
     } else if (message->action == CAIRN__V1__ROW_LOCK_REQUEST__ACTION__ACQUIRE &&
                message->n_locks == 1 && request->origin && !is_from_node) {
         int refusal = request_judge_writer(request);

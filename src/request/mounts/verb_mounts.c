@@ -10,7 +10,6 @@
 
 #include <inttypes.h>
 
-#include "base/level.h"
 #include "request/audit.h"
 #include "request/mounts/mount_table.h"
 #include "request/request_private.h"
@@ -196,13 +195,10 @@ static void forget_and_list(struct request *request, const Cairn__V1__MountsRequ
 
 static void mounts_start(struct request *request, const struct frame *frame)
 {
-    const struct topology *topology = request->host->groups->topology;
     const Cairn__V1__MountsRequest *asked =
         message_unpack(&cairn__v1__mounts_request__descriptor, &request->allocator, frame->message);
     if (!asked) {
         request_fail_unpack(request);
-    } else if (!topology || topology->feature_level < LEVEL_0_6) {
-        request_fail(request, ERR_UNSUPPORTED, "reports of mounts need feature level 17");
     } else if (request->origin->is_node) {
         take_gossip(request, asked);
     } else if (asked->n_gossip > 0 || asked->n_forget > MOUNT_FORGET_MAX) {

@@ -7,7 +7,7 @@
  * A page of a scan uses an index if the scan lies within its prefix, and reads the present or a
  * read snapshot. Waiting for prepared transactions, hiding expired keys and validating reads work
  * on key ranges, exactly as without an index. If a node forwards a part of a scan, each node uses
- * its own indexes. Below feature level 15, only the forwarding node does. */
+ * its own indexes. */
 #ifndef REQUEST_INDEX_PAGE_H
 #define REQUEST_INDEX_PAGE_H
 

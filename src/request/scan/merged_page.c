@@ -26,8 +26,7 @@
  * *for the merge* from its own parts and indexes. Then the query runs on the merged pages. It ends
  * where the first of them ends, and the rest of the others is read again for the next page. So a
  * page for the merge has no partial aggregates. It leaves out a record because of better ones only
- * if all pages read the same state: otherwise the next page might no longer find those. Below
- * feature level 15, the other nodes send plain pages instead of pages for the merge.
+ * if all pages read the same state: otherwise the next page might no longer find those.
  *
  * A page that meets cold data (request_fetch.h) ends there, unless it is still empty. Then it fails
  * with ERR_COLD, but first opens its other parts, so that one fetch serves all of them.

@@ -18,7 +18,6 @@
  * the end of a page, so that many newer keys do not hold up the loop, and the client never gets
  * them. */
 #include "base/check.h"
-#include "base/level.h"
 #include "request/history/past_read.h"
 #include "request/scan/query_page.h"
 #include "request/scan/scan_instant.h"
@@ -97,7 +96,7 @@ static int narrow(struct request *request)
     return status;
 }
 
-/* A program of a later release is ignored, as nodes without queries ignore all. */
+/* A program of a later release is ignored. That is safe, because the client runs it too. */
 static int take_query(struct request *request, struct err *err)
 {
     const Cairn__V1__ScanRequest *asked = request->scan->asked;
@@ -136,11 +135,8 @@ static void scan_start(struct request *request, const struct frame *frame)
         request_fail(request, ERR_BAD_REQUEST, "unknown consistency level");
         return;
     }
-    int refusal = asked->consistency == CAIRN__V1__CONSISTENCY__PAST
-                      ? past_admit(request, asked->max_staleness_ms)
-                      : 0;
-    if (refusal != 0) {
-        request_fail(request, refusal, refusal == ERR_UNSUPPORTED ? past_level_text : NULL);
+    if (asked->consistency == CAIRN__V1__CONSISTENCY__PAST && asked->max_staleness_ms == 0) {
+        request_fail(request, ERR_BAD_REQUEST, "a scan of the past needs a commit time");
         return;
     }
     if (asked->from.len > LIMIT_KEY_BYTES + 1 || asked->to.len > LIMIT_KEY_BYTES + 1) {
@@ -270,8 +266,7 @@ static bool forward_parts(struct request *request, struct peer_link *link, size_
     message.client_confirms = message.wants_instant = false;
     message.known_terms = 0;
     if (message.query.len > 0) {
-        message.for_merge =
-            scan->program && request->host->groups->topology->feature_level >= LEVEL_0_4;
+        message.for_merge = scan->program != NULL;
         message.first_from.len = 0;
         message.unordered = false;
         message.page_bytes = LIMIT_QUERY_PAGE_WORK / 2; /* bounds the work of the merge */

@@ -2,7 +2,6 @@
 #include "request/share/pacing.h"
 
 #include "base/check.h"
-#include "base/level.h"
 #include "request/request_private.h"
 
 enum {
@@ -59,7 +58,7 @@ void pacing_announce(struct pacing *pacing, const struct account *account, uint6
     }
     pacing->told[pacing->told[0] != NULL] = account;
     const struct topology *topology = host->groups->topology;
-    if (!topology || topology->feature_level < LEVEL_0_3) {
+    if (!topology) {
         return;
     }
     struct frame frame = { .type = FRAME_REQUEST,

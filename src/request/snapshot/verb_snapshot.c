@@ -18,7 +18,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/level.h"
 #include "request/fanout.h"
 #include "request/snapshot/snapshot_private.h"
 #include "store/txn/txn_cost.h"
@@ -484,9 +483,7 @@ static void open_snapshot(struct request *request)
     }
     struct peer_link *link = request_link_to(request, first, &status);
     Cairn__V1__SnapshotRequest message = CAIRN__V1__SNAPSHOT_REQUEST__INIT;
-    if (request->host->groups->topology->feature_level >= LEVEL_0_3) {
-        message.client = request->opening->client;
-    }
+    message.client = request->opening->client;
     if (status != 0) {
         request_fail_elsewhere(request, status, first);
     } else if (!link ||
@@ -524,11 +521,6 @@ static void snapshot_start(struct request *request, const struct frame *frame)
 {
     const Cairn__V1__SnapshotRequest *asked = message_unpack(
         &cairn__v1__snapshot_request__descriptor, &request->allocator, frame->message);
-    if (request->host->groups->topology->feature_level < LEVEL_SNAPSHOT) {
-        request_fail(request, ERR_UNSUPPORTED,
-                     "read snapshots require a newer version of Cairn; upgrade all nodes");
-        return;
-    }
     request->opening = asked ? request_try_alloc(request, sizeof *request->opening) : NULL;
     if (!request->opening) {
         request_fail_unpack(request);

@@ -11,8 +11,7 @@
  * never learns that key, so it cannot search for different references with equal sums.
  *
  * Administrators are not checked. They may write every key, and a standby's restorer changes
- * references while it moves them. Below feature level 15, only administrators can stage a move
- * between partitions. */
+ * references while it moves them. */
 #ifndef REQUEST_STAGED_MOVES_H
 #define REQUEST_STAGED_MOVES_H
 
@@ -41,8 +40,7 @@ int moves_check_keys(const struct request *request, struct store_replica *store,
  * settled already, or an error of moves_check_keys. */
 int moves_tally_part(struct moves_tally *tally, const struct request *request,
                      struct store_replica *store, const struct command *command);
-/* Adds the sums of another node's tally. Nodes before LEVEL_0_4 send none, and stage only pieces
- * whose halves match. */
+/* Adds the sums of another node's tally. `sums` is empty if no tally was asked for. */
 void moves_tally_add(struct moves_tally *tally, struct span sums);
 
 static inline bool moves_are_matched(const struct moves_tally *tally)

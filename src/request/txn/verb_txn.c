@@ -103,16 +103,13 @@ static uint32_t locate(const struct topology *topology, const struct batch_item 
     return partition ? (uint32_t)(partition - topology->partitions) : 0;
 }
 
-/* Checks that the feature level supports a range condition, and that the user may list every key
- * that the range could contain. The result would otherwise reveal changes of hidden keys. */
+/* Checks that the user may list every key that the range of a condition could contain. The result
+ * would otherwise reveal changes of hidden keys. */
 static int judge_range(struct request *request, const struct batch_item *item)
 {
     const struct topology *topology = request->host->groups->topology;
     struct batch_range range = batch_range_unpack(item);
     struct span from = range.from, to = range.to, next;
-    if (topology->feature_level < LEVEL_0_2) {
-        return ERR_UNSUPPORTED;
-    }
     if (locate(topology, item) == 0) {
         return ERR_BAD_REQUEST;
     }
@@ -129,9 +126,6 @@ static int judge_note(struct request *request, const struct batch_item *item)
     struct batch_note note;
     if (!batch_note_unpack(item, &note) || locate(request->host->groups->topology, item) == 0) {
         return ERR_BAD_REQUEST;
-    }
-    if (note.is_key_note && request->host->groups->topology->feature_level < LEVEL_0_4) {
-        return ERR_UNAVAILABLE; /* its client has seen the level, so this node soon will */
     }
     struct batch_item write = { .kind = BATCH_DELETE, .key = note.from };
     int status = request_judge_write(request, &write);
@@ -151,43 +145,18 @@ static bool must_await_check(const struct topology *topology, const struct batch
            item->key.size > strlen(INTERNAL_LINKS) + 16; /* the count, and not the inode */
 }
 
-/* Checks that the feature level supports the item and that the user may execute it. An item that
- * only checks, or that has a condition on the value, needs read permission. */
+/* Checks that the user may execute the item. An item that only checks, or that has a condition on
+ * the value, needs read permission. */
 static int judge_item(struct request *request, const struct batch_item *item)
 {
     if (item->condition == BATCH_IF_LOCKED) {
-        /* It reveals nothing about the record. Its client has seen the level, so a node that has
-         * not will soon. To a replica of 0.3.0, a longer declaration is a malformed entry. */
-        enum { RELEASED_DECLARATION_BYTES = 8 * 257 };
-        uint32_t needed = item->expected.size > RELEASED_DECLARATION_BYTES ? LEVEL_0_4 : LEVEL_0_3;
-        return request->host->groups->topology->feature_level < needed ? ERR_UNAVAILABLE : 0;
+        return 0; /* it reveals nothing about the record */
     }
     if (item->kind == BATCH_RANGE) {
         return judge_range(request, item);
     }
-    if (request->host->groups->topology->feature_level < LEVEL_0_2 && batch_uses_ids(item)) {
-        return ERR_UNSUPPORTED;
-    }
     if (batch_is_note(item)) {
         return judge_note(request, item);
-    }
-    uint32_t level = item->condition == BATCH_IF_UNNUMBERED       ? LEVEL_0_4
-                     : item->attributes.mask & ATTRIBUTE_REPLACES ? LEVEL_0_3
-                                                                  : LEVEL_FIRST;
-    if (request->host->groups->topology->feature_level < level) {
-        return ERR_UNAVAILABLE; /* as for BATCH_IF_LOCKED */
-    }
-    if (item->attributes.ttl != 0 &&
-        request->host->groups->topology->feature_level < LEVEL_EXPIRY) {
-        return ERR_UNSUPPORTED;
-    }
-    if ((item->attributes.mode & NAME_MODE_MASK) == NAME_MODE &&
-        request->host->groups->topology->feature_level < LEVEL_NAMES) {
-        return ERR_UNSUPPORTED;
-    }
-    if (item->kind == BATCH_DELETE && item->attributes.mask != 0 &&
-        request->host->groups->topology->feature_level < LEVEL_0_2) {
-        return ERR_UNSUPPORTED;
     }
     if (must_await_check(request->host->groups->topology, item)) {
         return ERR_BUSY;
@@ -213,15 +182,12 @@ struct moving {
 /* Checks that a reference to a large value is moved correctly. A move is a put of the reference,
  * directly followed by a delete or put of the old key on the condition that it still holds that
  * reference. Every chunk thus has exactly one owner (L1 in store/large/store_large.c). */
-static int judge_reference(const struct request *request, const struct batch_item *item,
-                           struct moving *moving)
+static int judge_reference(const struct batch_item *item, struct moving *moving)
 {
     struct reference reference;
-    uint32_t level = request->host->groups->topology->feature_level;
     bool is_put = item->attributes.form != FORM_INLINE, gives = moves_gives_reference(item);
     bool is_owed = gives && is_put && moving->taken.data == NULL && moving->owed.data == NULL;
-    if ((gives && item->kind == BATCH_PUT && level < LEVEL_NAMES) ||
-        (!is_owed && gives != (moving->taken.data != NULL)) ||
+    if ((!is_owed && gives != (moving->taken.data != NULL)) ||
         (!is_owed && gives && !span_equal(item->expected, moving->taken))) {
         return ERR_BAD_REQUEST;
     }
@@ -230,13 +196,12 @@ static int judge_reference(const struct request *request, const struct batch_ite
     if (is_put && span_equal(moving->taken, moving->owed)) {
         *moving = (struct moving){ 0 }; /* the swap is complete, and other items may follow */
     }
-    bool may_be =
-        item->kind == BATCH_PUT && item->attributes.form == FORM_MOVED && level >= LEVEL_LARGE;
+    bool may_be = item->kind == BATCH_PUT && item->attributes.form == FORM_MOVED;
     return !is_put || (may_be && reference_unpack(item->value, &reference)) ? 0 : ERR_BAD_REQUEST;
 }
 
-/* Validates the items and sorts them by partition. Returns 0, ERR_BAD_REQUEST, ERR_UNSUPPORTED,
- * ERR_DENIED or ERR_NO_MEMORY. */
+/* Validates the items and sorts them by partition. Returns 0, ERR_BAD_REQUEST, ERR_DENIED or
+ * ERR_NO_MEMORY. */
 static int divide(struct request *request, struct span payload, struct division *out)
 {
     struct moving moving = { 0 };
@@ -249,7 +214,7 @@ static int divide(struct request *request, struct span payload, struct division 
             return ERR_BAD_REQUEST;
         }
         int status = judge_item(request, &item);
-        status = status ? status : judge_reference(request, &item, &moving);
+        status = status ? status : judge_reference(&item, &moving);
         if (status != 0) {
             return status;
         }
@@ -410,9 +375,7 @@ static void fill_response(struct request *request, Cairn__V1__TxnResponse *respo
         struct txn_commit commit;
         bool has_commit = txn_commit_unpack(span_of(txn->commit, txn->commit_size), &commit);
         response->time = has_commit ? commit.time : home->time;
-        if (request->host->groups->topology->feature_level >= LEVEL_0_2) {
-            response->home = txn->steps[0].group;
-        }
+        response->home = txn->steps[0].group;
         response->ticket = tickets_issue_created(request, ticket);
     } else if (txn->status == ERR_CONDITION_FAILED) {
         response->version = txn->is_uncompared;
@@ -642,11 +605,6 @@ static void expired(struct request *request)
 
 /* --- Starting a transaction */
 
-static bool is_known_to_all(const struct request *request)
-{
-    return request->host->groups->topology->feature_level >= LEVEL_TXN;
-}
-
 /* Sets up the steps of a staged transaction, whose message lists the partitions that hold its
  * pieces. Returns 0, ERR_BAD_REQUEST or ERR_NO_MEMORY. */
 static int take_staged(struct request *request, const Cairn__V1__TxnRequest *message,
@@ -784,12 +742,11 @@ static bool waits_for_turn(struct request *request)
     return false;
 }
 
-/* An overdue decision is sent without its prepares. A primary from before LEVEL_0_4 would ignore
- * the deadline, and apply that part of the transaction alone. */
+/* An overdue decision is sent without its prepares, because the primary of home will refuse it. */
 static bool is_overdue(const struct request *request)
 {
     const struct txn *txn = request->txn;
-    if (txn->not_after_us == 0 || request->host->groups->topology->feature_level < LEVEL_0_4) {
+    if (txn->not_after_us == 0) {
         return false;
     }
     const struct replica *home = groups_find(request->host->groups, txn->steps[0].group);
@@ -869,11 +826,6 @@ static void weigh(struct request *request)
 
 static void txn_start(struct request *request, const struct frame *frame)
 {
-    if (!is_known_to_all(request)) {
-        request_fail(request, ERR_UNSUPPORTED,
-                     "transactions require a newer version of Cairn; upgrade all nodes");
-        return;
-    }
     Cairn__V1__TxnRequest *message =
         message_unpack(&cairn__v1__txn_request__descriptor, &request->allocator, frame->message);
     if (!message) {
@@ -955,57 +907,36 @@ static void stage_done(struct request *request)
 }
 
 /* A move between partitions arrives in two pieces, so this node cannot check that its put and its
- * delete match. From LEVEL_0_4 the coordinator does (staged_moves.h). Below that level, users other
- * than administrators get ERR_LIMIT unless both are in this piece, as they are for an upload. */
-static int judge_staged_reference(const struct request *request, const struct batch_item *item,
-                                  struct moving *moving)
+ * delete match. The coordinator does that (staged_moves.h). */
+static bool is_valid_staged_value(const struct batch_item *item)
 {
     struct reference reference;
-    bool gives = moves_gives_reference(item);
-    uint32_t level = request->host->groups->topology->feature_level;
-    if (item->attributes.form == FORM_INLINE && !gives && !moving->taken.data) {
-        return 0;
-    }
-    if (gives && item->kind == BATCH_PUT && level < LEVEL_NAMES) {
-        return ERR_BAD_REQUEST;
-    }
-    if (item->attributes.form != FORM_INLINE &&
-        (item->kind != BATCH_PUT || item->attributes.form != FORM_MOVED ||
-         !reference_unpack(item->value, &reference) || level < LEVEL_LARGE)) {
-        return ERR_BAD_REQUEST;
-    }
-    bool may_be_split = level >= LEVEL_0_4 || request_is_by_admin(request);
-    return may_be_split || judge_reference(request, item, moving) == 0 ? 0 : ERR_LIMIT;
+    return item->attributes.form == FORM_INLINE ||
+           (item->kind == BATCH_PUT && item->attributes.form == FORM_MOVED &&
+            reference_unpack(item->value, &reference));
 }
 
 /* Validates the items of a piece. Returns ERR_BAD_REQUEST if one is malformed or belongs to another
- * group, and otherwise the first error of judge_item or judge_staged_reference, or 0. */
+ * group, and otherwise the first error of judge_item, or 0. */
 static int judge_items(struct request *request, struct span items, uint32_t group)
 {
     const struct topology *topology = request->host->groups->topology;
     struct batch_item item;
-    struct moving moving = { 0 };
     while (batch_next(&items, &item)) {
-        if (!batch_item_is_whole(&item) ||
+        if (!batch_item_is_whole(&item) || !is_valid_staged_value(&item) ||
             topology->partitions[locate(topology, &item)].group != group) {
             return ERR_BAD_REQUEST;
         }
         int status = judge_item(request, &item);
-        status = status ? status : judge_staged_reference(request, &item, &moving);
         if (status != 0) {
             return status;
         }
     }
-    return items.size > 0 ? ERR_BAD_REQUEST : span_equal(moving.taken, moving.owed) ? 0 : ERR_LIMIT;
+    return items.size > 0 ? ERR_BAD_REQUEST : 0;
 }
 
 static void stage_start(struct request *request, const struct frame *frame)
 {
-    if (!is_known_to_all(request)) {
-        request_fail(request, ERR_UNSUPPORTED,
-                     "transactions require a newer version of Cairn; upgrade all nodes");
-        return;
-    }
     Cairn__V1__StageRequest *message =
         message_unpack(&cairn__v1__stage_request__descriptor, &request->allocator, frame->message);
     struct buf value = { 0 };
@@ -1020,14 +951,10 @@ static void stage_start(struct request *request, const struct frame *frame)
         tickets_take(request, message->tickets, (ProtobufCBinaryData){ 0 }, span_of(NULL, 0));
     status = status ? status : judge_items(request, frame->payload, message->group);
     if (status != 0) {
-        request_fail(
-            request, status,
-            status == ERR_BAD_REQUEST ? "the transaction has a malformed item"
-            : status == ERR_BUSY      ? checking_text
-            : status == ERR_LIMIT
-                ? "only an administrator may move large values in a transaction of more than "
-                  "4 MiB, until all nodes run 0.4.0"
-                : NULL);
+        request_fail(request, status,
+                     status == ERR_BAD_REQUEST ? "the transaction has a malformed item"
+                     : status == ERR_BUSY      ? checking_text
+                                               : NULL);
         return;
     }
     if (!txn_make(request, 1) || !buf_try_reserve(&value, gate, size)) {
@@ -1078,14 +1005,6 @@ static void outcome_known(struct request *request)
 
 static void outcome_start(struct request *request, const struct frame *frame)
 {
-    if (!is_known_to_all(
-            request)) {
-                /* The client has run a transaction, so this node's topology must be out of date. */
-        request_fail(
-            request, ERR_UNAVAILABLE,
-            "this node has not yet learned that the cluster supports transactions; retry shortly");
-        return;
-    }
     Cairn__V1__OutcomeRequest *message = message_unpack(&cairn__v1__outcome_request__descriptor,
                                                         &request->allocator, frame->message);
     if (!message || !message->session || message->session->number == 0) {

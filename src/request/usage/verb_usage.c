@@ -10,7 +10,6 @@
  *
  * The primary sums a page by directory: first the records, then the journal, and last the notes
  * of chunks that wait to be freed. */
-#include "base/level.h"
 #include "request/usage/key_walk.h"
 #include "request/usage/quota_admin.h"
 #include "request/usage/usage_rows.h"
@@ -155,10 +154,6 @@ static void usage_start(struct request *request, const struct frame *frame)
         asked->partition >= topology->partition_count || asked->from.len > LIMIT_KEY_BYTES ||
         (unsigned)asked->phase >= CAIRN__V1__USAGE_REQUEST__PHASE__DONE) {
         request_fail_unpack(request);
-        return;
-    }
-    if (topology->feature_level < LEVEL_0_3) {
-        request_fail(request, ERR_UNSUPPORTED, "usage and quotas need Cairn 0.3.0 on all nodes");
         return;
     }
     int status = asked->prefix.len > LIMIT_KEY_BYTES ? ERR_KEY_TOO_LONG : name_user(request, asked);

@@ -227,7 +227,7 @@ static int setup(void **state)
     fixture->now_us = 1000ULL * MS;
     fixture->env.ops = &ops;
     fixture->logger.level = LOGGER_ERROR;
-    fixture->topology.feature_level = LEVEL_0_3;
+    fixture->topology.feature_level = LEVEL_KNOWN;
     fixture->groups.topology = &fixture->topology;
     struct request_host host = { .env = &fixture->env,
                                  .logger = &fixture->logger,

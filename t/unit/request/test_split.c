@@ -122,7 +122,7 @@ static int setup(void **state)
     }
     split->topology = (struct topology){ .partitions = split->partitions,
                                          .partition_count = 2,
-                                         .feature_level = LEVEL_FIRST };
+                                         .feature_level = LEVEL_KNOWN };
     world_init(&split->world, 1, partition);
     split->world.host.send = on_send;
     split->world.host.beat = on_beat;

@@ -73,7 +73,7 @@ static int setup(void **state)
     static const struct env_ops ops;
     static struct env env = { .ops = &ops };
     memset(&node, 0, sizeof node);
-    node.topology.feature_level = LEVEL_0_2;
+    node.topology.feature_level = LEVEL_KNOWN;
     node.groups.topology = &node.topology;
     node.requests.host = (struct request_host){ .env = &env, .groups = &node.groups };
     node.origin.principal = &node.principal;
@@ -289,7 +289,6 @@ static void a_reader_gives_a_file_only_a_new_empty_list(void **state)
     number.kind = BATCH_SETATTR;
     number.condition = BATCH_IF_UNNUMBERED;
     number.version = 1;
-    node.topology.feature_level = LEVEL_0_4;
     assert_true(may_number("bob", list, number, NULL));
     tickets_note_write(&node.request, &list);
     tickets_note_write(&node.request, &number);
