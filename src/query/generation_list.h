@@ -16,8 +16,8 @@
  * and then an entry for each table that the commit writes. If that has a prefix, it concerns only a
  * definition with the same prefix.
  *
- * From feature level 15, each definition has an entry: the key, the table's prefix, a *generation*,
- * and the hash of the definition that is being published. The generation is a time of the cluster.
+ * Each definition has an entry: the key, the table's prefix, a *generation*, and the hash of the
+ * definition that is being published. The generation is a time of the cluster.
  * A primary refuses a commit's part unless the declared generation is the list's or a later one, or
  * the declared hash is the list's. A table without an entry passes. So a current copy commits
  * without having asked for anything. With `row_locks 'local'`, the condition has a special token

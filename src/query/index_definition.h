@@ -9,7 +9,7 @@
  *
  *   offset size field
  *        0    8 id
- *        8    4 flags: 1 unique, 2 nulls are equal, 4 valid, 8 has absent values (from level 15)
+ *        8    4 flags: 1 unique, 2 nulls are equal, 4 valid, 8 has absent values
  *       12    … name, owner, prefix and program, each as a size of 4 bytes and then its bytes
  *             … with flag 8: the absent value of each field, in the same form
  *
@@ -60,10 +60,10 @@ void index_definition_program(const struct index_definition *index, struct query
 /* Whether two indexes of one prefix differ at most in id, name, owner and is_valid. */
 bool index_definition_is_alike(const struct index_definition *a, const struct index_definition *b);
 
-/* Whether the index has something that 0.3.0 does not know, and so needs feature level 15. */
+/* Whether the index has values for absent members, or a field that query_field_is_new reports. */
 bool index_definition_is_new(const struct index_definition *index);
-/* The number by which a commit declares that it has enforced this unique index. For a new
- * definition that is not the id, so the nodes refuse a writer of 0.3.0, which would misread it. */
+/* The number by which a commit declares that it has enforced this unique index. It is the id, or its
+ * complement if index_definition_is_new. Writers and nodes of all releases must agree on it. */
 uint64_t index_definition_declared(const struct index_definition *index);
 /* Returns the field with the widest type of its kind. */
 struct query_field index_field_widest(const struct query_field *field);

@@ -1,7 +1,7 @@
 /* The names of indexes that have a meaning.
  *
  * CREATE INDEX stores its index as "(uncommitted NUMBER) NAME", and COMMIT renames it. The state is
- * in the name, so that nodes and clients of 0.3.0 build and enforce such an index like any other.
+ * in the name, so the nodes and clients build and enforce such an index like any other.
  *
  * A *key index* is one that an owned SQL table gets unasked. Its name ends in "_cairn_key", it is not
  * unique, and its first field is a part of the key. Renaming makes it an ordinary index.

@@ -6,7 +6,7 @@
  *
  * The interval has at most 8,192 integers, and the scan may have a program too. Pages, grants and
  * the merge work as in any scan. Validation, and the wait for prepared transactions, ignore the
- * other keys of the range. Nodes cannot ignore the interval, so it needs feature level 15. */
+ * other keys of the range. */
 #ifndef QUERY_KEY_NUMBERS_H
 #define QUERY_KEY_NUMBERS_H
 

@@ -105,7 +105,7 @@ static uint8_t *pack_columns(const struct query_program *program, uint8_t *at)
 }
 
 /* A node that does not know the format ignores the program. A program that only has fields defines
- * an index. It keeps the first format, so that clients of 0.3.0 can still read the list. */
+ * an index. It keeps the first format, which is that of all stored definitions. */
 static uint32_t format_of(const struct query_program *program)
 {
     bool judges = program->step_count > 0 || program->top > 0 || program->projects ||

@@ -15,8 +15,7 @@
  *   aggregates   function, field
  *   order        field, descending, nulls first
  *
- * A program has format 2 if it judges records by a `char(n)` or a rounded time, whose `scale` nodes
- * before 0.4.0 would overlook. They ignore such a program. */
+ * A program has format 2 if it judges records by a `char(n)` or a rounded time. */
 #ifndef QUERY_QUERY_PROGRAM_H
 #define QUERY_QUERY_PROGRAM_H
 
@@ -68,7 +67,7 @@ static inline bool query_field_is_time(const struct query_field *field)
     return field->type == QUERY_TYPE_LOCAL_TIME || field->type == QUERY_TYPE_TIME;
 }
 
-/* Whether the field uses one of these two meanings, which nodes before 0.4.0 would overlook. */
+/* Whether the field uses one of these two meanings of `scale`. */
 static inline bool query_field_is_new(const struct query_field *field)
 {
     return query_field_is_padded(field) || (query_field_is_time(field) && field->scale > 0);

@@ -1,6 +1,5 @@
 /* How a client marks its connection for bulk data (client/transport/bulk.c): the program name in
- * its hello ends with BULK_SUFFIX. Nodes before 0.4.0 serve it like any other connection, and
- * `cairn clients` shows the mark with them too. */
+ * its hello ends with BULK_SUFFIX. */
 #ifndef WIRE_BULK_MARK_H
 #define WIRE_BULK_MARK_H
 

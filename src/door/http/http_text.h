@@ -41,7 +41,7 @@ bool http_text_next_parameter(struct span *query, struct span *name, struct span
  * absent. */
 struct span http_text_parameter(struct span query, const char *name);
 /* Returns a boolean parameter. It is false if it is absent or is 0, false, no or off, in any case.
- * Every other value is true, as the OpenAPI description of 0.2.0 promised. */
+ * Every other value is true. */
 bool http_text_flag(struct span query, const char *name);
 /* Copies as much of the text as fits. It keeps only ASCII, so that the copy is valid UTF-8. */
 void http_text_copy_ascii(char *to, size_t room, const char *text);

@@ -6,14 +6,10 @@
  * (replica/service_clock.h), and while a heartbeat is waiting on this node. So an outage of the
  * cluster costs no mount its locks. An unconditional delete, as the owner sends it, is not judged.
  *
- * The refusal is ERR_CONDITION_FAILED with the version that the rival has named, which mounts of
- * all releases take as "still alive". It needs no log entry and no feature level. A primary that
- * has not yet learned of LEVEL_0_4 must judge too, because a rival that has will send its delete at
- * once.
- *
- * The refusal has the primary's time in DeleteResponse.time. Another version means that the mount
- * has sent a heartbeat since, and version 0 that the session had already ended. From LEVEL_0_4, the
- * rival needs no permission on the key. A delete inside a transaction is not judged. */
+ * The refusal is ERR_CONDITION_FAILED with the version that the rival has named, and means "still
+ * alive". It needs no log entry, and has the primary's time in DeleteResponse.time. Another version
+ * means that the mount has sent a heartbeat since, and version 0 that the session had already
+ * ended. The rival needs no permission on the key. A delete inside a transaction is not judged. */
 #ifndef REQUEST_SESSION_JUDGE_H
 #define REQUEST_SESSION_JUDGE_H
 

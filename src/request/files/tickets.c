@@ -7,8 +7,8 @@
  * of users). The client sends the ticket with each request for the internal record
  * (client/files/ticket_cache.c), and any node can verify it without reading anything. A lock
  * table has no ticket of its own: the client names the lock place, and the user has the same rights
- * on the table as on that key. From LEVEL_0_4, a transaction may also check the table of each
- * attribute list for which it has a ticket.
+ * on the table as on that key. A transaction may also check the table of each attribute list for
+ * which it has a ticket.
  *
  * Like an open file descriptor, a ticket outlives a rename or a removal of the name. The signature
  * covers the user's name and grants, so any change of the grants revokes it.
@@ -21,22 +21,22 @@
  *       it was issued to the user who created the internal record.
  *   T2  A write that stores a reference needs read and write rights on its target, or creates the
  *       target in the same transaction. So a user can neither forge a reference nor gain write
- *       rights by linking a file. A 0.1.0 client has no tickets, but may move a reference to an
- *       attribute list: the transaction then applies only if the key that it deletes has that
- *       reference, and the user may read and write that key.
+ *       rights by linking a file. A transaction without tickets may still move a reference to an
+ *       attribute list: it then applies only if the key that it deletes has that reference, and
+ *       the user may read and write that key.
  *   T3  Neither such a user nor the sweep frees the number of an attribute list: a delete leaves an
  *       empty record. These numbers have only 30 bits, so a user could otherwise collect tickets for
  *       numbers that other users draw later. Contents and sessions have 64 bits.
  *   T4  A session is written only by its creator. Another user can delete it only at a version that
- *       a node has seen to be older than SESSION_STALE_US, or from LEVEL_0_4 by a delete that the
- *       primary judges (session_judge.h).
+ *       a node has seen to be older than SESSION_STALE_US, or by a delete that the primary judges
+ *       (session_judge.h).
  *   T5  A user who may only read a file changes only its own locks (request/files/lock_change.h).
  *   T6  A record of the past yields only a past ticket, for the time at which it was read. A get of
  *       the past accepts only the past ticket for its time. So neither an old name nor a new one
  *       shows what the internal record held while it belonged to others.
- *   T7  From LEVEL_0_4, a user who may only read a file can give it a new, empty attribute list,
- *       because the file's locks follow that number. The user gets no ticket for creating it, and
- *       can neither replace a number nor change anything else.
+ *   T7  A user who may only read a file can give it a new, empty attribute list, because the file's
+ *       locks follow that number. The user gets no ticket for creating it, and can neither replace
+ *       a number nor change anything else.
  *
  * A past ticket also opens the record's log up to the next commit time. It allows no write, no
  * reference and no read of the present. Two things are not hidden. Every user can learn whether
@@ -48,15 +48,16 @@
  * simple ways to prevent that fail:
  *
  *   - The ticket could name its file, and the list its owner. But a lock table lies in another
- *     partition than its list, is absent while nothing is locked, and has a key that released
- *     mounts derive from the number alone. Its primary cannot tell whose table it is. Restores and
- *     imports also give a file a new id.
+ *     partition than its list, is absent while nothing is locked, and has a key that mounts
+ *     derive from the number alone. Its primary cannot tell whose table it is. Restores and imports
+ *     also give a file a new id.
  *   - Tickets could expire, and the sweep could free a number some time after its last reference.
  *     But a user can renew a ticket by storing a reference, reading it and deleting it between two
  *     passes, which changes nothing that the sweep sees. And a mount could not renew the ticket of
  *     an open file that was deleted, so it could no longer unlock that file.
- *   - Numbers could have 64 bits. But a released mount would then lock the same file in another
- *     place, and the feature level says nothing about the releases of mounts.
+ *   - Numbers could have 64 bits. But stored files have the number in their flags, and all mounts
+ *     must lock a file in the same place. So the change needs a new stored format, and has to wait
+ *     until the nodes admit only mounts that read it.
  *
  * A user with a write grant on the lists, such as an administrator, does free the number of each
  * file that it deletes, although other users may still have tickets for it.

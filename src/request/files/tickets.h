@@ -8,19 +8,12 @@
  * access that needed it fails with ERR_DENIED. The node stores no tickets: what a request has
  * proved is freed with the request.
  *
- * Clients and nodes of 0.1.0 have no tickets, and need `--read .cairn- --write .cairn-`. Such a
- * grant allows gets and writes of any internal key whose number the user knows or guesses. It does
- * not apply to listings, counts, watches or cache leases: those cover internal keys only for users
- * who may read all keys. `cairn user add` and `cairn user grant` warn about such a grant, and the
- * gauge users_with_internal_grants counts the users who have one.
- *
- * Without the grant, a 0.1.0 mount cannot use hard links, extended attributes or locks. It can
- * still read, write, rename and delete a file to which other clients gave attributes or a lock.
- * Renaming such a file fails with EACCES in these cases:
- *
- *   - The rename is an exchange (RENAME_EXCHANGE).
- *   - The rename has to copy more than 4 MiB: a file of 4 to 8 MiB, or a directory whose files of
- *     up to 8 MiB add up to more. */
+ * A user may have a grant on the internal keys, such as `--read .cairn- --write .cairn-`; lists of
+ * users that 0.1.0 stored often do. Such a grant allows gets and writes of any internal key whose
+ * number the user knows or guesses. It does not apply to listings, counts, watches or cache leases:
+ * those cover internal keys only for users who may read all keys. `cairn user add` and `cairn user
+ * grant` warn about such a grant, and the gauge users_with_internal_grants counts the users who
+ * have one. */
 #ifndef REQUEST_TICKETS_H
 #define REQUEST_TICKETS_H
 

@@ -6,8 +6,8 @@
  * because another copy of the request may be in the log already. So it proposes COMMAND_ABORT under
  * the write's session number, and all copies get the result of the entry that comes first.
  *
- * Replicas apply nothing new, so the guard needs no feature level; nodes of 0.2.0 ignore it. The
- * check misses a list that an entry attaches which is not applied yet. That list stays behind. */
+ * The check misses a list that is attached by an entry which is not applied yet. That list stays
+ * behind. */
 #ifndef REQUEST_XATTR_GUARD_H
 #define REQUEST_XATTR_GUARD_H
 

@@ -154,7 +154,7 @@ static bool matches(const Cairn__V1__JournalRequest *asked, const struct history
 
 /* A reader of the log goes on to read the key: at `since` if it allows gaps, and else just before
  * the change. So the log has no entries of a key that is excluded at that time. As the other key of
- * a rename, it goes into a field that the undo of 0.2.0 does not know. */
+ * a rename, it goes into excluded_key instead of other_key. */
 static bool is_excluded(const struct filling *filling, const struct history_change *change,
                         struct span key)
 {

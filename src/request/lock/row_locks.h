@@ -12,10 +12,10 @@
  *   R4  A grant is not reported while an earlier proposed or prepared part names the key.
  *   R5  A part with lock conditions writes no key on which another owner has a conflicting lock.
  *
- * Row locks need feature level 14. A token consists of the Raft term and a counter, so a partition
- * never issues it twice. The primary compares the tokens with its table when it proposes a
- * transaction's part. If all are there, it sets TXN_LOCKS_HELD in the entry. Without that flag,
- * applying the entry fails the condition.
+ * A token consists of the Raft term and a counter, so a partition never issues it twice. The
+ * primary compares the tokens with its table when it proposes a transaction's part. If all are
+ * there, it sets TXN_LOCKS_HELD in the entry. Without that flag, applying the entry fails the
+ * condition.
  *
  * For R5, a delete counts as UPDATE, and any other write as NO KEY UPDATE. The part's tokens
  * identify its owner. */

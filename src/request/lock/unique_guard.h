@@ -5,9 +5,8 @@
  * has enforced. Each is 8 bytes. After a zero, it continues with the written tables
  * (query/generation_list.h).
  *
- * Unique indexes need feature level 14. The declaration has ids instead of a version, because a
- * user sees only a part of the list. An index that 0.3.0 would misread is declared by the
- * complement of its id, so the nodes refuse that release's writers. */
+ * The declaration has ids instead of a version, because a user sees only a part of the list. Some
+ * indexes are declared by the complement of their id: see index_definition_declared. */
 #ifndef REQUEST_UNIQUE_GUARD_H
 #define REQUEST_UNIQUE_GUARD_H
 

@@ -3,7 +3,7 @@
  * A connection *streams* once it has received BULK_STREAM_BYTES in large values, or as many full
  * pages of a scan, without a pause. The node is *busy* for a short while after a small request of
  * another client. A client is a process, which sends its small requests over a second connection.
- * Requests from before the stream do not count, because older clients do not name their process.
+ * Requests from before the stream do not count.
  * Only a stream on a busy node gives way:
  *
  *   B1  Its pages are small, so that no other request waits long for one.

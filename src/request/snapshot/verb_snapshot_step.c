@@ -58,8 +58,7 @@ static bool outranks(uint64_t node_id, uint64_t rival, uint64_t id)
     return rival == 0 || hash_u64(node_id ^ salt) > hash_u64(rival ^ salt);
 }
 
-/* Returns the first in rank of the other nodes that fit this id, or 0. This node is left out because
- * a coordinator before 0.6.0 need not rank first. */
+/* Returns the first in rank of the other nodes that fit this id, or 0. */
 static uint64_t find_coordinator(const struct request_host *host, uint64_t id)
 {
     const struct topology *topology = host->groups->topology;

@@ -11,9 +11,9 @@
  *   QUOTA_CHARGE_INODE  a number  so many count for this side record
  *   METER_CHARGE_LIST   a number  the number of this inode's attribute list
  *
- * The full charge needs feature level 15. Each reference to a side record takes 20 bytes of the
- * meter's memory. The list stores the charge, and whether any primary's node has reported that its
- * space is short. Only a node with primaries trims history, so no other needs to be asked. */
+ * Each reference to a side record takes 20 bytes of the meter's memory. The list stores the charge,
+ * and whether any primary's node has reported that its space is short. Only a node with primaries
+ * trims history, so no other needs to be asked. */
 #ifndef REQUEST_METER_CHARGES_H
 #define REQUEST_METER_CHARGES_H
 

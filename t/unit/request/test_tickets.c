@@ -233,7 +233,7 @@ static bool may_rename(const char *from, enum batch_condition condition, struct 
     return true;
 }
 
-static void an_old_client_moves_only_its_own_references(void **state)
+static void a_rename_without_tickets_moves_only_own_references(void **state)
 {
     assert_true(may_rename("b/old", BATCH_IF_PRESENT, with_list));
     assert_false(may_rename("b/old", BATCH_ALWAYS, with_list));
@@ -347,7 +347,7 @@ int main(void)
         TEST(only_creating_a_content_gives_rights),
         TEST(an_altered_ticket_proves_nothing),
         TEST(a_ticket_is_bound_to_its_user_and_grants),
-        TEST(an_old_client_moves_only_its_own_references),
+        TEST(a_rename_without_tickets_moves_only_own_references),
         TEST(a_past_ticket_reads_only_its_own_time),
         TEST(a_reader_gives_a_file_only_a_new_empty_list),
         TEST(a_ticket_outlives_its_file_so_the_number_stays),
