@@ -16,6 +16,7 @@
 #include "base/hash.h"
 #include "base/hashtab.h"
 #include "base/hlc.h"
+#include "base/level.h"
 #include "base/mem.h"
 #include "client/core.h"
 #include "base/slice.h"
@@ -96,7 +97,7 @@ struct fake {
     bool gets_alone;         /* some of them are answered by frames of their own */
     uint32_t multi_count_max, scan_bytes;
     uint64_t scan_staleness_ms; /* of the next pages */
-    size_t counts_at_once; /* nodes count keys for who names a shape, so many a page; 0: as older builds, they don't */
+    size_t counts_at_once;      /* keys that a page counts for a scan with a shape; 0: none */
     size_t multi_bytes_max;
     bool cuts_slices; /* otherwise a get of a slice returns the whole chunk */
     void (*on_slice)(struct fake *fake, uint8_t *answer, size_t size); /* may change the answer */
@@ -732,6 +733,10 @@ static void fake_serve(struct fake *fake, uint64_t link, int node, const struct 
     } else if (frame->verb == VERB_WATCH || frame->verb == VERB_PROMISE ||
                frame->verb == VERB_HOLD) {
         fake->on_watch(fake, link, node, frame);
+    } else if (frame->verb == VERB_CHUNK_HOLD) {
+        Cairn__V1__ChunkHoldResponse hold = CAIRN__V1__CHUNK_HOLD_RESPONSE__INIT;
+        hold.period_ms = 60 * 1000;
+        fake_answer(fake, link, frame, 0, 0, &hold.base, span_of(NULL, 0));
     } else if (frame->verb == VERB_TXN) {
         Cairn__V1__TxnResponse txn = CAIRN__V1__TXN_RESPONSE__INIT;
         fake_answer(fake, link, frame, fake->txn_status, 0, &txn.base, span_of(NULL, 0));
@@ -814,6 +819,7 @@ static struct topology *fake_make_topology(void)
     topology->hash_seed = 42;
     topology->feature_level = LEVEL_KNOWN;
     topology->replicas = 3;
+    topology->feature_level = LEVEL_KNOWN;
     topology->next_replica_id = 1;
     topology->node_count = FAKE_NODES;
     topology->nodes = mem_zalloc(FAKE_NODES * sizeof *topology->nodes);

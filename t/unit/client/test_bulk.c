@@ -2,7 +2,6 @@
  * connections share its bandwidth equally, and each delivers its bytes in order. */
 #include "fake_cluster.h"
 
-#include "base/level.h"
 #include "client/core_private.h"
 #include "client/transport/bulk.h"
 #include "wire/bulk_mark.h"
@@ -337,7 +336,6 @@ static void put_chunk(void)
 
 static void the_window_follows_the_bandwidth(void **state)
 {
-    network.fake->core->topology->feature_level = LEVEL_LARGE;
     put_chunk();
     assert_int_equal(bulk_window(network.fake->core), 1);
     network.bytes_per_second = 100UL * MIB;

@@ -4,7 +4,6 @@
 #include "fake_cluster.h"
 
 #include "base/cache_lease.h"
-#include "base/level.h"
 #include "client/cache/cache.h"
 
 enum { EITHER_BELOW = CAIRN_KEEP_NONE_BELOW | CAIRN_KEEP_SOME_BELOW };
@@ -121,24 +120,18 @@ static void open_cache(uint32_t round_trip_max_us)
 }
 
 /* Every test starts with a lease on "a/". */
-static void start_at(uint32_t feature_level)
+static int set_up(void **state)
 {
     fake = fake_new();
     nodes = (struct nodes){ .reign = { 1, 2, 3 }, .grant = CACHE_LEASE_GRANTED };
     kept = other = (struct cairn_kept){ 0 };
     fake->on_watch = answer;
-    fake->topology->feature_level = feature_level;
     struct cairn_request request = fake_request(CAIRN_GET, "a/b", NULL);
     fake_call(fake, &request, NULL); /* fetches the topology */
     open_cache(UINT32_MAX);
     assert_int_equal(acquire("a/", CAIRN_KEEP_DIRECTORY), CAIRN_KEEP_WAIT);
     pass(50);
     assert_int_equal(acquire("a/", CAIRN_KEEP_DIRECTORY), CAIRN_KEEP_HELD);
-}
-
-static int set_up(void **state)
-{
-    start_at(LEVEL_0_2);
     return 0;
 }
 
@@ -387,8 +380,6 @@ static bool acquire_key(const char *key)
 
 static void a_key_in_a_contended_directory_is_leased_by_name(void **state)
 {
-    tear_down(state);
-    start_at(LEVEL_0_3);
     core_cache_tune(cache, 1, 100);
     assert_true(acquire_key("a/b") && fill(&kept, "a/b", 0));
     for (int i = 0; i < 8 && left_us(&kept) > 0; i++) {

@@ -3,7 +3,6 @@
  * pending. */
 #include "fake_cluster.h"
 
-#include "base/level.h"
 #include "client/large/content.h"
 #include "client/core_private.h"
 
@@ -17,7 +16,6 @@ static uint8_t byte_at(size_t offset)
 static struct fake *begin(void)
 {
     struct fake *fake = fake_new();
-    fake->topology->feature_level = LEVEL_LARGE;
     fake->core->whole_bytes = fake->core->chunk_bytes = CELL;
     return fake;
 }

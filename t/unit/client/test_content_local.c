@@ -3,7 +3,6 @@
  * bytes also survive a change of the chunk size, at once or by a background copy. */
 #include "fake_cluster.h"
 
-#include "base/level.h"
 #include "base/reference.h"
 #include "client/core_private.h"
 #include "client/large/content_private.h"
@@ -116,13 +115,12 @@ static void expire(void)
 
 /* --- The caller */
 
-static void begin_with(uint64_t seed, uint32_t chunk_bytes, uint32_t level)
+static void begin_with(uint64_t seed, uint32_t chunk_bytes)
 {
     scene = (struct scene){ .fake = fake_new() };
     struct fake *fake = scene.fake;
     fake->random = seed << 32;
     fake->cuts_slices = seed % 2 == 1;
-    fake->topology->feature_level = level;
     fake->core->whole_bytes = CELL;
     fake->core->chunk_bytes = chunk_bytes;
     fake->on_operation = note_operation;
@@ -134,7 +132,7 @@ static void begin_with(uint64_t seed, uint32_t chunk_bytes, uint32_t level)
 
 static void begin(uint64_t seed)
 {
-    begin_with(seed, CELL, LEVEL_LARGE);
+    begin_with(seed, CELL);
 }
 
 static void end(void)
@@ -486,8 +484,8 @@ static void random_changes_survive_rechunking(void **state)
 {
     int splits = 0, joins = 0;
     for (uint64_t seed = 0; seed < SEEDS; seed++) {
-        begin_with(seed, FULL_CELL, LEVEL_0_5);
-        assert_int_equal(store(), 0); /* the client learns the feature level */
+        begin_with(seed, FULL_CELL);
+        assert_int_equal(store(), 0);
         core_content_split(scene.content);
         assert_int_equal(write_range(0, 1), 0);
         assert_int_equal(core_content_chunks(scene.content).bytes, 32);
@@ -514,18 +512,16 @@ static void random_changes_survive_rechunking(void **state)
 
 static void a_split_that_is_impossible_fails_no_write(void **state)
 {
-    for (uint32_t level = LEVEL_0_4; level <= LEVEL_0_5; level++) {
-        begin_with(1, FULL_CELL, level);
-        assert_int_equal(write_range(0, (size_t)2 * FULL_CELL), 0);
-        assert_int_equal(store(), 0);
-        scene.refusal = level == LEVEL_0_5 ? ERR_QUOTA : 0;
-        core_content_split(scene.content);
-        assert_int_equal(write_range(5, 1), 0);
-        assert_int_equal(core_content_chunks(scene.content).bytes, FULL_CELL);
-        scene.refusal = 0;
-        assert_int_equal(store(), 0);
-        end();
-    }
+    begin_with(1, FULL_CELL);
+    assert_int_equal(write_range(0, (size_t)2 * FULL_CELL), 0);
+    assert_int_equal(store(), 0);
+    scene.refusal = ERR_QUOTA;
+    core_content_split(scene.content);
+    assert_int_equal(write_range(5, 1), 0);
+    assert_int_equal(core_content_chunks(scene.content).bytes, FULL_CELL);
+    scene.refusal = 0;
+    assert_int_equal(store(), 0);
+    end();
 }
 
 /* --- Background copies */
@@ -596,7 +592,7 @@ static void random_changes_survive_background_copies(void **state)
     for (uint64_t seed = 0; seed < SEEDS; seed++) {
         struct buf reference = { 0 };
         struct content_copy *copy = NULL;
-        begin_with(seed, FULL_CELL, LEVEL_0_5);
+        begin_with(seed, FULL_CELL);
         size_t hole = seed % 4 == 0 ? FULL_CELL : 0;
         assert_int_equal(write_range(hole, FULL_CELL + 50 - hole), 0);
         store_beside_copy(&reference);
@@ -638,7 +634,7 @@ static void random_changes_survive_background_copies(void **state)
 /* Of two full chunks into 16 small ones. */
 static struct content_copy *begin_copy(uint64_t step_bytes)
 {
-    begin_with(1, FULL_CELL, LEVEL_0_5);
+    begin_with(1, FULL_CELL);
     assert_int_equal(write_range(0, (size_t)2 * FULL_CELL), 0);
     assert_int_equal(store(), 0);
     struct content_copy *copy = core_copy_open(scene.content, ignore_move, NULL);

@@ -2,7 +2,6 @@
  * costs, that damage is noticed, and that cached slices never hide a change. */
 #include "fake_cluster.h"
 
-#include "base/level.h"
 #include "client/large/content_private.h"
 
 #define KIB ((size_t)1 << 10)
@@ -100,7 +99,6 @@ static int set_up(void **state)
     struct span key = span_of_string("big");
     size_t at;
     fake = fake_new();
-    fake->topology->feature_level = LEVEL_LARGE;
     fake->cuts_slices = fake->forwards = true;
     for (at = 0; at < SIZE; at += 8) {
         put_u64(model + at, hash_u64(at));

@@ -1,8 +1,6 @@
 /* Creating a hard link: the caller may reuse its buffers as soon as the call returns. */
 #include "fake_cluster.h"
 
-#include "base/level.h"
-
 static const char expected[] = "the expected value";
 static bool was_sent;
 
@@ -23,7 +21,6 @@ static void on_linked(void *arg, struct cairn_result *result)
 static void the_value_of_a_condition_is_copied(void **state)
 {
     struct fake *fake = fake_new();
-    fake->topology->feature_level = LEVEL_NAMES;
     assert_int_equal(fake_put(fake, "file", "1"), 0);
     fake->rule = refuse_transactions;
 

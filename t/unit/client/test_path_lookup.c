@@ -2,8 +2,6 @@
  * if the responses cover all partitions. Otherwise it fails quickly. */
 #include "fake_cluster.h"
 
-#include "base/level.h"
-
 struct looked {
     bool is_done;
     int status;
@@ -17,11 +15,9 @@ static void on_looked(void *arg, int status, const struct cairn_look *found)
     *looked = (struct looked){ true, status, *found };
 }
 
-/* Returns a fake cluster whose feature level supports path lookups. */
 static struct fake *begin(void)
 {
     struct fake *fake = fake_new();
-    fake->topology->feature_level = LEVEL_LOOK;
     assert_int_equal(fake_put(fake, "file", "1"), 0);
     assert_int_equal(fake_put(fake, "folder/", ""), 0);
     assert_int_equal(fake_put(fake, "both", "1"), 0);
@@ -136,11 +132,6 @@ static void what_is_forgotten_does_not_call_back(void **state)
     assert_int_equal(
         core_lookup(fake->core, span_of_string(""), on_looked, &looked, fake->now_us, &under_way),
         CAIRN_KEY_EMPTY);
-    fake->topology->feature_level = LEVEL_LOOK - 1;
-    fake->topology->epoch++;
-    assert_int_equal(fake_put(fake, "a", "1"), 0);
-    fake_run(fake, &never, 500);
-    assert_int_equal(look(fake, "file").status, CAIRN_UNAVAILABLE);
     fake_free(fake);
 }
 
@@ -201,7 +192,6 @@ static int answer_with_terms(struct fake *fake, int node, const struct frame *fr
 static int look_in(enum story story)
 {
     struct fake *fake = fake_new();
-    fake->topology->feature_level = LEVEL_0_3;
     assert_int_equal(fake_put(fake, "file", "1"), 0);
     fake->rule = answer_with_terms;
     fake->rule_state = ALL_FOLLOW;

@@ -688,7 +688,7 @@ static void a_sample_is_of_whole_partitions(void **state)
     fake_free(fake);
 }
 
-/* Counted and delivered keys together are all, each once, whatever fails; older nodes deliver them. */
+/* Counted and delivered keys together are all, each once, whatever fails. */
 static void keys_are_counted_by_their_shape(void **state)
 {
     static const size_t at_once[] = { 0, 1, 7, 100, 10000 };

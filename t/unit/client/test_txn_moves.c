@@ -1,10 +1,8 @@
-/* Tests the items that a transaction's moves become, and that the library sends no file id to a
- * cluster that would ignore it. */
+/* Tests the items that a transaction's moves become. */
 #include "fake_cluster.h"
 
 #include "base/batch_note.h"
 #include "base/file_id.h"
-#include "base/level.h"
 #include "client/txn/range.h"
 #include "client/txn/txn_moves.h"
 
@@ -71,46 +69,10 @@ static void a_directory_leaves_its_note_in_every_partition(void **state)
     fake_free(fake);
 }
 
-static int forbid_puts(struct fake *fake, int node, const struct frame *frame)
-{
-    assert_int_not_equal(frame->verb, VERB_PUT);
-    return FAKE_SERVE;
-}
-
-static void on_refused(void *arg, struct cairn_result *result)
-{
-    assert_int_equal(result->status, CAIRN_UNSUPPORTED);
-    *(bool *)arg = true;
-}
-
-static void an_old_cluster_gets_no_put_with_identity(void **state)
-{
-    const uint64_t parent = 5;
-    const struct cairn_request puts[] = { { .id = 5 },
-                                          { .ctime_us = 5 },
-                                          { .ancestors = &parent, .ancestor_count = 1 } };
-    struct fake *fake = fake_new();
-    fake->topology->feature_level = LEVEL_0_2 - 1;
-    fake->rule = forbid_puts;
-    for (size_t i = 0; i < sizeof puts / sizeof puts[0]; i++) {
-        struct cairn_request put = puts[i];
-        bool is_done = false;
-        put.verb = CAIRN_PUT;
-        put.key = "d/f";
-        put.key_size = 3;
-        assert_int_equal(core_submit(fake->core, &put, on_refused, &is_done, fake->now_us, NULL),
-                         0);
-        fake_run(fake, &is_done, 1000);
-        assert_true(is_done);
-    }
-    fake_free(fake);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_directory_leaves_its_note_in_every_partition),
-        cmocka_unit_test(an_old_cluster_gets_no_put_with_identity),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

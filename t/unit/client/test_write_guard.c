@@ -1,7 +1,6 @@
 /* Tests write guards, writes without a deadline, and the session's window, against the fake
  * cluster. What needs the nodes' session tables is in t/sim/scenarios/guard_test.c and
  * endless_test.c. */
-#include "base/level.h"
 #include "client/files/ticket_cache.h"
 #include "client/write_guard.h"
 #include "client/write_outcome.h"
@@ -49,10 +48,9 @@ static int note_puts(struct fake *fake, int node, const struct frame *frame)
     return fake->rule_state;
 }
 
-static struct fake *begin(uint32_t level, uint32_t timeout_ms)
+static struct fake *begin(uint32_t timeout_ms)
 {
     struct fake *fake = fake_new_with("10.0.0.1:7400", timeout_ms, NULL);
-    fake->topology->feature_level = level;
     fake->rule = note_puts;
     return fake;
 }
@@ -71,22 +69,20 @@ static int await(struct fake *fake, struct fake_call *call)
     return call->result.status;
 }
 
-static void the_deadline_is_sent_from_level_15(void **state)
+static void the_deadline_is_sent(void **state)
 {
-    for (uint32_t level = LEVEL_0_3; level <= LEVEL_0_4; level++) {
-        struct fake *fake = begin(level, 5000);
-        struct guard guard = guard_of(WRITE_GO);
-        struct fake_call call;
-        put(fake, "a", &guard, &call);
-        assert_int_equal(await(fake, &call), 0);
-        assert_int_equal(sent_deadline_us, level == LEVEL_0_4 ? DEADLINE_US : 0);
-        fake_free(fake);
-    }
+    struct fake *fake = begin(5000);
+    struct guard guard = guard_of(WRITE_GO);
+    struct fake_call call;
+    put(fake, "a", &guard, &call);
+    assert_int_equal(await(fake, &call), 0);
+    assert_int_equal(sent_deadline_us, DEADLINE_US);
+    fake_free(fake);
 }
 
 static void a_waiting_write_goes_after_a_review(void **state)
 {
-    struct fake *fake = begin(LEVEL_0_4, UINT32_MAX);
+    struct fake *fake = begin(UINT32_MAX);
     struct guard guard = guard_of(WRITE_WAIT);
     struct fake_call call;
     put(fake, "a", &guard, &call);
@@ -103,7 +99,7 @@ static void a_waiting_write_goes_after_a_review(void **state)
 
 static void a_waiting_write_ends_at_its_timeout(void **state)
 {
-    struct fake *fake = begin(LEVEL_0_4, 5000);
+    struct fake *fake = begin(5000);
     struct guard guard = guard_of(WRITE_WAIT);
     struct fake_call call;
     put(fake, "a", &guard, &call);
@@ -117,7 +113,7 @@ static void a_waiting_write_ends_at_its_timeout(void **state)
 
 static void reads_are_not_guarded(void **state)
 {
-    struct fake *fake = begin(LEVEL_0_4, 5000);
+    struct fake *fake = begin(5000);
     struct guard guard = guard_of(WRITE_REFUSE);
     struct cairn_request get = fake_request(CAIRN_GET, "a", NULL);
     struct fake_call call;
@@ -131,7 +127,7 @@ static void reads_are_not_guarded(void **state)
 /* The write has passed its guard, and waits for its connection. */
 static void the_guard_is_asked_when_the_write_leaves(void **state)
 {
-    struct fake *fake = begin(LEVEL_0_3, 5000);
+    struct fake *fake = begin(5000);
     struct guard guard = guard_of(WRITE_GO);
     struct fake_call call;
     guard.next = WRITE_REFUSE;
@@ -143,7 +139,7 @@ static void the_guard_is_asked_when_the_write_leaves(void **state)
 
 static void an_overdue_write_asks_its_guard_again(void **state)
 {
-    struct fake *fake = begin(LEVEL_0_4, UINT32_MAX);
+    struct fake *fake = begin(UINT32_MAX);
     struct guard guard = guard_of(WRITE_GO);
     struct fake_call call;
     fake->rule_state = ERR_OVERDUE;
@@ -157,7 +153,7 @@ static void an_overdue_write_asks_its_guard_again(void **state)
 
 static void a_write_without_a_deadline_outlasts_50_days(void **state)
 {
-    struct fake *fake = begin(LEVEL_0_4, UINT32_MAX);
+    struct fake *fake = begin(UINT32_MAX);
     struct guard guard = guard_of(WRITE_WAIT);
     struct fake_call call;
     put(fake, "a", &guard, &call);
@@ -171,7 +167,7 @@ static void a_write_without_a_deadline_outlasts_50_days(void **state)
 
 static void a_full_disk_ends_a_write_without_a_deadline(void **state)
 {
-    struct fake *fake = begin(LEVEL_0_4, UINT32_MAX);
+    struct fake *fake = begin(UINT32_MAX);
     struct fake_call call;
     fake->rule_state = ERR_DISK_FULL;
     put(fake, "a", NULL, &call);
@@ -191,7 +187,7 @@ static int lose_and_refuse(struct fake *fake, int node, const struct frame *fram
 static void a_refusal_after_a_lost_attempt_is_definite_without_a_deadline(void **state)
 {
     for (int is_endless = 0; is_endless <= 1; is_endless++) {
-        struct fake *fake = begin(LEVEL_0_4, is_endless ? UINT32_MAX : 5000);
+        struct fake *fake = begin(is_endless ? UINT32_MAX : 5000);
         struct fake_call call;
         fake->rule = lose_and_refuse;
         put(fake, "a", NULL, &call);
@@ -216,7 +212,7 @@ static int lose_and_overlap(struct fake *fake, int node, const struct frame *fra
 
 static void a_refusal_stops_repetitions_only_while_another_attempt_is_open(void **state)
 {
-    struct fake *fake = begin(LEVEL_0_4, UINT32_MAX);
+    struct fake *fake = begin(UINT32_MAX);
     struct fake_call call;
     fake->forwards = true;
     fake->rule = lose_and_overlap;
@@ -238,7 +234,7 @@ static int lose_and_deny(struct fake *fake, int node, const struct frame *frame)
 static void a_guard_may_refuse_while_a_ticket_is_fetched(void **state)
 {
     static const char inode[] = INTERNAL_LINKS "0000000000000001";
-    struct fake *fake = begin(LEVEL_0_4, 5000);
+    struct fake *fake = begin(5000);
     struct guard guard = guard_of(WRITE_GO);
     struct fake_call call;
     fake->rule = lose_and_deny;
@@ -276,7 +272,7 @@ static void on_batch(void *arg, struct cairn_result *results, size_t count)
 static void a_delete_in_a_large_batch_stays_with_no_node(void **state)
 {
     static const uint8_t value[100 << 10];
-    struct fake *fake = begin(LEVEL_0_4, UINT32_MAX);
+    struct fake *fake = begin(UINT32_MAX);
     struct guard guard = guard_of(WRITE_GO);
     struct fake_call call = { 0 };
     struct cairn_request batch[] = { fake_request(CAIRN_PUT, "a", NULL),
@@ -324,7 +320,7 @@ static void give_up(struct fake *fake, struct guard *guard, struct fake_call *ca
 
 static struct fake *begin_silent(void)
 {
-    struct fake *fake = begin(LEVEL_0_4, UINT32_MAX);
+    struct fake *fake = begin(UINT32_MAX);
     fake->rule = drop_requests;
     return fake;
 }
@@ -370,7 +366,7 @@ static void a_link_gives_up_while_it_reads(void **state)
 
 static void a_write_that_times_out_is_in_doubt_until_it_is_barred(void **state)
 {
-    struct fake *fake = begin(LEVEL_0_4, 1000);
+    struct fake *fake = begin(1000);
     struct guard guard = guard_of(WRITE_GO);
     struct fake_call call;
     fake->rule = drop_requests;
@@ -421,7 +417,7 @@ static int stall_marked_keys(struct fake *fake, struct span key)
 
 static void a_stuck_write_stays_in_its_session_and_blocks_no_other(void **state)
 {
-    struct fake *fake = begin(LEVEL_0_4, UINT32_MAX);
+    struct fake *fake = begin(UINT32_MAX);
     struct fake_call stuck;
     fake->operation_rule = stall_marked_keys;
     put(fake, "!", NULL, &stuck);
@@ -452,7 +448,7 @@ static void a_window_of_stuck_writes_stays_closed(void **state)
 {
     enum { COUNT = LIMIT_SESSION_RESULTS + 1 };
     static struct fake_call calls[COUNT];
-    struct fake *fake = begin(LEVEL_0_4, UINT32_MAX);
+    struct fake *fake = begin(UINT32_MAX);
     fake->operation_rule = stall_marked_keys;
     for (int i = 0; i < COUNT; i++) {
         put(fake, "!", NULL, &calls[i]);
@@ -471,7 +467,7 @@ static void refused_writes_leave_the_window_to_others(void **state)
 {
     enum { COUNT = 2 * LIMIT_SESSION_RESULTS + 1 };
     static struct fake_call calls[COUNT];
-    struct fake *fake = begin(LEVEL_0_4, UINT32_MAX);
+    struct fake *fake = begin(UINT32_MAX);
     struct guard guard = guard_of(WRITE_GO);
     assert_int_equal(fake_put(fake, "a", "v"), 0);
     for (int i = 0; i < COUNT; i++) {
@@ -487,7 +483,7 @@ static void refused_writes_leave_the_window_to_others(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_deadline_is_sent_from_level_15),
+        cmocka_unit_test(the_deadline_is_sent),
         cmocka_unit_test(a_waiting_write_goes_after_a_review),
         cmocka_unit_test(a_waiting_write_ends_at_its_timeout),
         cmocka_unit_test(reads_are_not_guarded),
