@@ -295,7 +295,7 @@ static void ask_marker(struct session *session)
 static void locks_ask(struct session *session)
 {
     struct locks_session *own = session->own;
-    if (own->refused_owner != 0 || !row_call_is_supported(session->caller->core)) {
+    if (own->refused_owner != 0 || !core_topology(session->caller->core)) {
         ask_marker(session);
         return;
     }
