@@ -30,7 +30,6 @@
 #include <stdlib.h>
 
 #include "base/internal_key.h"
-#include "base/level.h"
 #include "base/patch.h"
 #include "client/core_private.h"
 #include "client/cache/cache.h"
@@ -837,11 +836,6 @@ size_t operation_partition(const struct core *core, const struct operation *oper
                                  : topology_locate(core->topology, operation->key);
 }
 
-static bool operation_reads_history(const struct operation *operation)
-{
-    return operation->consistency == CORE_PAST || operation->verb == CORE_LOG;
-}
-
 /* Whether the cluster must be heard before this operation is sent: where to, or at what time. */
 static bool operation_needs_word(const struct core *core, const struct operation *operation)
 {
@@ -855,20 +849,6 @@ static bool may_go_home(const struct core *core, const struct operation *operati
 {
     return core->open_gets > 1 && operation_is_get(operation) && operation->retries == 0 &&
            operation->redirects == 0 && operation->flight_count == 0 && operation->avoid == 0;
-}
-
-/* Nodes from before keys could end would take what they don't know for a plain write. */
-static bool operation_is_too_new(const struct core *core, const struct operation *operation)
-{
-    return (operation->fence != 0 || operation->attributes.mask & CAIRN_ATTR_TTL) &&
-           core->topology->feature_level < LEVEL_EXPIRY;
-}
-
-/* Nodes of 0.1.0 would ignore the fields. */
-static bool operation_uses_ids(const struct operation *operation)
-{
-    return operation->id != 0 || operation->ctime_us != 0 || operation->ancestors.size > 0 ||
-           operation->space == CAIRN__V1__SPACE__NOTES;
 }
 
 /* Returns the link to the node that has kept the write's payload, or NULL. It is no bulk link, on
@@ -918,7 +898,7 @@ static bool operation_passes_cache(struct core *core, struct operation *operatio
 /* Returns false if the write must wait for its guard or for the session table, or has ended. */
 static bool operation_passes_guard(struct core *core, struct operation *operation)
 {
-    enum write_verdict verdict = write_ask_guard(core, operation);
+    enum write_verdict verdict = write_ask_guard(operation);
     if (verdict == WRITE_GO) {
         return true;
     }
@@ -956,38 +936,10 @@ static void operation_route(struct core *core, struct operation *operation)
         core->topology_wanted = true;
         return;
     }
-    if (core->topology->feature_level < LEVEL_0_2 &&
-        (operation_uses_ids(operation) || operation_reads_history(operation))) {
-        core->topology_wanted = true; /* the level may have risen */
-        snprintf(core->trouble, sizeof core->trouble, "%s",
-                 operation_reads_history(operation) ? HISTORY_LEVEL_TEXT : FILE_ID_LEVEL_TEXT);
-        operation_finish(core, operation, ERR_UNSUPPORTED);
-        return;
-    }
     if (operation->is_name && operation->verb == CAIRN_DELETE) { /* it would only be refused */
         if (!names_follow(core, operation)) {
             operation_finish(core, operation, ERR_NO_MEMORY);
         }
-        return;
-    }
-    if ((operation->space != CAIRN__V1__SPACE__KEYS ||
-         (operation->is_reference && operation->is_write)) &&
-        core->topology->feature_level < LEVEL_LARGE) {
-        core->topology_wanted = true; /* it may be that the nodes have learned it just now */
-        snprintf(core->trouble, sizeof core->trouble, "8 MiB until all nodes are upgraded");
-        operation_finish(core, operation, ERR_VALUE_TOO_LARGE);
-        return;
-    }
-    if (operation->condition == FILE_ACCESS_PATCH && core->topology->feature_level < LEVEL_0_4) {
-        core->topology_wanted = true; /* the level may have risen */
-        snprintf(core->trouble, sizeof core->trouble,
-                 "a patch needs feature level 15 (Cairn 0.4.0 or later on all nodes)");
-        operation_finish(core, operation, ERR_UNSUPPORTED);
-        return;
-    }
-    if (operation_is_too_new(core, operation)) {
-        core->topology_wanted = true; /* perhaps it isn't any more */
-        operation_finish(core, operation, ERR_UNSUPPORTED);
         return;
     }
     if (core->tickets && tickets_fetch(core, operation, false)) {

@@ -67,7 +67,7 @@ int cairn_label(struct cairn *cairn, const char *label)
 
 bool cairn_records_labels(const struct cairn *cairn)
 {
-    return core_records_labels(cairn->core);
+    return true;
 }
 
 int cairn_snapshot_at(struct cairn *cairn, uint64_t time, struct cairn_snapshot **out)

@@ -48,10 +48,5 @@ int compaction_ask(struct cairn *cairn, const char *node, enum compaction_action
     int status = core_ask_node(cairn->core, node, VERB_COMPACT, message, answered, &waiting,
                                sockets_now_us(), &id);
     status = status ? status : client_wait_for(cairn, &waiting.is_done, id);
-    status = status ? status : waiting.status;
-    if (status == ERR_UNKNOWN_VERB) {
-        status = ERR_UNSUPPORTED;
-        core_set_error(cairn->core, status, "compaction needs Cairn 0.3.0 on all nodes");
-    }
-    return status;
+    return status ? status : waiting.status;
 }

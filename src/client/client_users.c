@@ -411,8 +411,7 @@ int fences_read_page(struct cairn *cairn, struct fences_position *position, stru
                               span_of(packed, cairn__v1__fences_request__pack(&request, packed)),
                               fences_done, &listing, sockets_now_us(), &id);
     status = status ? status : client_wait_for(cairn, &listing.is_done, id);
-    status = status ? status : listing.status;
-    return status == ERR_UNKNOWN_VERB ? ERR_UNSUPPORTED : status;
+    return status ? status : listing.status;
 }
 
 uint32_t versions_feature_level(const struct cairn *cairn)

@@ -7,7 +7,7 @@
 #include "client/cairn.h"
 
 /* Appends the node's clients to `list`, as a packed ClientList of client.proto. Sets *is_cut if the
- * node has left some out. A node before 0.3.0 gives ERR_UNKNOWN_VERB. */
+ * node has left some out. */
 int clients_list(struct cairn *cairn, const char *node, struct buf *list, bool *is_cut);
 /* `id` is without the node's name and the colon. Returns CAIRN_NOT_FOUND if there is no such
  * client. */

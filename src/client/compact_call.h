@@ -18,7 +18,7 @@ struct compaction_report {
 };
 
 /* Blocking. Sends the action to the node of this name. All actions are safe to repeat.
- * CAIRN_UNSUPPORTED: some node is older than 0.3.0. CAIRN_DENIED: only administrators may ask. */
+ * Returns CAIRN_DENIED unless the user is an administrator. */
 int compaction_ask(struct cairn *cairn, const char *node, enum compaction_action action,
                    struct compaction_report *out);
 

@@ -19,7 +19,6 @@
 
 #include "base/hash.h"
 #include "base/heap.h"
-#include "base/level.h"
 #include "base/reference.h"
 #include "base/units.h"
 #include "client/core_private.h"
@@ -173,11 +172,6 @@ int core_label(struct core *core, const char *label, const char *host)
     snprintf(core->label, sizeof core->label, "%s", label);
     snprintf(core->host, sizeof core->host, "%s", host);
     return 0;
-}
-
-bool core_records_labels(const struct core *core)
-{
-    return core->topology && core->topology->feature_level >= LEVEL_0_3;
 }
 
 static void take_seed(struct core *core, const uint64_t seed[4])
@@ -526,7 +520,7 @@ void core_set_error(struct core *core, int status, const char *detail)
     if (detail && detail[0] && !is_repetition(detail, info->text)) {
         snprintf(core->last_error, sizeof core->last_error, "%s: %s", info->text, detail);
     } else if (status == ERR_VALUE_TOO_LARGE && core->value_bytes > 0) {
-        /* Nodes of 0.1.0 name the limit only when they greet. */
+        /* The library itself has refused the value, so no node has named the limit. */
         snprintf(core->last_error, sizeof core->last_error, "%s: %s (the nodes' --value-bytes)",
                  info->text, units_format_bytes(core->value_bytes, size));
     } else {

@@ -75,9 +75,8 @@ void core_describe_process(struct core *core, const char *host, uint32_t pid);
 
 /* As cairn_claim. */
 int core_claim(struct core *core, const char *claim);
-/* As cairn_label and cairn_records_labels. */
+/* As cairn_label. */
 int core_label(struct core *core, const char *label, const char *host);
-bool core_records_labels(const struct core *core);
 
 /* --- Events */
 
@@ -149,7 +148,7 @@ void core_load_keep_xattrs(struct core_txn *txn);
 void core_load_claim(struct core_txn *txn, const char *claim);
 int core_load_add(struct core_txn *txn, const struct cairn_request *write, const struct cairn_check *check, uint64_t now_us);
 /* Like core_load_add, for a put that removes the mode and owner unless it gives them. It must set
- * some attribute, and the cluster must have LEVEL_0_3. */
+ * some attribute. */
 int core_load_replace(struct core_txn *txn, const struct cairn_request *put, uint64_t now_us);
 /* Like core_load_add, for the rename of a file whose writes were added. */
 int core_load_move(struct core_txn *txn, const struct cairn_move *move);

@@ -162,7 +162,6 @@ static inline bool identity_is_sound(const struct cairn_request *request)
 enum { CORE_PAST = CAIRN__V1__CONSISTENCY__PAST };
 /* So has a read from a tentative snapshot (snapshot/tentative.h). */
 enum { CORE_TENTATIVE = CAIRN__V1__CONSISTENCY__TENTATIVE };
-#define HISTORY_LEVEL_TEXT "history needs Cairn 0.2.0 or later on all nodes"
 
 static inline uint8_t consistency_of_caller(enum cairn_consistency consistency,
                                             const struct cairn_snapshot *snapshot)

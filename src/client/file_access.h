@@ -22,8 +22,8 @@ enum { FILE_ACCESS_KEEP_US = 60 * 1000 * 1000 };
 void file_access_keep(struct cairn *cairn, const void *key, size_t key_size);
 
 /* Call this right after submitting a put with CAIRN_IF_VERSION whose value is that version's value
- * and `appended` more bytes. Only those are then sent, from feature level 14 on. The put stays whole
- * if the key is internal, or turns out to be a hard link. A wrong claim stores a wrong value. */
+ * and `appended` more bytes. Only those are then sent. The put stays whole if the key is internal,
+ * or turns out to be a hard link. A wrong claim stores a wrong value. */
 void file_access_note_append(struct cairn *cairn, uint64_t request, size_t appended);
 
 /* Call this right after submitting a get whose value probably has this size. A large value is then
@@ -82,7 +82,7 @@ bool file_access_is_standby(const struct cairn *cairn);
 bool file_access_judges_sessions(const struct cairn *cairn);
 
 /* The condition of a SETATTR in a transaction that gives the file `id` its first number of extended
- * attributes (BATCH_IF_UNNUMBERED). It needs feature level 15, as the function above does. */
+ * attributes (BATCH_IF_UNNUMBERED). */
 #define FILE_ACCESS_IF_UNNUMBERED ((enum cairn_condition)8)
 
 /* The condition of a CAIRN_PUT whose value is a patch (base/patch.h) of the value that has the
@@ -90,9 +90,9 @@ bool file_access_judges_sessions(const struct cairn *cairn);
  * CAIRN_IF_VERSION. It cannot be part of a transaction or of cairn_content_submit.
  *
  * Submitting fails with CAIRN_USAGE if the patch is malformed, and with CAIRN_VALUE_TOO_LARGE if
- * it takes more than 8 MiB. The put ends with CAIRN_UNSUPPORTED below feature level 15, if that
- * version is stored in chunks, or if the value would grow by more bytes than the patch has. Nothing
- * was applied then, and the caller can put the whole value. */
+ * it takes more than 8 MiB. The put ends with CAIRN_UNSUPPORTED if that version is stored in
+ * chunks, or if the value would grow by more bytes than the patch has. Nothing was applied then,
+ * and the caller can put the whole value. */
 #define FILE_ACCESS_PATCH ((enum cairn_condition)9)
 /* Returns whether the cluster is known to take patches. It does not block. */
 bool file_access_can_patch(const struct cairn *cairn);

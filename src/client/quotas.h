@@ -1,6 +1,5 @@
 /* Lists, sets and removes quotas (base/quota.h). Not part of the public interface. The calls block,
- * except quotas_ask. They return CAIRN_UNSUPPORTED or ERR_UNKNOWN_VERB if a node is older than
- * 0.3.0. */
+ * except quotas_ask. */
 #ifndef CLIENT_QUOTAS_H
 #define CLIENT_QUOTAS_H
 

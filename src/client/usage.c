@@ -74,7 +74,6 @@ static int take_page(struct lane *lane, const struct frame *frame)
     if (!response) {
         return ERR_PROTOCOL;
     }
-    *options->is_partial |= !response->has_all;
     bool has_more = response->phase != CAIRN__V1__USAGE_REQUEST__PHASE__DONE;
     int status = page.bad ? ERR_PROTOCOL : ask_page(lane, has_more ? response : NULL);
     cairn__v1__usage_response__free_unpacked(response, NULL);

@@ -16,8 +16,7 @@ struct usage_options {
 };
 
 /* Blocking. Reports the rows of all partitions, in no order, as far as the user may list the keys.
- * The handle's timeout applies to each page.
- * CAIRN_UNSUPPORTED or ERR_UNKNOWN_VERB: some node is older than 0.3.0. */
+ * The handle's timeout applies to each page. */
 int usage_read(struct cairn *cairn, const struct usage_options *options);
 
 #endif

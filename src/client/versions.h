@@ -12,8 +12,8 @@
 
 /* Blocking. Makes every later write, in any partition, get a version greater than `above`. Existing
  * versions do not change. It is safe to repeat. Watches must start again afterwards. Returns
- * CAIRN_UNSUPPORTED if a node runs an older build, and CAIRN_DENIED unless the user is an
- * administrator. On failure, cairn_last_error has the details. */
+ * CAIRN_DENIED unless the user is an administrator. On failure, cairn_last_error has the
+ * details. */
 int versions_raise(struct cairn *cairn, uint64_t above);
 
 /* The cluster's feature level (base/level.h), or 0 until the handle has received the topology. */
@@ -27,7 +27,7 @@ struct fences_position {
 
 /* Blocking. Appends the next page of fences (for each key: fence u64, key size u16, key) and
  * advances the position. A page may be empty, and a key may be listed more than once.
- * CAIRN_UNSUPPORTED: some node is older than 0.2.0. CAIRN_DENIED: only administrators may ask. */
+ * Returns CAIRN_DENIED unless the user is an administrator. */
 int fences_read_page(struct cairn *cairn, struct fences_position *position, struct buf *page);
 
 #endif

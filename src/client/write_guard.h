@@ -9,13 +9,12 @@
  *
  * The guard answers go, wait, refuse, or give up, which ends the call as its timeout would. With go
  * it can give a deadline. The request carries the deadline in Session.not_after_us, and a forwarded
- * step of a transaction in StepRequest.not_after_us. Below feature level 15 the library sends no
- * deadline. The guard still stops writes from leaving.
+ * step of a transaction in StepRequest.not_after_us.
  *
  * A guarded write that times out or is cancelled while an attempt may still be applied leaves a
  * *doubt*. The library inquires about it in the background, and the mount releases no lock
  * meanwhile. Without an answer, as from a lost partition, the doubt ends after 12 seconds, when the
- * write's deadline has passed. Below feature level 15 it ends after five minutes. */
+ * write's deadline has passed. */
 #ifndef CLIENT_WRITE_GUARD_H
 #define CLIENT_WRITE_GUARD_H
 
@@ -40,8 +39,8 @@ struct write_guard {
     /* Called from cairn_step, any number of times. It must not call the library.
      *
      * With WRITE_GO it may set *deadline_us, which is 0 (none) on entry, to a time of the nodes, as
-     * in cairn_meta.time_us. From feature level 15, the primary refuses the write after that time,
-     * and the guard is asked again. */
+     * in cairn_meta.time_us. The primary refuses the write after that time, and the guard is asked
+     * again. */
     enum write_verdict (*ask)(struct write_guard *guard, uint64_t *deadline_us);
 };
 

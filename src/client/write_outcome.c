@@ -3,11 +3,10 @@
 
 #include "base/batch.h"
 #include "base/hlc.h"
-#include "base/level.h"
 #include "client/cache/cache.h"
 #include "client/write_session.h"
 
-/* The times of store/session.h, less a margin. All releases have the same. */
+/* The times of store/session.h, less a margin. */
 enum {
     ACCEPTED_US = (5 * 60 - 1) * 1000 * 1000,
     REMEMBERED_US = 2 * ACCEPTED_US,
@@ -60,7 +59,7 @@ bool write_renew(struct core *core, struct operation *operation)
     return true;
 }
 
-enum write_verdict write_ask_guard(const struct core *core, struct operation *operation)
+enum write_verdict write_ask_guard(struct operation *operation)
 {
     struct write_guard *guard = operation->call->guard;
     operation->not_after_us = 0;
@@ -69,7 +68,7 @@ enum write_verdict write_ask_guard(const struct core *core, struct operation *op
     }
     uint64_t deadline_us = 0;
     enum write_verdict verdict = guard->ask(guard, &deadline_us);
-    operation->not_after_us = core->topology->feature_level >= LEVEL_0_4 ? deadline_us : 0;
+    operation->not_after_us = deadline_us;
     return verdict;
 }
 
@@ -179,8 +178,7 @@ void write_inquire(struct core *core, struct operation *operation)
     }
     timer_set(core, &operation->timer, operation_answer_due_us(operation));
     operation->inquiry.core = core;
-    if (core->topology->feature_level < LEVEL_TXN || operation->inquiry.is_stored ||
-        !is_remembered(core, operation) ||
+    if (operation->inquiry.is_stored || !is_remembered(core, operation) ||
         inquire(core, name_of(core, operation), operation_answer_due_us(operation), on_inquired,
                 operation, &operation->inquiry.id) != 0) {
         operation_finish(core, operation, ERR_UNKNOWN_OUTCOME);
@@ -230,8 +228,7 @@ static void ask_doubt(struct core *core, struct timer *timer)
 
 bool write_begin_doubt(struct core *core, const struct operation *operation)
 {
-    bool has_deadlines = core->topology->feature_level >= LEVEL_0_4;
-    uint64_t until_us = core->now_us + (has_deadlines ? GUARDED_US : ACCEPTED_US + GUARDED_US);
+    uint64_t until_us = core->now_us + GUARDED_US;
     struct doubt *doubt = MEM_TRY_NEW(core->gate, struct doubt);
     if (!doubt || !timers_reserve(core, 1)) {
         mem_free(doubt);

@@ -40,7 +40,7 @@ bool write_is_aging(const struct core *core, const struct operation *operation);
 bool write_renew(struct core *core, struct operation *operation);
 
 /* Asks the guard of a write, if it has one, and notes the deadline for the next attempt. */
-enum write_verdict write_ask_guard(const struct core *core, struct operation *operation);
+enum write_verdict write_ask_guard(struct operation *operation);
 /* A transaction or a link with a guard. It is not a call, but makes one after the other. */
 struct guarded_task {
     struct list link;          /* in core->guarded_tasks until its callback */

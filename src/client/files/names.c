@@ -36,7 +36,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/level.h"
 #include "client/core_private.h"
 #include "client/file_access.h"
 #include "client/files/names.h"
@@ -227,11 +226,6 @@ static bool has_inode_condition(const struct operation *operation)
            operation->condition == FILE_ACCESS_PATCH;
 }
 
-static bool has_ids(const struct core *core)
-{
-    return core->topology && core->topology->feature_level >= LEVEL_0_2;
-}
-
 static void on_answered(void *arg, struct cairn_result *result)
 {
     struct following *following = arg;
@@ -280,7 +274,7 @@ static void on_read(void *arg, struct cairn_result *result)
     struct following *following = arg;
     uint8_t consistency = following->operation->consistency;
     following->request = 0;
-    if (result->status == 0 && has_ids(following->core)) {
+    if (result->status == 0) {
         /* The caller cannot derive the id, because it does not know the inode's key. */
         struct name_key key = name_key_of(name_number(&following->name), "");
         result->meta.id = meta_file_id(span_of_string(key.text), &result->meta);
@@ -521,11 +515,6 @@ static void delete_file(struct following *following, const struct cairn_meta *fi
     const struct operation *operation = following->operation;
     uint64_t id = meta_file_id(operation->key, file);
     following->name = *file;
-    if (!has_ids(following->core)) {
-        following->core->topology_wanted = true; /* the feature level may have risen */
-        delete_unguarded(following, 0, on_answered);
-        return;
-    }
     if (!has_inode_condition(operation)) {
         delete_unguarded(following, id, on_file_deleted);
         return;
@@ -784,7 +773,6 @@ static void link_file(struct linking *linking, const struct cairn_result *file)
                                   .value_size = file->value_size,
                                   .meta = file->meta };
     struct cairn_request inode = record_move_put(&record, content.text, strlen(content.text));
-    inode.id = has_ids(linking->core) ? inode.id : 0;
     struct cairn_request name = put_name(linking->name, number, type, inode.id);
     struct cairn_request old_name = put_name(linking->key, number, type, inode.id);
     record_move_replace(&old_name, file);
@@ -805,7 +793,6 @@ static void on_found(void *arg, struct cairn_result *result)
     bool is_directory =
         (attributes->mask & CAIRN_ATTR_FLAGS) && (attributes->flags & CAIRN_FLAG_DIRECTORY);
     bool ends = (attributes->mask & CAIRN_ATTR_EXPIRES) && attributes->expires_at_us;
-    struct core *core = linking->core;
     if (result->status != 0) {
         link_finish(linking, result->status);
     } else if (linking->number != 0) {
@@ -816,9 +803,6 @@ static void on_found(void *arg, struct cairn_result *result)
                      &(struct cairn_meta){ .attributes = name.attributes, .id = result->meta.id });
     } else if (attributes->form == CAIRN_NAME) {
         link_content(linking, &result->meta);
-    } else if (!core->topology || core->topology->feature_level < LEVEL_NAMES) {
-        core->topology_wanted = true; /* the feature level may have risen */
-        link_finish(linking, ERR_UNSUPPORTED);
     } else if (is_directory || ends) {
         link_finish(linking, is_directory ? ERR_USAGE : ERR_LINKED);
     } else if (span_equal(linking->key, linking->name)) {

@@ -3,8 +3,7 @@
  *
  * The client sends VERB_LOOK to all nodes in parallel. Each node answers for the partitions of
  * which it is the primary. The client confirms those primaries from the same responses
- * (read_quorum.h). The nodes do it instead if they are older than 0.3.0, or if the client's last
- * attempt failed.
+ * (read_quorum.h). The nodes do it instead if the client's last attempt failed.
  *
  * As soon as the confirmed responses cover all partitions that matter, the result is certain, so a
  * slow node without primaries delays nothing. If they never do, the lookup fails, and the caller
@@ -15,7 +14,6 @@
  * core_lookup_forget. An uncertain result is reported as ERR_UNAVAILABLE, never as "not found".
  * core_step runs the callbacks (look_callbacks) and frees each lookup afterwards, so the result is
  * valid only during the callback. */
-#include "base/level.h"
 #include "client/core_private.h"
 #include "client/files/ticket_cache.h"
 #include "client/read_quorum.h"
@@ -247,8 +245,7 @@ int core_lookup(struct core *core, struct span key, cairn_looked done, void *arg
     if (key.size == 0 || key.size >= LIMIT_KEY_BYTES) {
         return key.size == 0 ? ERR_KEY_EMPTY : ERR_KEY_TOO_LONG;
     }
-    if (!core->topology || core->topology->feature_level < LEVEL_LOOK ||
-        core->now_us < core->look_again_us || core->reads_stale) {
+    if (!core->topology || core->now_us < core->look_again_us || core->reads_stale) {
         return ERR_UNAVAILABLE;
     }
     size_t count = 0;

@@ -10,7 +10,7 @@
  * For a large value, the write of the old key must directly follow the put (cairn_transaction). The
  * results point to the keys and values of the arguments.
  *
- * The functions are inline because the PostgreSQL wrapper links the released library, which exports
+ * The functions are inline because the PostgreSQL wrapper links the shared library, which exports
  * only the names that begin with cairn_. */
 #ifndef CLIENT_RECORD_MOVE_H
 #define CLIENT_RECORD_MOVE_H

@@ -3,24 +3,9 @@
 #include "client/client_private.h"
 #include "client/lock/row_call.h"
 
-static void on_topology(void *arg, int status, const struct frame *frame)
-{
-    *(struct client_waiting *)arg = (struct client_waiting){ .is_done = true, .status = status };
-}
-
 int cairn_row_locks_probe(struct cairn *cairn, uint32_t timeout_ms)
 {
-    if (!core_topology(cairn->core)) {
-        struct client_waiting waiting = { 0 };
-        uint64_t id;
-        int status = core_want_topology(cairn->core, on_topology, &waiting, timeout_ms,
-                                        sockets_now_us(), &id);
-        status = status ? status : client_wait_for(cairn, &waiting.is_done, id);
-        if (status != 0 || waiting.status != 0) {
-            return status ? status : waiting.status;
-        }
-    }
-    return row_call_is_supported(cairn->core) ? 0 : CAIRN_UNSUPPORTED;
+    return client_wait_for_topology(cairn, timeout_ms);
 }
 
 size_t cairn_row_partition(const struct cairn *cairn, const void *key, size_t key_size,

@@ -2,7 +2,6 @@
  * the primary. Repeating a request is safe, because its owner and number identify the lock. */
 #include "client/lock/row_call.h"
 
-#include "base/level.h"
 #include "client/core_private.h"
 
 enum {
@@ -27,11 +26,6 @@ struct cairn_row_call {
     size_t message_size;
     uint8_t message[];
 };
-
-bool row_call_is_supported(const struct core *core)
-{
-    return core->topology && core->topology->feature_level >= LEVEL_0_3;
-}
 
 /* Records that the link's node is being asked to vouch for the owner. */
 static void note_voucher(const struct core *core, struct link *link)
@@ -153,7 +147,7 @@ int row_call_start(struct core *core, const struct cairn_row_request *request,
 {
     Cairn__V1__RowLockRequest message = CAIRN__V1__ROW_LOCK_REQUEST__INIT;
     Cairn__V1__RowLock lock = CAIRN__V1__ROW_LOCK__INIT, *locks = &lock;
-    CHECK(row_call_is_supported(core));
+    CHECK(core->topology);
     core_set_now(core, now_us);
     message.wait_ms = request->wait_ms;
     if (request->key) {
@@ -271,7 +265,7 @@ bool row_call_vouch(struct core *core, uint64_t owner)
 {
     size_t count = 0;
     bool has_lost = false;
-    if (!row_call_is_supported(core)) {
+    if (!core->topology) {
         return true;
     }
     for (size_t i = 0; i < core->topology->node_count; i++) {

@@ -10,9 +10,8 @@ struct row_result {
     struct cairn_row_answer answer;
 };
 
-/* Whether the core has a topology, and that allows row locks. */
-bool row_call_is_supported(const struct core *core);
-/* `done` may be NULL. It is called from a later core_step, and may free the call. */
+/* The core must have a topology. `done` may be NULL. It is called from a later core_step, and may
+ * free the call. */
 int row_call_start(struct core *core, const struct cairn_row_request *request,
                    void (*done)(void *arg), void *arg, uint64_t now_us,
                    struct cairn_row_call **out);

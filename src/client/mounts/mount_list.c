@@ -117,10 +117,7 @@ static void write_mount(struct buf *out, const MountRecord *record)
 
 static const char *explain(int status)
 {
-    return status == ERR_UNKNOWN_VERB          ? "it needs Cairn 0.6.0 or later"
-           : status == ERR_UNSUPPORTED         ? "the cluster's feature level is below 17"
-           : cairn_error(status)->is_retryable ? "it does not answer"
-                                               : cairn_error(status)->text;
+    return cairn_error(status)->is_retryable ? "it does not answer" : cairn_error(status)->text;
 }
 
 static char *write_json(const struct survey *survey)

@@ -3,7 +3,6 @@
 
 #include <stdio.h>
 
-#include "base/level.h"
 #include "client/client_private.h"
 #include "client/core_private.h"
 #include "wire/mount_record.h"
@@ -90,8 +89,8 @@ static void ask_nodes(struct reporter *reporter)
     struct core *core = reporter->cairn->core;
     sockets_touch(reporter->cairn->sockets);
     core_set_now(core, sockets_now_us());
-    if (!core->topology || core->topology->feature_level < LEVEL_0_6) {
-        core->topology_wanted = true; /* the level may have risen */
+    if (!core->topology) {
+        core->topology_wanted = true;
         return;
     }
     CHECK(core->topology->node_count <= LIMIT_NODES);

@@ -1,7 +1,7 @@
 /* Sends a mount's reports to all nodes. Not part of the public interface.
  *
- * A report that fails is not repeated, and sets no error on the handle: the next one replaces it.
- * Below feature level 17 no report is sent. */
+ * A report that fails is not repeated, and sets no error on the handle: the next one replaces
+ * it. */
 #ifndef CLIENT_REPORTER_H
 #define CLIENT_REPORTER_H
 

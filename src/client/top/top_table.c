@@ -301,8 +301,6 @@ static void write_lines(struct buf *out, const char *name, const struct lines *l
 static const char *explain(int status)
 {
     switch (status) {
-    case ERR_UNKNOWN_VERB:
-        return "it needs Cairn 0.6.0 or later";
     case ERR_CONNECT:
     case ERR_TIMEOUT:
     case ERR_UNAVAILABLE:

@@ -14,11 +14,10 @@
  * row locks, the scan reads all values over the bulk connection. An idle PostgreSQL backend leaves
  * the pages that were read ahead in its socket, and a node closes a connection that stays full.
  *
- * Nodes of every release serve a bulk link like any other connection. Its program name ends with
- * "(bulk)", which `cairn clients` shows. It counts toward the user's share, because it takes a file
- * descriptor. At a limit, a node of 0.4.0 or later closes a bulk link to admit an ordinary one. The
- * client also does without a bulk link if two attempts to connect it fail while the node answers on
- * the ordinary one.
+ * A node serves a bulk link like any other connection. Its program name ends with "(bulk)", which
+ * `cairn clients` shows. It counts toward the user's share, because it takes a file descriptor. At
+ * a limit, the node closes a bulk link to admit an ordinary one. The client also does without a
+ * bulk link if two attempts to connect it fail while the node answers on the ordinary one.
  *
  * Two cases put bulk data on the ordinary link all the same:
  * - The size of a value is unknown until its answer begins. If a large one arrives slowly, the link
@@ -97,9 +96,6 @@ void bulk_note_failure(struct core *core, struct link *link, bool is_full)
         ordinary->shared_until_us = core->now_us + SHARED_US;
     }
     if (link == ordinary) {
-        if (is_full && link->bulk && link->bulk->state == LINK_READY) {
-            link_retire(core, link->bulk); /* nodes before 0.4.0 do not close it to make room */
-        }
         return;
     }
     /* The ordinary link finds out whether the node is down, has moved or is in another cluster. */

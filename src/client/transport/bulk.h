@@ -27,8 +27,6 @@ void bulk_note_idle(struct core *core);
 
 /* link.c: returns a new bulk link for this ordinary one, or NULL if out of memory. */
 struct link *link_add_bulk(struct core *core, struct link *ordinary);
-/* link.c: closes a link that has not failed. It may be connected again at once. */
-void link_retire(struct core *core, struct link *link);
 /* link.c: asks a READY link for a sign of life. */
 void link_ask_pulse(struct core *core, struct link *link);
 

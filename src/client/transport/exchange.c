@@ -11,7 +11,6 @@
 #include <stdio.h>
 
 #include "base/hlc.h"
-#include "base/level.h"
 #include "client/core_private.h"
 #include "client/files/ticket_cache.h"
 #include "client/reference_keys.h"
@@ -51,18 +50,9 @@ static void pack_write(struct core *core, struct operation *operation, struct pa
     session.client_time = operation->client_time;
     if (operation->claim) {
         session.claim = operation->claim;
-        if (core->topology->feature_level < LEVEL_0_3) { /* older nodes would refuse a label */
-            *strchrnul(session.claim, AUTHOR_SEPARATOR) = '\0';
-        }
     }
     out->session = session;
     struct attributes attributes = attributes_of_caller(&operation->attributes);
-    if (attributes.expires_at_us == ATTRIBUTE_END_KEPT &&
-        core->topology->feature_level < LEVEL_EXPIRY) {
-        attributes.expires_at_us =
-            0; /* no key has an end there, and this would be taken for a date */
-        attributes.mask &= ~(uint32_t)ATTRIBUTE_EXPIRES;
-    }
     if (operation->verb != CAIRN_DELETE) {
         attributes_set_identity(&attributes, operation->id, operation->ctime_us);
     }
@@ -121,8 +111,7 @@ static bool is_special_read(const struct operation *operation)
 static bool is_checked_later(const struct core *core, const struct operation *operation)
 {
     return core->checks_lease_reads && operation->consistency == CAIRN_LEASE &&
-           operation->space == CAIRN__V1__SPACE__KEYS &&
-           core->topology->feature_level >= LEVEL_0_4;
+           operation->space == CAIRN__V1__SPACE__KEYS;
 }
 
 static uint8_t sent_consistency(const struct core *core, const struct operation *operation)
@@ -184,7 +173,7 @@ static void send_put(struct core *core, struct link *link, struct frame *frame,
     put.tickets = shown.tickets;
     put.lock_place = shown.lock_place;
     struct span value = operation->value;
-    if (operation->appended > 0 && core->topology->feature_level >= LEVEL_0_3) {
+    if (operation->appended > 0) {
         put.condition = CAIRN__V1__CONDITION__APPEND;
         write->attributes.form = FORM_INLINE; /* the record keeps its form */
         value = span_of(value.data + value.size - operation->appended, operation->appended);
@@ -483,7 +472,7 @@ void exchange_send_queue(struct core *core, struct link *link)
         if (!operation_may_fly(core, operation, link)) {
             continue;
         }
-        if (write_ask_guard(core, operation) != WRITE_GO) { /* it has changed its answer */
+        if (write_ask_guard(operation) != WRITE_GO) { /* it has changed its answer */
             operation_retry(core, operation, ERR_TIMEOUT, true);
             continue;
         }

@@ -28,6 +28,7 @@ enum { LINK_BUF_KEEP_BYTES = 256 << 10 };
 static void flight_free(struct core *core, struct flight *flight);
 static void link_flush(struct core *core, struct link *link);
 static void link_close(struct core *core, struct link *link, const char *reason);
+static void link_retire(struct core *core, struct link *link);
 
 /* Iterates over the ordinary links, each followed by its bulk link. NULL starts and ends it. */
 static struct link *link_next(const struct core *core, const struct link *link)
@@ -522,7 +523,8 @@ static void link_lose_flights(struct core *core, struct link *link)
     link->progress = (struct link_progress){ 0 };
 }
 
-void link_retire(struct core *core, struct link *link)
+/* Closes a link that has not failed. It may be connected again at once. */
+static void link_retire(struct core *core, struct link *link)
 {
     CHECK(link->state == LINK_READY);
     core->transport->close(core->transport_ctx, link->number);

@@ -16,8 +16,8 @@
  *
  * With TLS, two witnesses are greeted at a time. The handle waits for a witness for 300 ms and four
  * round trips. If the source is revoked, it begins again at another endpoint; if two nodes report
- * each other's revocation, it uses neither. Nodes before 0.4.0 do not report revocations. If a
- * witness is in another cluster, requests fail with ERR_CLUSTER_MISMATCH. */
+ * each other's revocation, it uses neither. If a witness is in another cluster, requests fail with
+ * ERR_CLUSTER_MISMATCH. */
 #include <stdio.h>
 
 #include "client/core_private.h"

@@ -341,8 +341,7 @@ int cairn_snapshot_open(struct cairn *cairn, uint32_t timeout_ms, struct cairn_s
     status = status ? status : result.status;
     if (status) {
         mem_free(snapshot);
-        /* older nodes lack the verb */
-        return status == ERR_UNKNOWN_VERB ? ERR_UNSUPPORTED : status;
+        return status;
     }
     *snapshot = (struct cairn_snapshot){ .cairn = cairn, .id = result.meta.version };
     *out = snapshot;

@@ -1,6 +1,5 @@
 /* Key notes: forwarding notes that say which rows have left a key, and whose absence proves that
- * none has. Only the PostgreSQL wrapper needs them, from feature level 15. pgext/txn/key_note.h has
- * the protocol. */
+ * none has. Only the PostgreSQL wrapper needs them. pgext/txn/key_note.h has the protocol. */
 #ifndef CLIENT_KEY_NOTES_H
 #define CLIENT_KEY_NOTES_H
 

@@ -36,7 +36,6 @@
 #include <stdlib.h>
 
 #include "base/batch.h"
-#include "base/level.h"
 #include "base/reference.h"
 #include "client/core_private.h"
 #include "client/file_access.h"
@@ -67,7 +66,6 @@ struct core_txn {
     struct span home;     /* the first key, which routes requests until the topology is known */
     uint64_t deadline_us, timeout_us, request;
     uint32_t attempts;
-    bool uses_ids;      /* some item needs file identity */
     bool was_overtaken; /* others changed or locked its keys while it read or validated them */
     struct cairn_request *
         asked; /* the reads, then the conditions' other keys; borrows from `keys` and `batch` */
@@ -167,15 +165,6 @@ static void on_discarded(void *arg, int status)
 
 static void finish(struct core_txn *txn, int status)
 {
-    /* A node of 0.1.0 takes a range condition or a file id for a malformed item. */
-    const struct topology *topology = txn->core->topology;
-    if ((txn->range_costs || txn->uses_ids) &&
-        (status == ERR_BAD_REQUEST || status == ERR_UNSUPPORTED) && topology &&
-        topology->feature_level < LEVEL_0_2) {
-        status = ERR_UNSUPPORTED;
-        core_set_error(txn->core, status,
-                       txn->uses_ids ? FILE_ID_LEVEL_TEXT : batch_range_level_text);
-    }
     txn->outcome.status = status;
     if (status == ERR_ABORTED) {
         core_set_error(txn->core, status, NULL);
@@ -458,9 +447,7 @@ static void find_xattrs(struct core_txn *txn)
 static void on_tried(void *arg, struct cairn_result *result)
 {
     struct core_txn *txn = arg;
-    int status = result->status == ERR_UNKNOWN_VERB /* the node predates transactions */
-                     ? ERR_UNSUPPORTED
-                     : is_crowded_out(txn, result->status) ? ERR_ABORTED : result->status;
+    int status = is_crowded_out(txn, result->status) ? ERR_ABORTED : result->status;
     note_id(txn);
     if (status == ERR_ABORTED && count_attempt(txn) && has_time_to_retry(txn)) {
         if (may_restage(txn)) {
@@ -730,7 +717,6 @@ static int add_item(struct core_txn *txn, const struct batch_item *item)
     if (item->value.size > LIMIT_VALUE_BYTES || item->expected.size > LIMIT_VALUE_BYTES) {
         return ERR_VALUE_TOO_LARGE;
     }
-    txn->uses_ids = txn->uses_ids || batch_uses_ids(item);
     txn->may_detach_xattrs = txn->may_detach_xattrs || batch_may_detach_xattrs(item);
     if (txn->stage && !txn->keeps_xattrs && txn_xattrs_needs(item)) {
         struct batch_item bare = *item;

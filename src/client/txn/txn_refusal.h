@@ -7,7 +7,7 @@
 
 /* The numbers are those of Refusal in proto/client.proto. */
 enum cairn_refusal {
-    CAIRN_REFUSAL_UNNAMED, /* by nodes of 0.3.0, or in the answer to a repeated request */
+    CAIRN_REFUSAL_UNNAMED, /* in the answer to a repeated request */
     CAIRN_REFUSAL_LOCK_LOST,
     CAIRN_REFUSAL_LOCK_HELD,
     CAIRN_REFUSAL_INDEX_CHANGED,
