@@ -5,8 +5,6 @@
  * when a report changes. A round then costs one population count per group. */
 #include "client/read_quorum.h"
 
-#include "base/level.h"
-
 enum { PAUSE_MIN_US = 10 * 1000, PAUSE_MAX_US = 2000 * 1000 };
 
 _Static_assert(LIMIT_NODES <= 64, "a set of slots is one word");
@@ -33,7 +31,7 @@ struct read_quorum {
 
 bool quorum_is_usable(const struct core *core)
 {
-    return core->topology->feature_level >= LEVEL_0_3 && core->now_us >= core->quorum_again_us;
+    return core->now_us >= core->quorum_again_us;
 }
 
 /* Returns the node's slot, or the number of slots if it has none. */

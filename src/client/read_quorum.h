@@ -22,9 +22,9 @@
  * rounds, and the core owns the cached reports.
  *
  * The client confirms lookups and the first pages of a linearizable scan. The nodes confirm later
- * pages, counts and queries, and everything in a cluster below feature level 14. They also take
- * over for 10 ms to 2 s after the client has failed to find a majority. If each node confirmed its
- * own primaries, the frames would grow with the square of the nodes. */
+ * pages, counts and queries. They also take over for 10 ms to 2 s after the client has failed to
+ * find a majority. If each node confirmed its own primaries, the frames would grow with the square
+ * of the nodes. */
 #ifndef CLIENT_READ_QUORUM_H
 #define CLIENT_READ_QUORUM_H
 

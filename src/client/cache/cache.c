@@ -53,7 +53,6 @@
 #include <limits.h>
 
 #include "base/batch.h"
-#include "base/level.h"
 #include "client/cache/lease_holder.h"
 
 enum {
@@ -765,22 +764,16 @@ int core_cache_acquire(struct core_cache *cache, struct span path, enum cairn_ke
     return directory ? ERR_UNAVAILABLE : ERR_NO_MEMORY;
 }
 
-static bool has_name_leases(const struct core_cache *cache)
-{
-    const struct topology *topology = cache->leases.core->topology;
-    return topology && topology->feature_level >= LEVEL_0_3;
-}
-
 /* Returns a wanted lease on the directory or above it. NULL: that is avoided, or not to be had. */
 static struct lease *want_unless_shared(struct core_cache *cache, struct cache_name *directory,
                                         struct span path)
 {
     struct lease *lease = find_tree(directory);
     lease = lease ? lease : get_lease(cache, directory, CACHE_LEASE_DIRECTORY, path);
-    if (!lease || (lease->is_avoided && has_name_leases(cache))) {
+    if (!lease || lease->is_avoided) {
         return NULL;
     }
-    lease->is_optional = lease->is_wanted ? lease->is_optional : has_name_leases(cache);
+    lease->is_optional |= !lease->is_wanted;
     return lease_want(&cache->leases, lease) ? lease : NULL;
 }
 
@@ -808,7 +801,7 @@ int core_cache_acquire_name(struct core_cache *cache, struct span path, bool is_
     const struct lease *wide = name->parent->leases[CACHE_LEASE_DIRECTORY];
     /* Most names in a contended directory are files, for which a name lease would be in vain. */
     bool is_promising = is_directory || (wide && now_us >= wide->barred_until_us);
-    if (!lease && is_promising && has_name_leases(cache) && path.size < LIMIT_KEY_BYTES) {
+    if (!lease && is_promising && path.size < LIMIT_KEY_BYTES) {
         lease = want_name(cache, name);
     }
     if (lease &&
@@ -823,8 +816,7 @@ static bool prefers_name_lease(const struct core_cache *cache, const struct cach
 {
     const struct lease *wide = name->parent->leases[CACHE_LEASE_DIRECTORY];
     return is_wanted(name, CACHE_LEASE_NAME) ||
-           (wide && wide->is_contended && has_name_leases(cache) &&
-            cache->leases.count < KEY_LEASES_MAX);
+           (wide && wide->is_contended && cache->leases.count < KEY_LEASES_MAX);
 }
 
 bool core_cache_acquire_key(struct core_cache *cache, struct span key, uint64_t now_us)

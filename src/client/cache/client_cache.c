@@ -153,7 +153,7 @@ void cairn_keep_stats(const struct cairn_keep *keep, struct cairn_keep_stats *ou
     core_cache_stats(keep->cache, out, now_us(keep));
 }
 
-/* --- The interface of 0.1.0. A name's directory follows from the name. */
+/* --- The shorter form of the calls. A name's directory follows from the name. */
 
 static unsigned flags_of(bool depends_below)
 {

@@ -20,8 +20,7 @@
  * A node that returns counts again for everything that is cached, provided that the other nodes
  * kept the lease valid meanwhile. Otherwise the lease covers only later reads.
  *
- * The renewal is sent five times a second, and its size does not depend on how much is cached. The
- * client takes leases only once all nodes run 0.2.0. Name leases and L5 need 0.3.0 on all nodes.
+ * The renewal is sent five times a second, and its size does not depend on how much is cached.
  *
  * For L5, the client must know a group's true members, and its topology may be out of date. So it
  * asks each node, with each renewal, in which groups it votes with members on exactly the
@@ -47,8 +46,6 @@
  * whose recalls make writers wait for more than 80 ms in a second. It asks a node for leases only
  * after it has seen a round trip of at most 80 ms. */
 #include "client/cache/lease_holder.h"
-
-#include "base/level.h"
 
 enum {
     LEASES_MAX = 16384,
@@ -293,7 +290,7 @@ static struct grantor *find_grantor(struct leases *leases, uint64_t id)
 static void follow_topology(struct leases *leases)
 {
     const struct topology *topology = leases->core->topology;
-    if (!topology || leases->epoch == topology->epoch || topology->feature_level < LEVEL_0_2) {
+    if (!topology || leases->epoch == topology->epoch) {
         return;
     }
     leases->epoch = topology->epoch;
@@ -332,7 +329,7 @@ static bool wants_groups(struct leases *leases)
     }
     leases->short_since_us = leases->short_since_us ? leases->short_since_us : now_us;
     return now_us > leases->short_since_us + PATIENCE_US &&
-           topology->node_count > topology->replicas && topology->feature_level >= LEVEL_0_3;
+           topology->node_count > topology->replicas;
 }
 
 static void renewal_send(struct core *core, struct question *question, uint64_t request_id)

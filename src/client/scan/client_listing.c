@@ -56,8 +56,8 @@ static void on_grants(void *arg, int status, const struct frame *frame)
     const struct listing_check *check = arg;
     if (frame) {
         status = judge(check->core, frame->payload, span_of(check->prefix, check->prefix_size));
-    } else if (status == ERR_NOT_FOUND || status == ERR_UNKNOWN_VERB || status == ERR_UNSUPPORTED) {
-        status = 0; /* the cluster has no users, or is too old to have any */
+    } else if (status == ERR_NOT_FOUND) {
+        status = 0; /* the cluster has no users */
     }
     check->done(check->arg, &(struct cairn_result){ .status = status });
 }

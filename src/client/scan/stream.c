@@ -12,9 +12,9 @@
  * another, and entries are taken from any source that has some. A node that cannot do that answers
  * with a merged page, and the source asks for merged pages from then on.
  *
- * A folded scan (wire/scan_page.h) returns each subdirectory once. Every source may have a key of it,
- * and a node older than 0.3.0 sends all of them, so the merge drops the repetitions. A source whose
- * page ends in a subdirectory continues after it.
+ * A folded scan (wire/scan_page.h) returns each subdirectory once. Every source may have a key of
+ * it, so the merge drops the repetitions. A source whose page ends in a subdirectory continues
+ * after it.
  *
  * The client confirms the first pages of a linearizable scan itself (read_quorum.h): they are one
  * round. A source whose page is not confirmed starts again. That page and all later ones are
@@ -108,7 +108,7 @@ struct core_scan {
     const char *shape; /* of keys that are counted, NULL: none is */
     uint32_t shape_from;
     uint64_t limit, handed_out, counted;
-    uint64_t counted_bytes; /* CAIRN_SIZE_UNKNOWN: a node didn't say */
+    uint64_t counted_bytes;
     uint64_t timeout_us;
     uint32_t page_entries;
     uint32_t page_bytes_max; /* see core_scan_limit_pages; 0: none */
@@ -652,7 +652,7 @@ static void source_send(struct core *core, struct question *question, uint64_t r
     request.reverse = scan->is_reverse;
     request.limit = source_page_entries(source);
     request.page_bytes = scan->page_bytes_max ? scan->page_bytes_max : (uint32_t)page_bytes;
-    if (core->topology->feature_level >= LEVEL_0_8) { /* older nodes would not merge such pages */
+    if (core->topology->feature_level >= LEVEL_0_8) { /* 0.7.0 would not merge such pages */
         request.value_bytes_max = scan->page_bytes_max;
     }
     request.keys_only = scan->keys_only;
@@ -664,7 +664,7 @@ static void source_send(struct core *core, struct question *question, uint64_t r
         request.shape = (char *)(uintptr_t)scan->shape;
         request.shape_from = scan->shape_from;
     }
-    if (scan->is_folded && core->topology->feature_level >= LEVEL_0_3) {
+    if (scan->is_folded) {
         request.folds = true;
         request.fold_from = (uint32_t)scan->fold_from;
     }
@@ -777,10 +777,8 @@ static struct page *page_new(const struct core_scan *scan, struct span bytes, si
 static void note_counted(struct core_scan *scan, const Cairn__V1__ScanResponse *response)
 {
     scan->counted += response->counted;
-    if (response->counted > 0 && response->counted_bytes == 0) {
-        scan->counted_bytes = CAIRN_SIZE_UNKNOWN;
-    } else if (response->counted > 0 && scan->counted_bytes != CAIRN_SIZE_UNKNOWN) {
-        scan->counted_bytes += response->counted_bytes - 1;
+    if (response->counted_bytes > 0) {
+        scan->counted_bytes += response->counted_bytes - 1; /* the field is the sum plus 1 */
     }
 }
 
@@ -967,9 +965,6 @@ static int source_answered(struct core *core, struct question *question, const s
     if (source->round_state != ROUND_ANSWERED) {
         source->deadline_us = 0;
     }
-    if (source->scan->has_jumped && core->topology->feature_level < LEVEL_0_3) {
-        return 0; /* a larger page might only bring more keys of one subdirectory */
-    }
     uint32_t grown = source->page_entries * 2;
     source->page_entries = grown < LIMIT_SCAN_PAGE_ENTRIES ? grown : LIMIT_SCAN_PAGE_ENTRIES;
     return 0;
@@ -1124,12 +1119,6 @@ static void scan_drive(struct core *core, struct core_scan *scan)
         if (!scan->timer.slot) {
             timer_set(core, &scan->timer, core->now_us + scan->timeout_us);
         }
-        return;
-    }
-    if ((int)scan->consistency == CORE_PAST && core->topology->feature_level < LEVEL_0_2) {
-        core->topology_wanted = true; /* the level may have risen */
-        snprintf(core->trouble, sizeof core->trouble, HISTORY_LEVEL_TEXT);
-        scan_fail(scan, ERR_UNSUPPORTED);
         return;
     }
     if (!scan->is_built || scan->signature != topology_signature(core->topology)) {

@@ -14,9 +14,8 @@ void cairn_snapshot_seek_exact(const struct cairn_snapshot *snapshot);
 bool cairn_snapshot_is_exact(const struct cairn_snapshot *snapshot);
 
 /* Declares that the caller checks the result of every CAIRN_LEASE get on this handle later, as a
- * commit does with its conditions. From feature level 15 on, those gets are sent as tentative reads.
- * They then need no read lease, which would delay failovers, but may return outdated results just
- * after an election. */
+ * commit does with its conditions. Those gets are sent as tentative reads. They then need no read
+ * lease, which would delay failovers, but may return outdated results just after an election. */
 void cairn_check_lease_reads(struct cairn *cairn);
 
 #endif

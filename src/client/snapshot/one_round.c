@@ -1,8 +1,6 @@
 /* Decides whether tentative scans need a validation; see one_round.h. */
 #include "client/snapshot/one_round.h"
 
-#include "base/level.h"
-
 /* Returns the position of the node's mark, or the number of marks if it has none. */
 static size_t find_mark(const struct ring_marks *marks, uint64_t node_id)
 {
@@ -23,9 +21,6 @@ void one_round_begin(const struct core *core, struct one_round *reads)
 void one_round_ask(const struct core *core, const struct one_round *reads, uint64_t node_id,
                    Cairn__V1__ScanRequest *request)
 {
-    if (core->topology->feature_level < LEVEL_0_4) {
-        return;
-    }
     request->client_confirms = true;
     request->known_terms = quorum_known_version(core, node_id);
     request->wants_instant = reads->wants_instant && reads->count == 0 &&

@@ -14,9 +14,9 @@
  *
  * tentative.c calls all of this. Lack of memory only makes a validation necessary.
  *
- * SQL uses one-round reads for scans from feature level 15 on. cairn_snapshot_validate does not,
- * because it promises an instant during its own call. If the responses prove too little, the same
- * results are validated, so a failed attempt costs no request.
+ * SQL uses one-round reads for scans. cairn_snapshot_validate does not, because it promises an
+ * instant during its own call. If the responses prove too little, the same results are validated,
+ * so a failed attempt costs no request.
  *
  * The result is exact for this reason. The mark arrived before T, so every entry that the replica
  * had applied by then was committed before T. The read began after T, on a primary that a majority

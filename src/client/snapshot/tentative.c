@@ -8,7 +8,6 @@
 
 #include <stdlib.h>
 
-#include "base/level.h"
 #include "client/files/ticket_cache.h"
 #include "client/snapshot/one_round.h"
 #include "wire/scan_page.h"
@@ -100,9 +99,9 @@ static void *try_alloc(struct tentative *tentative, size_t size)
 
 int core_tentative_open(struct core *core, struct cairn_snapshot *out)
 {
-    if (!core->topology || core->topology->feature_level < LEVEL_0_3) {
-        core_set_error(core, ERR_UNSUPPORTED, "validated reads need Cairn 0.3.0 on all nodes");
-        return ERR_UNSUPPORTED;
+    if (!core->topology) {
+        core_set_error(core, ERR_UNAVAILABLE, "the cluster has not answered yet");
+        return ERR_UNAVAILABLE;
     }
     struct tentative *tentative = MEM_TRY_NEW(core->gate, struct tentative);
     if (!tentative) {

@@ -13,7 +13,7 @@
  *   checksum    4 bytes: CRC32C of all the above
  *
  * The versions of a cluster's partitions are usually close together, so each takes a byte or two.
- * Format 1 is written unless there are known keys. Release 0.1.0 reads only format 1.
+ * Format 1 is written unless there are known keys.
  *
  * A program saves this *watch token* to resume a watch later. For each partition (identified by its
  * Raft group), `version` is where the watch continues, and `seen` counts the changes with that

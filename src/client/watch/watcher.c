@@ -45,9 +45,7 @@
  * A request is also relayed if its connection takes longer than 300 ms to open. The client keeps
  * trying to connect, and asks the named node, the *target*, directly as soon as it can. A new watch
  * gets its places from the primaries, through a relay if necessary. A resumed watch prefers a
- * replica that the client can reach. The target may run any release that has watches. A relay
- * before 0.3.0 ignores the target and answers for itself. The client recognizes such an answer and
- * discards it.
+ * replica that the client can reach.
  *
  * The client reports ERR_CLUSTER_MISMATCH only when no node of its own cluster answers. It does so
  * at once if the other cluster holds most members' addresses, and otherwise after 4 seconds. */
@@ -57,7 +55,6 @@
 #include "base/hash.h"
 #include "base/hashtab.h"
 #include "base/hlc.h"
-#include "base/level.h"
 #include "base/name.h"
 #include "base/reference.h"
 #include "client/core_private.h"
@@ -389,7 +386,7 @@ static bool is_direct(const struct core *core, const struct link *link)
 }
 
 /* Returns the link on which to ask a node: its own, or else that of a relay. Returns NULL if there
- * is none. The relay is chosen at random, because it may be too old or cut off from that node. */
+ * is none. The relay is chosen at random, because it may be cut off from that node. */
 static struct link *choose_link(struct core *core, size_t node)
 {
     struct link *own = core->node_links[node], *relay = NULL;
@@ -679,7 +676,7 @@ static void take_verdicts(struct source *source, const Cairn__V1__WatchResponse 
     }
 }
 
-/* Whether the user may now read other keys of the watch than before. Nodes before 0.8.0 tell only
+/* Whether the user may now read other keys of the watch than before. Nodes of 0.7.0 tell only
  * whether any grant has changed. */
 static bool have_grants_changed(const struct core_watch *watch,
                                 const Cairn__V1__WatchResponse *response)
@@ -690,7 +687,7 @@ static bool have_grants_changed(const struct core_watch *watch,
     return watch->rights != 0 && response->rights != watch->rights;
 }
 
-/* Like core_take_payload, but drops the values above the watch's limit, which nodes before 0.8.0
+/* Like core_take_payload, but drops the values above the watch's limit, which nodes of 0.7.0
  * ignore. */
 static uint8_t *take_page(const struct core_watch *watch, struct span page, struct span *out)
 {
@@ -716,13 +713,8 @@ static int source_take(struct core *core, struct source *source, const struct fr
 {
     Cairn__V1__WatchResponse *response =
         message_unpack(&cairn__v1__watch_response__descriptor, &core->allocator, frame->message);
-    if (!response) {
+    if (!response || response->node_id != source->relayed_to) {
         return ERR_PROTOCOL;
-    }
-    if (response->node_id != source->relayed_to) {
-        /* A node before 0.3.0 has answered for itself. Its "too old" would count for the other. */
-        source_lost(source);
-        return 0;
     }
     int status = check_places(source, response);
     status = status == 0 ? check_page(source->watch, source, frame->payload) : status;
@@ -764,8 +756,8 @@ static int source_answered(struct core *core, struct question *question, const s
     }
     if (frame) {
         exchange_error_info(core, NULL, frame);
-        watch->trouble = frame->status == ERR_UNKNOWN_VERB ? ERR_UNSUPPORTED : frame->status;
-        if (!exchange_is_retryable(frame->status) && frame->status != ERR_UNKNOWN_VERB) {
+        watch->trouble = frame->status;
+        if (!exchange_is_retryable(frame->status)) {
             watch_fail(watch, frame->status, NULL);
             return 0;
         }
@@ -1245,21 +1237,13 @@ struct cursor *core_watch_cursor(struct core_watch *watch)
     return &watch->cursor;
 }
 
-/* Whether a token can hold the known keys. Below LEVEL_0_2, a node's HTTP gateway may be unable to
- * read such a token. */
-static bool can_make_token(const struct core_watch *watch)
-{
-    return watch->known.count == 0 || (watch->known.count <= WATCH_TOKEN_KNOWN_MAX &&
-                                       watch->cursor.core->topology->feature_level >= LEVEL_0_2);
-}
-
 const char *core_watch_token(struct core_watch *watch)
 {
     struct core *core = watch->cursor.core;
     if (!watch->is_ready) {
         return watch->since.places ? (const char *)watch->token.data : "";
     }
-    if (!can_make_token(watch)) {
+    if (watch->known.count > WATCH_TOKEN_KNOWN_MAX) {
         return "";
     }
     struct watch_token token = {

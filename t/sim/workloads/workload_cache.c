@@ -5,7 +5,7 @@
  * Name N has two keys: its own, "kept/N" or the marker "kept/N/", and the inner key "kept/N/x". A
  * client caches the outer name, often together with what is below it, and the inner name. It fills
  * its cache from reads, from scans that make directories complete, and from the replies to its own
- * writes. It uses directory leases, tree leases and the calls of 0.1.0 side by side, and with the
+ * writes. It uses directory leases, tree leases and cairn_keep_begin side by side, and with the
  * bias `lost` also name leases. With that bias, some clients free idle names at once, and list the
  * directory while they write to it.
  *
@@ -100,7 +100,7 @@ struct kept_session {
     size_t count;
     uint32_t key;
     uint64_t turn;                  /* 0: do not cache */
-    bool is_released;               /* the read uses the calls of 0.1.0 */
+    bool is_in_halves;              /* the read uses core_cache_begin and core_cache_came */
     struct view before[WRITES_MAX]; /* what was cached of the written keys at the turn */
     struct shown scanned[KEYS_MAX];
     struct {
@@ -504,7 +504,7 @@ static void hear_read(struct session *session, const struct cairn_result *result
     struct keeper *keeper = keeper_of(session);
     struct copy *copy = &keeper->copies[asking->key];
     unsigned flags = count == 2 ? CAIRN_KEEP_NONE_BELOW | CAIRN_KEEP_SOME_BELOW : 0;
-    if (!asking->is_released) {
+    if (!asking->is_in_halves) {
         fill(keeper, asking->key, view, asking->turn, 0);
     } else if (core_cache_came(keeper->keep, &copy->kept, asking->turn, flags,
                                caller_now_us(session->caller))) {
@@ -518,8 +518,8 @@ static void begin_read(struct session *session, uint32_t key)
     struct keeper *keeper = keeper_of(session);
     char text[NAME_BYTES];
     struct span name = name_of(key, "", text);
-    asking->is_released = random_percent(&session->part->random, 15) && !has_marker(key);
-    if (asking->is_released) {
+    asking->is_in_halves = random_percent(&session->part->random, 15) && !has_marker(key);
+    if (asking->is_in_halves) {
         asking->turn = core_cache_begin(keeper->keep, &keeper->copies[key].kept, name,
                                         caller_now_us(session->caller));
     } else if (keeper->takes_names) {
