@@ -12,8 +12,8 @@
  * adopts a generation only with a definition that it has read after learning of it.
  *
  * A missing entry is created, with the hash and the prefix of the value. That is how a restore and
- * a standby get their lists, which backups do not have. For a definition that is older than feature
- * level 15, the first write to a current copy creates the entry. */
+ * a standby get their lists, which backups do not have. A definition that was stored before 0.4.0
+ * has no entry, and the first write to a current copy creates it. */
 #include "base/hash.h"
 #include "client/core_private.h"
 #include "client/index/barrier.h"
@@ -231,7 +231,7 @@ static void get_next(struct announcement *announcement)
 
 void announce_begin(struct core *core, struct call *call)
 {
-    if (!has_status(call, 0) || !generation_is_supported(core)) {
+    if (!has_status(call, 0)) {
         conclude(core, call, 0);
         return;
     }

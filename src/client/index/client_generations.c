@@ -12,7 +12,7 @@
 
 bool cairn_generation_is_supported(const struct cairn *cairn)
 {
-    return generation_is_supported(cairn->core);
+    return true;
 }
 
 bool cairn_generation_has_publishers(const struct cairn *cairn)
@@ -61,7 +61,7 @@ static void on_topology(void *arg, int status, const struct frame *frame)
 {
     struct cairn_generation_lookup *lookup = arg;
     const struct core *core = lookup->cairn->core;
-    if (status == 0 && generation_is_supported(core)) {
+    if (status == 0) {
         ask(lookup, &(struct generation_question){ .key = span_of_string(lookup->key) },
             core->now_us);
     } else {
@@ -103,7 +103,7 @@ int cairn_generation_end(struct cairn_generation_lookup *lookup, struct cairn_ge
 int cairn_generation_read(struct cairn *cairn, const struct cairn_request *get,
                           struct cairn_result *result, struct cairn_generation *out)
 {
-    struct cairn_generation_lookup lookup = { .cairn = cairn, .is_done = true };
+    struct cairn_generation_lookup lookup = { .cairn = cairn };
     struct generation_question question = { .key = span_of(get->key, get->key_size),
                                             .timeout_ms = get->timeout_ms };
     *out = (struct cairn_generation){ 0 };
@@ -112,10 +112,8 @@ int cairn_generation_read(struct cairn *cairn, const struct cairn_request *get,
     if (status != 0) {
         return status;
     }
-    if (cairn_generation_is_supported(cairn)) {
-        sockets_touch(cairn->sockets);
-        ask(&lookup, &question, sockets_now_us());
-    }
+    sockets_touch(cairn->sockets);
+    ask(&lookup, &question, sockets_now_us());
     result->status = cairn_call(cairn, get, result);
     if (result->status == ERR_CANCELLED && !lookup.is_done) {
         cairn_generation_abandon(&lookup);

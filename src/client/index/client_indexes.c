@@ -8,9 +8,7 @@
 
 #include "client/client_private.h"
 #include "client/core_private.h"
-#include "client/index/generations.h"
 #include "client/index/index_extra.h"
-#include "cluster/topology.h"
 #include "proto/client.pb-c.h"
 #include "wire/frame.h"
 
@@ -60,12 +58,7 @@ static int ask(struct cairn *cairn, const IndexesRequest *request, struct index_
     int status = ask_control(cairn->core, &asked, sockets_now_us(), &id);
     buf_fini(&packed);
     status = status ? status : client_wait_for(cairn, &waiting.is_done, id);
-    status = status ? status : waiting.status;
-    if (status == ERR_UNKNOWN_VERB) {
-        status = ERR_UNSUPPORTED;
-        core_set_error(cairn->core, status, "indexes need Cairn 0.3.0 or later on all nodes");
-    }
-    return status;
+    return status ? status : waiting.status;
 }
 
 /* verb_indexes.c explains `list_version`. */
@@ -83,9 +76,7 @@ static int read_list(struct cairn *cairn, const struct cairn_index_listing *list
                                              (uint8_t *)(uintptr_t)listing->prefixes[i] };
     }
     int status = ask(cairn, &request, out);
-    return status == ERR_NOT_FOUND || status == ERR_UNSUPPORTED
-               ? index_list_unpack(span_of(NULL, 0), out, NULL)
-               : status;
+    return status == ERR_NOT_FOUND ? index_list_unpack(span_of(NULL, 0), out, NULL) : status;
 }
 
 int indexes_read(struct cairn *cairn, struct index_list **out)
@@ -135,29 +126,6 @@ static int find_id(struct cairn *cairn, const struct index_definition *index, ui
     return status;
 }
 
-/* A node of 0.3.0 cannot refuse a new definition properly: it misreads one, or calls it malformed.
- * The handle's topology may be old. A listing reveals that, and the core then fetches it again. */
-static int require_level_15(struct cairn *cairn)
-{
-    enum { LISTINGS_MAX = 100 };
-    int status = client_wait_for_topology(cairn, 0);
-    for (int i = 0; status == 0 && !cairn_generation_is_supported(cairn); i++) {
-        if (i > 0 && cairn->core->heard_epoch <= core_topology(cairn->core)->epoch) {
-            core_set_error(cairn->core, ERR_UNSUPPORTED,
-                           "this index needs feature level 15: upgrade all nodes to Cairn 0.4.0");
-            return ERR_UNSUPPORTED;
-        }
-        if (i == LISTINGS_MAX) {
-            core_set_error(cairn->core, ERR_UNAVAILABLE, "the current topology has not arrived");
-            return ERR_UNAVAILABLE;
-        }
-        struct index_list *list = NULL;
-        status = read_part(cairn, span_of_string("\xff"), &list);
-        index_list_unref(list);
-    }
-    return status;
-}
-
 int indexes_create(struct cairn *cairn, const struct index_definition *index, uint64_t *id)
 {
     IndexesRequest request = CAIRN__V1__INDEXES_REQUEST__INIT;
@@ -171,8 +139,6 @@ int indexes_create(struct cairn *cairn, const struct index_definition *index, ui
         core_set_error(cairn->core, status, err.text);
     } else if (status != 0) {
         core_set_error(cairn->core, status, NULL);
-    } else if (index_definition_is_new(index)) {
-        status = require_level_15(cairn);
     }
     request.action = CAIRN__V1__INDEXES_REQUEST__ACTION__CREATE;
     request.definition = (ProtobufCBinaryData){ packed.size, packed.data };
@@ -243,12 +209,7 @@ int cairn_index_create_extra(struct cairn *cairn, const struct cairn_index *inde
         };
         definition.absent[i] = span_of_string(extra->absent[i] ? extra->absent[i] : "");
     }
-    int status = indexes_create(cairn, &definition, id);
-    struct index_definition plain = definition;
-    memset(plain.absent, 0, sizeof plain.absent);
-    return status == ERR_UNSUPPORTED && !index_definition_is_alike(&plain, &definition)
-               ? indexes_create(cairn, &plain, id)
-               : status;
+    return indexes_create(cairn, &definition, id);
 }
 
 struct public_list {

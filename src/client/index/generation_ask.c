@@ -1,16 +1,9 @@
 /* See generation_ask.h. */
 #include "client/index/generation_ask.h"
 
-#include "base/level.h"
 #include "client/core_private.h"
 #include "proto/client.pb-c.h"
 #include "wire/frame.h"
-
-bool generation_is_supported(const struct core *core)
-{
-    return core->heard_changes > 0 ||
-           (core->topology && core->topology->feature_level >= LEVEL_0_4);
-}
 
 static ProtobufCBinaryData bytes_of(struct span span)
 {

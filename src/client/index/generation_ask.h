@@ -13,8 +13,6 @@ struct generation_question {
     uint32_t timeout_ms;
 };
 
-/* As cairn_generation_is_supported. */
-bool generation_is_supported(const struct core *core);
 /* `done` gets a pointer to `arg`. `id` may be NULL. */
 int generation_ask(struct core *core, const struct generation_question *question, core_asked done,
                    void *arg, uint64_t now_us, uint64_t *id);

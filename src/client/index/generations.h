@@ -39,14 +39,14 @@ struct cairn_generation_lookup {
 /* Does not block. */
 void cairn_generation_begin(struct cairn *cairn, const char *key,
                             struct cairn_generation_lookup *lookup);
-/* Waits for the answer. Below feature level 15, *out is zero. */
+/* Waits for the answer. */
 int cairn_generation_end(struct cairn_generation_lookup *lookup, struct cairn_generation *out);
 /* Accepts a lookup that has not begun. */
 void cairn_generation_abandon(struct cairn_generation_lookup *lookup);
 
 /* Runs `get`, which reads a definition, and asks for its generation in the same round trip. The two
  * answers are not ordered. If this returns 0, *out is set, and result->status is that of the get.
- * Free *result in any case. Below feature level 15, *out is zero. */
+ * Free *result in any case. */
 int cairn_generation_read(struct cairn *cairn, const struct cairn_request *get,
                           struct cairn_result *result, struct cairn_generation *out);
 /* Gives the definition a new generation, and returns when no commit with an older one can be
@@ -55,7 +55,7 @@ int cairn_generation_read(struct cairn *cairn, const struct cairn_request *get,
  * The library raises a generation by itself after each put of a definition (announce.c). It omits
  * that for the value with `hash`, until cairn_generation_release. */
 int cairn_generation_raise(struct cairn *cairn, const char *key, const char *prefix, uint32_t hash);
-/* Creates the entry of a definition that has none, as after an upgrade. It needs no lock. */
+/* Creates the entry of a definition that was stored without one. It needs no lock. */
 int cairn_generation_create(struct cairn *cairn, const char *key, const char *prefix,
                             uint32_t hash);
 /* Call when the row locks of cairn_generation_raise have ended. */
@@ -67,8 +67,8 @@ void cairn_generation_release(struct cairn *cairn);
 size_t cairn_generation_declare(const char *key, const char *prefix, uint64_t number, uint32_t hash,
                                 void *out);
 
-/* As the token of such a check, from feature level 15: only its declaration is checked, and the
- * partition's writes ignore row locks. */
+/* As the token of such a check: only its declaration is checked, and the partition's writes
+ * ignore row locks. */
 #define CAIRN_DECLARATION_ONLY UINT64_MAX
 
 #endif

@@ -11,14 +11,11 @@ struct cairn_index_edit {
 };
 
 /* Makes all edits or none. Returns CAIRN_NOT_FOUND if an index that is to be renamed is gone, and
- * CAIRN_EXISTS if its name is taken. Nodes below feature level 15 cannot rename. There the edits are
- * made one by one, and a renamed index is replaced by a copy, which the nodes build again. Any
- * failure on the way is CAIRN_UNKNOWN_OUTCOME. */
+ * CAIRN_EXISTS if its name is taken. */
 int cairn_index_edit(struct cairn *cairn, const struct cairn_index_edit *edits, size_t count);
 /* Removes the index, unless it is gone or has been committed (query/index_name.h). */
 int cairn_index_discard(struct cairn *cairn, uint64_t id);
-/* Marks a unique index as not valid, because rows have equal values. SQL still enforces it. Returns
- * CAIRN_UNSUPPORTED below feature level 15. */
+/* Marks a unique index as not valid, because rows have equal values. SQL still enforces it. */
 int cairn_index_invalidate(struct cairn *cairn, uint64_t id);
 
 #endif

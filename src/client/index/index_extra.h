@@ -1,7 +1,6 @@
 /* What SQL needs to know of indexes beyond cairn.h. This header is not installed.
  *
- * In a cairn_field, `scale` has two more meanings, in queries and in indexes. An index that uses
- * them, or that has an absent value, needs feature level 15. Older nodes ignore such a query.
+ * In a cairn_field, `scale` has two more meanings, in queries and in indexes.
  *
  *   CAIRN_FIELD_TEXT          1 for char(n): trailing spaces are no part of the value
  *   CAIRN_FIELD_LOCAL_TIME,   6 - n for timestamp(n): a record whose time would be rounded is
@@ -20,8 +19,7 @@ struct cairn_index_extra {
 /* Returns the extras of the list's index with this id, borrowed from the list; or NULL. */
 const struct cairn_index_extra *cairn_index_extra_of(const struct cairn_index_list *list,
                                                      uint64_t id);
-/* As cairn_index_create. Below feature level 15 it leaves the absent values out, and each writer
- * then takes them from its own table. */
+/* As cairn_index_create, with the absent values of `extra`. */
 int cairn_index_create_extra(struct cairn *cairn, const struct cairn_index *index,
                              const struct cairn_index_extra *extra, uint64_t *id);
 
