@@ -178,7 +178,7 @@ int backup_check_unchanged(struct cairn *cairn, uint64_t time, struct backup_che
         *out = (struct backup_check){ report->time, history_extras_of(report)->log_mark };
     }
     free(report);
-    return status == CAIRN_UNSUPPORTED ? 0 : status;
+    return status;
 }
 
 int backup_record_forget(struct cairn *cairn, const char *name)

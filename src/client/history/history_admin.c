@@ -21,7 +21,6 @@ struct history_call {
     struct core *core;
     cairn_history_done done;
     void *arg;
-    const char *too_old; /* the error if a node does not know the action; NULL: all know it */
 };
 
 /* The rest of a report's allocation: first arrays, and then text. */
@@ -81,7 +80,7 @@ static struct cairn_rule_details make_details(struct room *room, const Cairn__V1
                                         .is_largest_partial = rule->is_largest_partial };
 }
 
-/* The details follow the report, so that its released structs need not grow. */
+/* The details follow the report, so that its public structs need not grow. */
 const struct cairn_rule_details *cairn_rule_details(const struct cairn_history_report *report,
                                                     size_t index)
 {
@@ -225,12 +224,6 @@ static void history_answered(void *arg, int status, const struct frame *frame)
         if (status != 0) {
             core_set_error(call->core, status, NULL);
         }
-    } else if (status == ERR_UNKNOWN_VERB) {
-        status = ERR_UNSUPPORTED;
-        core_set_error(call->core, status, "history needs Cairn 0.2.0 on all nodes");
-    } else if (status == ERR_BAD_REQUEST && call->too_old) {
-        status = ERR_UNSUPPORTED;
-        core_set_error(call->core, status, call->too_old);
     }
     call->done(call->arg, status, report);
 }
@@ -277,10 +270,9 @@ static int pack_exclusions(struct core *core, const struct cairn_rule_filter *fi
 
 #define ACTION(name) CAIRN__V1__HISTORY_REQUEST__ACTION__##name
 
-/* Sets the action. What a 0.2.0 node would ignore gets an action that it refuses. Returns the
- * message for that case, or NULL. */
-static const char *choose_action(const struct history_admin_request *whole,
-                                 Cairn__V1__HistoryRequest *message)
+/* A filtered rule and an expiring snapshot have actions of their own. */
+static Cairn__V1__HistoryRequest__Action choose_action(const struct history_admin_request *whole,
+                                                       const Cairn__V1__HistoryRequest *message)
 {
     static const Cairn__V1__HistoryRequest__Action actions[] = {
         [HISTORY_ADMIN_VERB] = ACTION(SNAPSHOT_CREATE_EXPIRING),
@@ -291,16 +283,13 @@ static const char *choose_action(const struct history_admin_request *whole,
         [HISTORY_ADMIN_BACKUP_CHECK] = ACTION(BACKUP_CHECK),
     };
     if (message->exclusions.len > 0 || message->max_versions > 0) {
-        message->action = ACTION(KEEP_FILTERED);
-        return "exclusions and limits on versions need Cairn 0.3.0 on all nodes";
+        return ACTION(KEEP_FILTERED);
     }
     if (whole->action != HISTORY_ADMIN_VERB || whole->life_us != 0) {
         CHECK(whole->life_us == 0 || whole->base.verb == CAIRN_HISTORY_SNAPSHOT_CREATE);
-        message->action = actions[whole->action];
-        return "expiring snapshots, schedules and records of backups need Cairn 0.3.0 on all nodes";
+        return actions[whole->action];
     }
-    message->action = (Cairn__V1__HistoryRequest__Action)whole->base.verb;
-    return NULL;
+    return (Cairn__V1__HistoryRequest__Action)whole->base.verb;
 }
 
 int core_history_submit(struct core *core, const struct cairn_history_request *request,
@@ -334,7 +323,7 @@ int history_admin_submit(struct core *core, const struct history_admin_request *
     if (status != 0) {
         return status;
     }
-    const char *too_old = choose_action(whole, &message);
+    message.action = choose_action(whole, &message);
     message.life_us = whole->life_us;
     message.every_us = whole->every_us;
     message.keep_count = whole->keep_count;
@@ -353,7 +342,7 @@ int history_admin_submit(struct core *core, const struct history_admin_request *
     message.token = core_random(core) | 1;
     message.claim = whole->claim ? (char *)whole->claim : core->claim;
     CHECK(message_size(&message.base) <= sizeof packed);
-    struct history_call call = { core, done, arg, too_old };
+    struct history_call call = { core, done, arg };
     struct ask_control asked = {
         .verb = VERB_HISTORY,
         .message = span_of(packed, message_pack(&message.base, packed)),

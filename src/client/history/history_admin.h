@@ -1,5 +1,5 @@
 /* The requests of the verb history that struct cairn_history_request cannot express. That struct
- * is part of the released interface, and cannot grow. */
+ * is part of the public interface, and cannot grow. */
 #ifndef CLIENT_HISTORY_ADMIN_H
 #define CLIENT_HISTORY_ADMIN_H
 

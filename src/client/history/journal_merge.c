@@ -6,7 +6,6 @@
 
 #include "base/hash.h"
 #include "base/heap.h"
-#include "base/level.h"
 #include "client/files/ticket_cache.h"
 
 enum {
@@ -39,23 +38,9 @@ struct journal_merge {
     struct stream *current; /* its head was returned last */
     uint64_t since;
     uint64_t returned_time; /* of the entry that was returned last; 0: none yet */
-    struct hashtab lapsed; /* hashes of the prefixes in JournalResponse.lapsed */
-    bool compares_authors; /* because the nodes cannot */
+    struct hashtab lapsed;  /* hashes of the prefixes in JournalResponse.lapsed */
     int status;
 };
-
-/* Nodes before 0.6.0 would find nothing for USER/CLAIM, so they are asked for all entries. Asking for
- * the part after the slash would lose the entries whose claim is the whole text. */
-static void adapt_to_old_nodes(struct journal_merge *merge)
-{
-    Cairn__V1__JournalRequest *request = &merge->options.request;
-    if (request->has_by && author_is_pair(request->by) &&
-        merge->core->topology->feature_level < LEVEL_0_6) {
-        merge->compares_authors = true;
-        merge->options.limit = 0;
-        request->has_by = false;
-    }
-}
 
 struct journal_merge *journal_merge_new(struct core *core,
                                         const struct journal_merge_options *options)
@@ -66,7 +51,6 @@ struct journal_merge *journal_merge_new(struct core *core,
         merge->core = core;
         merge->options = *options;
         merge->since = options->request.since;
-        adapt_to_old_nodes(merge);
     }
     return merge;
 }
@@ -322,11 +306,6 @@ int journal_merge_try(struct journal_merge *merge, const Cairn__V1__JournalEntry
         *tag = current->tag;
         if ((*entry)->time <= merge->since) {
             continue; /* another partition's history begins later */
-        }
-        if (merge->compares_authors &&
-            author_match(merge->options.request.by, span_of_string((*entry)->user),
-                         span_of_string((*entry)->claim), span_of(NULL, 0)) == AUTHOR_DIFFERS) {
-            continue;
         }
         if ((*entry)->rule_bytes > 0 &&
             hashtab_find(&merge->lapsed,

@@ -46,7 +46,7 @@ bool journal_merge_has_lapsed_rule(const struct journal_merge *merge);
  * ERR_BUSY means "try again", so the final ERR_BUSY of an overloaded node becomes ERR_TIMEOUT. */
 static inline int journal_final_status(int status)
 {
-    return status == ERR_BUSY ? ERR_TIMEOUT : status == ERR_UNKNOWN_VERB ? ERR_UNSUPPORTED : status;
+    return status == ERR_BUSY ? ERR_TIMEOUT : status;
 }
 
 /* Of a log that allows gaps (journal_read.c): whether a rule excludes the key of the last entry at

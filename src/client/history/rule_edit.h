@@ -3,8 +3,8 @@
  * sets a whole rule.
  *
  * An edit reads the rule, and stores the result on the condition that the rule is unchanged.
- * Otherwise it starts again, so two administrators never undo each other's edits. Coordinators before
- * 0.8.0 ignore the condition. The options are merged here, because those would drop the omitted
+ * Otherwise it starts again, so two administrators never undo each other's edits. A coordinator of
+ * 0.7.0 ignores the condition. The options are merged here, because it would drop the omitted
  * ones. */
 #ifndef CLIENT_HISTORY_RULE_EDIT_H
 #define CLIENT_HISTORY_RULE_EDIT_H

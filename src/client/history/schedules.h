@@ -2,8 +2,7 @@
  * of its backups. All three are in the history catalog (request/history/verb_history_catalog.c).
  *
  * Each call returns 0 or an error, whose details cairn_last_error has. It is repeated until the
- * handle's timeout, and takes effect at most once. Until all nodes run 0.3.0, the calls return
- * CAIRN_UNSUPPORTED (also on 0.1.0), and listings have no schedules and no backups.
+ * handle's timeout, and takes effect at most once.
  *
  * A *backup user* (`cairn user add NAME --backup`) may read all keys and their past, the journal,
  * the fences, the list of users, and the whole catalog. It may also create snapshots that expire,
@@ -86,8 +85,7 @@ int backup_record_send(struct cairn *cairn, const struct backup_record *record,
                        uint32_t timeout_ms);
 
 struct backup_check {
-    /* A commit time up to which no key has changed. It is 0 if one may have, and below feature
-     * level 18. */
+    /* A commit time up to which no key has changed. It is 0 if one may have. */
     uint64_t unchanged_until;
     /* With that time: a number that changes whenever a partition applies any log entry. */
     uint64_t log_mark;
@@ -110,7 +108,7 @@ struct history_extras {
     const struct backup_record *backups; /* only for administrators and backup users */
     size_t backup_count;
     /* For each of report->rules, the commit time up to which it was trimmed. It is 0 if the rule
-     * never was, if the listing is unmeasured, and with nodes before 0.6.0. */
+     * never was, or if the listing is unmeasured. */
     const uint64_t *trimmed;
     uint64_t log_mark; /* for backup_check_unchanged */
 };

@@ -54,7 +54,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/level.h"
 #include "client/history/history_admin.h"
 #include "client/undo/undo_private.h"
 #include "cluster/rights.h"
@@ -66,7 +65,7 @@ static void on_snapshot(void *arg, struct cairn_result *result)
 {
     struct undo *undo = arg;
     undo->request = 0;
-    undo->error = result->status == ERR_UNKNOWN_VERB ? ERR_UNSUPPORTED : result->status;
+    undo->error = result->status;
     undo->snapshot = result->status == 0 ? result->meta.version : 0;
     undo->attempt_times[undo->attempts] = undo->core->time;
     undo_resume(undo);
@@ -349,8 +348,6 @@ int undo_refuse_size(struct undo *undo)
 
 int undo_add(struct undo *undo, struct span key, struct undo_record **out)
 {
-    const struct topology *topology = core_topology(undo->core);
-    undo->plan.can_replace = topology && topology->feature_level >= LEVEL_0_3;
     int status = undo_plan_add(&undo->plan, key, out);
     return status == ERR_LIMIT ? undo_refuse_size(undo) : status;
 }

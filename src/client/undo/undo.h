@@ -14,8 +14,8 @@
  *     The undo of the second writes nothing. The command line then names the first.
  *   - The report of a transaction's undo has internal keys if no name changed. The command line
  *     replaces them by file names in its text output (ctl_undo_files.c).
- *   - A mount of 0.1.0 leaves no forwarding notes, so each key of its renames is restored on its
- *     own.
+ *   - If the history has a rename without a forwarding note, as 0.1.0 wrote them, each of its keys
+ *     is restored on its own.
  *   - A user needs a grant on the internal keys to undo, by its id, a transaction that changed only
  *     a linked inode or an attribute list. An undo of the file's key to just before it needs none.
  */

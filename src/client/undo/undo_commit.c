@@ -3,15 +3,12 @@
  * splits a group.
  *
  * A large value that a rename has taken to another key is neither read nor copied. If the undo
- * deletes that key, the *donor*, and the bytes are unchanged, its reference moves back. That needs
- * feature level 15.
+ * deletes that key, the *donor*, and the bytes are unchanged, its reference moves back.
  *
  * A small load is sent in one frame. That saves round trips, and is the only way in which a user
- * without administrator rights may refer to a new internal record, or move a large value on nodes
- * of 0.2.0. */
+ * without administrator rights may refer to a new internal record. */
 #include <stdlib.h>
 
-#include "base/level.h"
 #include "base/reference.h"
 #include "client/files/names.h"
 #include "client/files/record_move.h"
@@ -80,11 +77,9 @@ static int compare_for_writing(const void *left, const void *right)
     return order ? order : span_compare(a->key, b->key);
 }
 
-/* Below LEVEL_0_4, only administrators can move references in a staged load. */
 static void find_donors(struct undo *undo)
 {
-    const struct topology *topology = undo->core->topology;
-    for (size_t i = 0; i < undo->plan.count && topology->feature_level >= LEVEL_0_4; i++) {
+    for (size_t i = 0; i < undo->plan.count; i++) {
         struct undo_record *record = undo_at(undo, i), *origin = undo_edit(record->rename.origin);
         if (record->value.is_from_origin && record->value.reference_size > 0 &&
             !record->others.is_busy && record->plan->write == UNDO_DELETE && needs_value(origin) &&
@@ -292,8 +287,8 @@ static int add_release(struct undo *undo, const struct undo_record *taker,
 static int add_write(struct undo *undo, const struct undo_record *record,
                      const struct cairn_request *write)
 {
-    bool replaces = undo_removes_rights(record, &record->plan->restored->meta) ||
-                    (record->can_replace && is_forced(undo, record));
+    bool replaces =
+        undo_removes_rights(record, &record->plan->restored->meta) || is_forced(undo, record);
     return write->verb == CAIRN_PUT && replaces
                ? judge_added(undo, core_load_replace(undo->txn, write, undo->core->now_us))
                : add(undo, write);

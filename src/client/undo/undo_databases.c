@@ -13,15 +13,13 @@
  *   SESSION  the sessions of SQLite's locks in it, until one is alive
  *
  * The files and the table become conditions of the commit (struct undo_guard). So the undo plans
- * again if a program opens the database afterwards. Below feature level 15, only the files are
- * conditions.
+ * again if a program opens the database afterwards.
  *
  * SQLite's header counts if a file has it now, or had it at the undo's time. A file has changed if
  * its size or modification time has. Nothing leads from an inode to its names, so a hard link that
  * is not undone shows only as a link count above the names in the plan. */
 #include "base/hlc.h"
 #include "base/internal_key.h"
-#include "base/level.h"
 #include "client/history/sqlite_files.h"
 #include "client/undo/undo_private.h"
 
@@ -324,7 +322,6 @@ static void add_check(struct undo *undo, struct undo_guard *guard, struct span k
                               .version = version };
 }
 
-/* Below LEVEL_0_4, a user's transaction cannot check every lock table. */
 static int add_guard(struct undo *undo, const struct undo_record *record)
 {
     struct undo_plan *plan = &undo->plan;
@@ -345,7 +342,7 @@ static int add_guard(struct undo *undo, const struct undo_record *record)
                       now->status == 0 ? now->meta.version : 0);
         }
     }
-    if (database->table.size > 0 && undo->core->topology->feature_level >= LEVEL_0_4) {
+    if (database->table.size > 0) {
         add_check(undo, guard, database->table, database->table_version);
     }
     struct undo_record *written =

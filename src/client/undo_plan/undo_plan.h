@@ -24,7 +24,6 @@ struct undo_plan {
     /* Set by the caller. */
     const struct cairn_undo_options *options;
     bool is_retry;      /* an earlier attempt has failed */
-    bool can_replace;   /* for new records; see struct undo_record */
     bool may_skip_keys; /* excluded keys may keep a directory, or be in the way of a file */
 
     /* Set by the planner. */

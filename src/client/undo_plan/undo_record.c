@@ -8,9 +8,8 @@
  * No file id is taken from the past. A record that is restored in place keeps its id, and a record
  * that returns gets a new one. Writes carry no fence, so they lower none.
  *
- * An ordinary put keeps the mode and owner that it does not give. From feature level 14, the undo's
- * put removes them (ATTRIBUTE_REPLACES), so a plain key becomes plain again. Below that level, the
- * mode becomes 0644 (0755 for a marker) and the owner stays. A plain key gets the time of its old
+ * An ordinary put keeps the mode and owner that it does not give. The undo's put removes them
+ * (ATTRIBUTE_REPLACES), so a plain key becomes plain again. A plain key gets the time of its old
  * version as its modification time, until its next put. */
 #include <stdlib.h>
 
@@ -89,7 +88,6 @@ int undo_plan_add(struct undo_plan *plan, struct span key, struct undo_record **
                                     .source.key = span_of(copy, key.size),
                                     .role = role_of(key),
                                     .plan = decision,
-                                    .can_replace = plan->can_replace,
                                     .others.latest = { .user = "", .claim = "" } };
     *decision = (struct undo_decision){ .restored = &record->old,
                                         .conflict.change = record->others.latest,
@@ -191,7 +189,7 @@ bool undo_has_bare_number(const struct undo_record *record)
 bool undo_removes_rights(const struct undo_record *record, const struct cairn_meta *past)
 {
     uint32_t old = past->attributes.mask;
-    return record->can_replace && record->current.exists && record->role != UNDO_XATTRS &&
+    return record->current.exists && record->role != UNDO_XATTRS &&
            (record->current.meta.attributes.mask & ~old & (CAIRN_ATTR_MODE | OWNER)) &&
            !(undo_is_link(&record->current.meta) && (old & OWNER) && !(old & CAIRN_ATTR_MODE));
 }

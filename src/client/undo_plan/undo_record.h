@@ -236,8 +236,7 @@ struct undo_record {
     struct undo_renames rename;
     struct undo_receipt_facts receipt;
 
-    bool is_hidden;   /* the user may not read it */
-    bool can_replace; /* the nodes can remove its mode and owner */
+    bool is_hidden; /* the user may not read it */
     struct undo_source source;
     struct undo_state old, current;
     struct undo_value value;

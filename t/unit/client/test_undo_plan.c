@@ -34,7 +34,7 @@ static void begin(struct world *world, int on_conflict)
     world->options = (struct cairn_undo_options){
         .prefix = "d/", .prefix_size = 2, .to = THEN, .on_conflict = on_conflict
     };
-    world->plan = (struct undo_plan){ .options = &world->options, .can_replace = true };
+    world->plan = (struct undo_plan){ .options = &world->options };
 }
 
 /* Adds a record with selected changes. */
