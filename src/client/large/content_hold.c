@@ -13,7 +13,6 @@
 
 #include "base/chunk_range.h"
 #include "base/hash.h"
-#include "base/level.h"
 #include "client/large/content_private.h"
 
 enum {
@@ -276,9 +275,7 @@ static void begin_round(struct core *core, struct timer *timer)
         return;
     }
     uint64_t version = rounds->version;
-    if (core->topology->feature_level >= LEVEL_0_6) {
-        collect(core, rounds);
-    }
+    collect(core, rounds);
     rounds->begun_us = core->now_us;
     if (rounds->ranges.size > 0 || rounds->version != version) {
         ask_all(core, rounds);

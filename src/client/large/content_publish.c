@@ -10,7 +10,6 @@
 #include "client/large/content_private.h"
 
 #include "base/hash.h"
-#include "base/level.h"
 #include "client/file_access.h"
 #include "client/files/names.h"
 
@@ -126,9 +125,8 @@ void core_content_prefer_chunks(struct core_content *content)
 bool content_is_chunked(const struct core_content *content)
 {
     const struct core *core = content->core;
-    bool is_known = !core->topology || core->topology->feature_level >= LEVEL_LARGE;
     bool prefers_chunks = content->publisher.has_base || content->publisher.prefers_chunks;
-    uint64_t most = prefers_chunks && is_known ? core->chunk_bytes : core->whole_bytes;
+    uint64_t most = prefers_chunks ? core->chunk_bytes : core->whole_bytes;
     if (content->size > most || content->publisher.is_converting) {
         return true;
     }

@@ -21,8 +21,7 @@ enum {
     READERS_AHEAD = 8,     /* see content_is_lean */
     GRAINS_PER_CELL = 64,  /* slices are aligned to grains */
     FROM_START_FACTOR = 8, /* a reader that begins at offset 0 will probably read everything */
-    /* Each slice costs a round trip, and an older node reads the whole chunk for it. After this
-     * many, the client fetches the chunk. */
+    /* Each slice costs a round trip. After this many, the client fetches the chunk. */
     CELL_SLICES_MAX = 16,
 };
 

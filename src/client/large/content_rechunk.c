@@ -13,8 +13,6 @@
  *     content does not change while it has a successor. */
 #include "client/large/content_private.h"
 
-#include "base/level.h"
-
 enum {
     SPLIT_MIN = 8,    /* so the copy of a split takes at most 2.2 GiB on the shelf */
     MOUNT_SLACK = 6,  /* a mount's value may outgrow its chunks so many times during their copy */
@@ -36,9 +34,7 @@ struct content_chunks core_content_chunks(const struct core_content *content)
     if (content_split_of(content) > 1 && content->size > size_max_for(core, content->chunk_bytes)) {
         chunks.better_bytes = core->chunk_bytes;
     }
-    /* Older nodes would charge quotas for full chunks. */
-    if (content_split_of(content) > 1 || !core->topology ||
-        core->topology->feature_level < LEVEL_0_5) {
+    if (content_split_of(content) > 1) {
         return chunks;
     }
     for (uint32_t split = SPLIT_MIN; split <= CHUNK_SPLIT_MAX; split *= 2) {

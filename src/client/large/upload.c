@@ -2,8 +2,7 @@
  *
  *   find the partition ──▶ create the key ──▶ send the chunks ──▶ store and read the reference
  *
- * Creating the key first shows a denial or an exceeded quota before any chunk is sent, and yields
- * the ticket for a linked inode. */
+ * Creating the key first shows a denial or an exceeded quota before any chunk is sent. */
 #include "client/large/upload.h"
 
 #include <inttypes.h>
@@ -11,7 +10,6 @@
 
 #include "base/hash.h"
 #include "base/internal_key.h"
-#include "base/level.h"
 #include "base/quota.h"
 #include "base/reference.h"
 #include "client/core_private.h"
@@ -32,7 +30,6 @@ struct upload {
     struct span charged;   /* the start of the caller's key (base/quota.h); may be empty */
     char key[LIMIT_KEY_BYTES + 1];
     size_t key_size;
-    bool is_inode;  /* `key` is that of a linked inode */
     bool may_exist; /* `key` may be stored */
     uint64_t request;
 
@@ -82,7 +79,7 @@ static struct cairn_request request_of(const struct upload *upload, enum cairn_v
                                      .timeout_ms = upload->options.timeout_ms };
     if (verb == CAIRN_PUT) { /* P1 */
         request.attributes.mask = CAIRN_ATTR_TTL | CAIRN_ATTR_FLAGS;
-        request.attributes.flags = upload->is_inode ? 0 : CAIRN_FLAG_DIRECTORY;
+        request.attributes.flags = CAIRN_FLAG_DIRECTORY;
         request.attributes.expires_at_us = ttl_us;
     }
     return request;
@@ -224,12 +221,6 @@ static void on_created(void *arg, struct cairn_result *result)
     struct upload *upload = arg;
     upload->request = 0;
     upload->may_exist = result->status == 0 || result->status == ERR_UNKNOWN_OUTCOME;
-    if (result->status == ERR_DENIED && !upload->is_inode &&
-        upload->core->topology->feature_level < LEVEL_0_3) {
-        upload->is_inode = true;
-        create_key(upload);
-        return;
-    }
     int status = result->status ? result->status : open_contents(upload);
     if (status != 0) {
         finish(upload, status);
@@ -245,11 +236,6 @@ static void draw_key(struct upload *upload)
     uint64_t number = ++core->uploads;
     uint64_t high = hash_key(core->upload_seed[0], span_of(&number, sizeof number));
     uint64_t low = hash_key(core->upload_seed[1], span_of(&number, sizeof number));
-    if (upload->is_inode) {
-        struct internal_id id = { INTERNAL_CONTENT, high };
-        upload->key_size = internal_key_format(id, upload->key).size;
-        return;
-    }
     snprintf(upload->key, sizeof upload->key, INTERNAL_UPLOAD "%016" PRIx64 "%016" PRIx64 "/", high,
              low);
     upload->key_size = QUOTA_CHARGED_AT;
@@ -272,7 +258,7 @@ static void create_key(struct upload *upload)
     put.condition = CAIRN_IF_ABSENT;
     struct span final = upload->options.key;
     uint8_t announcement[8 + LIMIT_KEY_BYTES]; /* base/quota.h */
-    if (!upload->is_inode && final.size <= LIMIT_KEY_BYTES && !internal_key_is_inside(final)) {
+    if (final.size <= LIMIT_KEY_BYTES && !internal_key_is_inside(final)) {
         put_u64(announcement, upload->size);
         memcpy(announcement + 8, final.data, final.size);
         put.value = announcement;

@@ -10,8 +10,6 @@
  * failed transaction deletes its uploads, and they expire after six hours if the client dies.
  * Exports and backups leave the key out, but a scan or watch of all keys shows it.
  *
- * Nodes of 0.2.0 deny such a key to most users. The value then goes to a new linked inode.
- *
  * Invariants
  * P1  The temporary key has a TTL from its first write on, so it goes away if the client dies.
  * P2  The reference is that of the version which this upload has stored. */

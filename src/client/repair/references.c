@@ -1,13 +1,12 @@
 /* See references.h. This file has the questions about single keys. */
 #include "client/repair/references_private.h"
 
-#include "base/level.h"
 #include "client/client_private.h"
 #include "client/core_private.h"
 #include "client/files/names.h"
 #include "client/files/side_records.h"
 
-enum { PROBES_MAX = 16 }; /* at once; a node before LEVEL_0_4 answers each with the whole chunk */
+enum { PROBES_MAX = 16 }; /* at once */
 
 static const struct {
     const char *name, *text;
@@ -109,12 +108,11 @@ static void on_probed(void *arg, struct cairn_result *result)
 static int probe_chunks(struct cairn *cairn, struct listed_chunk *chunks, size_t count)
 {
     struct probe probes[PROBES_MAX];
-    bool has_meta = core_topology(cairn->core)->feature_level >= LEVEL_0_4;
     size_t sent = 0;
     int status = 0;
     cairn->core->now_us = sockets_now_us();
     while (status == 0 && sent < count) {
-        struct core_question question = { .verb = has_meta ? CAIRN_GET_META : CAIRN_GET,
+        struct core_question question = { .verb = CAIRN_GET_META,
                                           .space = CAIRN__V1__SPACE__CHUNKS,
                                           .key = span_of(chunks[sent].key, CHUNK_KEY_BYTES) };
         struct probe *probe = &probes[sent];

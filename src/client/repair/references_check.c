@@ -389,7 +389,7 @@ static int check_indexes(struct check *check)
     struct index_list *list;
     int status = indexes_read(check->cairn, &list);
     if (status != 0) {
-        return status == ERR_UNSUPPORTED ? 0 : status;
+        return status;
     }
     for (size_t i = 0; i < list->count && status == 0; i++) {
         status = list->items[i].is_unique ? check_index(check, &list->items[i]) : 0;

@@ -8,7 +8,6 @@
  * The check reads each partition's notes with a get of a chunk whose upload id is 0, which only an
  * administrator may send. Notes are not held back, so a check that ends later than --keep-replaced
  * may find the chunks gone, and names the key as broken. */
-#include "base/level.h"
 #include "client/client_private.h"
 #include "client/core_private.h"
 #include "client/files/side_records.h"
@@ -66,7 +65,7 @@ static void on_listed(void *arg, struct cairn_result *result)
 int references_find_noted(struct cairn *cairn, struct listed_chunk *chunks, size_t count)
 {
     const struct topology *topology = core_topology(cairn->core);
-    if (count == 0 || !references_are_suspect(cairn) || topology->feature_level < LEVEL_0_4) {
+    if (count == 0 || !references_are_suspect(cairn)) {
         return 0;
     }
     size_t left = topology->partition_count - 1; /* the control group has no keys */

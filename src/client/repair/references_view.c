@@ -23,7 +23,7 @@ int references_view_open(struct references_view *view, struct cairn *cairn, cons
                                           NAMED_SNAPSHOT_LIFE_US, &report);
     if (status != 0) {
         view->name[0] = '\0';
-        return status == ERR_UNSUPPORTED ? cairn_snapshot_open(cairn, 0, &view->snapshot) : status;
+        return status;
     }
     status = cairn_snapshot_at(cairn, report->time, &view->snapshot);
     free(report);

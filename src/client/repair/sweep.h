@@ -1,5 +1,4 @@
-/* Frees the lists of extended attributes to which no record refers, and their dead lock tables. It
- * needs feature level 15.
+/* Frees the lists of extended attributes to which no record refers, and their dead lock tables.
  *
  * A *pass* reads the lists and the metadata of all keys. A node runs one each day
  * (daemon/check_thread.h), and remembers the unreachable lists until the next.
@@ -25,7 +24,7 @@
  *   - The user could write the key, but not read it.
  *   - The client died after the delete, or between storing the list and storing its file.
  *   - The file got its first attribute or lock at the moment of the delete.
- *   - A node or the client ran a release before 0.3.0.
+ *   - The file was deleted before 0.3.0, and its list is still in the stored data.
  *
  * Such a list is freed two to three days later. The passes of S2 take two days, which protects a
  * client that has stored a list and is about to store its file. A mount rewrites its lists every
