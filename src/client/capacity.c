@@ -47,7 +47,6 @@ static void add_node(struct survey *survey, const Cairn__V1__StatusResponse *sta
 {
     double share = share_of(core_topology(survey->core), status->node_id);
     double limit = counter(status, "store_size_bytes"), disk = counter(status, "disk_room_bytes");
-    disk = disk > 0 ? disk : counter(status, "disk_free_bytes"); /* a node before 0.5.0 */
     double used = counter(status, "store_used_bytes") + counter(status, "store_overlay_bytes");
     survey->has_quotas |= counter(status, "quotas") > 0;
     if (share == 0 || limit == 0) {

@@ -26,8 +26,7 @@ long long cluster_store_used(const json_t *counters)
 
 long long cluster_disk_room(const json_t *counters)
 {
-    long long room = cluster_number(counters, "disk_room_bytes");
-    return room > 0 ? room : cluster_number(counters, "disk_free_bytes");
+    return cluster_number(counters, "disk_room_bytes");
 }
 
 const json_t *cluster_node(const json_t *cluster, const char *name)

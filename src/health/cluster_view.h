@@ -64,7 +64,7 @@ const char *cluster_text(const json_t *object, const char *name);
 long long cluster_number(const json_t *object, const char *name);
 /* Bytes that count against the size of a node's store, including those not yet flushed. */
 long long cluster_store_used(const json_t *counters);
-/* The room on its disk, which includes the store's free pages from 0.5.0 on; 0 if unknown. */
+/* The room on its disk, which includes the store's free pages; 0 if unknown. */
 long long cluster_disk_room(const json_t *counters);
 
 #endif

@@ -370,9 +370,9 @@ static void add_counted(json_t *troubles, const json_t *cluster, const char *cou
 static void add_grants(json_t *troubles, const json_t *cluster)
 {
     add_counted(troubles, cluster, "users_with_internal_grants", "user has", "users have",
-                "grants on .cairn-, which only mounts of 0.1.0 need",
-                "upgrade the mounts, then run `cairn user revoke NAME --read .cairn- --write "
-                ".cairn-`; until then they can change other users' locks and linked files");
+                "grants on .cairn-, which no client needs",
+                "run `cairn user revoke NAME --read .cairn- --write .cairn-`; until then they can "
+                "change other users' locks and linked files");
 }
 
 static void add_history(json_t *troubles, const json_t *cluster)
@@ -436,15 +436,9 @@ static void add_quotas(json_t *troubles, const json_t *cluster)
 
 /* --- Backups */
 
-/* Nodes of 0.3.0 do not record damage, and date the report that nothing can be restored to 1970. */
-static bool has_only_lost_backups(const json_t *cluster)
-{
-    return greatest_counter(cluster, "backup_age_ms") > 50LL * 365 * 24 * 3600 * 1000;
-}
-
 long long troubles_backup_age_ms(const json_t *cluster)
 {
-    return has_only_lost_backups(cluster) ? 0 : greatest_counter(cluster, "backup_age_ms");
+    return greatest_counter(cluster, "backup_age_ms");
 }
 
 /* Only privileged users may see the causes, so the status lacks them. `cairn health` adds them to
@@ -474,11 +468,6 @@ static bool lacks_backup(const json_t *cluster)
 
 static void add_backups(json_t *troubles, const json_t *cluster)
 {
-    if (has_only_lost_backups(cluster)) {
-        troubles_add(troubles, NULL, "no backup can be restored",
-                     "`cairn backups list` names the directories; check their disks, and run "
-                     "`cairn backup` again");
-    }
     add_with_causes(troubles, cluster, "backups_failed", "backup has", "backups have", "failed",
                     "correct the cause that `cairn backups list` shows, and repeat the backup or "
                     "`sudo cairn protect DIR`; run `cairn backups forget NAME` if it is retired");
@@ -564,7 +553,7 @@ static void add_majority(json_t *troubles, const json_t *cluster, const char *na
                list_cut_links(cluster, name, 0, &text) == 0 &&
                count_without_durable_majority(cluster) == 0 &&
                cluster_count_state(cluster, PARTITION_RUINED) == 0) {
-        /* Nothing else explains it. A node of release 0.1.0 does not say which links are cut. */
+        /* Nothing else explains it. */
         troubles_add(troubles, name, "sees no primary",
                      "check the network between it and the other nodes; its log names them");
     }

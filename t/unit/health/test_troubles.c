@@ -158,7 +158,7 @@ static void replaced_values_are_named_only_where_space_is_short(void **state)
 
 static void an_unused_store_file_explains_a_short_disk(void **state)
 {
-    const char *format = "\"counters\":{\"store_used_bytes\":10485760,\"disk_free_bytes\":%d,"
+    const char *format = "\"counters\":{\"store_used_bytes\":10485760,\"disk_room_bytes\":%d,"
                          "\"store_file_bytes\":104857600}";
     char counters[160];
     snprintf(counters, sizeof counters, format, 1 << 30);
@@ -167,7 +167,7 @@ static void an_unused_store_file_explains_a_short_disk(void **state)
     check(LEADS, counters, FOLLOWS,
           "degraded|b: disk: 50 MiB left|b: 90 MiB of the store's 100 MiB file is unused");
     check(LEADS,
-          "\"counters\":{\"store_used_bytes\":24576,\"disk_free_bytes\":52428800,"
+          "\"counters\":{\"store_used_bytes\":24576,\"disk_room_bytes\":52428800,"
           "\"store_file_bytes\":45056}",
           FOLLOWS, "degraded|b: disk: 50 MiB left");
 }
@@ -191,7 +191,7 @@ static void grants_on_internal_keys_are_reported_once(void **state)
 {
     const char *counters = "\"counters\":{\"users_with_internal_grants\":2}";
     check(LEADS, counters, counters,
-          "degraded|-: 2 users have grants on .cairn-, which only mounts of 0.1.0 need");
+          "degraded|-: 2 users have grants on .cairn-, which no client needs");
 }
 
 int main(void)
