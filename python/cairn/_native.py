@@ -98,10 +98,10 @@ def _load() -> CDLL:
         except OSError as error:
             problems.append(str(error))
             continue
-        if hasattr(library, "cairn_open_cluster"):
+        if hasattr(library, "cairn_watch_reference"):  # the newest function that is used
             return library
         problems.append(f"{path} is too old")
-    advice = ("cairn needs libcairn 0.5.0 or later: install the package libcairn1, run "
+    advice = ("cairn needs libcairn 0.8.0 or later: install the package libcairn1, run "
               f"`make install` in Cairn's source, or set CAIRN_LIBRARY to the path of {soname}")
     if not named and os.path.exists(usual[0]):
         advice = ("cairn cannot load its own libcairn, which needs OpenSSL 3 and a glibc as new as "
@@ -110,8 +110,6 @@ def _load() -> CDLL:
 
 
 _library = _load()
-if not hasattr(_library, "cairn_watch_reference"):
-    raise ImportError(f"cairn needs libcairn 0.8.0 or later, and {_library._name} is older")
 
 
 def _function(name: str, result: Any, *arguments: Any) -> Any:

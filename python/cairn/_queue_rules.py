@@ -13,8 +13,8 @@ Invariants:
       never waits for more than one listing of later names.
   Q4  A worker's memory and requests for a job do not depend on how many others are waiting,
       unless those are paused: each listing reads them all.
-  Q5  A pause is a holder of the claim that nobody renews. So it needs no clock, and also stops the
-      workers of earlier releases. It names the job's version, and does not apply to another one.
+  Q5  A pause is a holder of the claim that nobody renews. So it needs no clock. It names the
+      job's version, and does not apply to another one.
 """
 
 import logging
