@@ -498,8 +498,7 @@ void *cairn_result_take_value(struct cairn_result *result);
 /* Blocking. Takes a snapshot and stores it in *out. Other handles to the same cluster may also read
  * from it. timeout_ms 0 uses the handle's timeout.
  *
- * Returns CAIRN_BUSY if no snapshot could be taken in time, and CAIRN_UNSUPPORTED if a node is too
- * old for snapshots. A retry is safe. */
+ * Returns CAIRN_BUSY if no snapshot could be taken in time. A retry is safe. */
 int cairn_snapshot_open(struct cairn *cairn, uint32_t timeout_ms, struct cairn_snapshot **out);
 
 /* Releases and frees the snapshot without waiting for the cluster. Call it when no request or scan
@@ -511,8 +510,7 @@ void cairn_snapshot_close(struct cairn_snapshot *snapshot);
  * before you use them. Only the handle that opened it may read from it, and not with
  * cairn_range_read. Close it with cairn_snapshot_close.
  *
- * cairn_snapshot_tentative blocks only if the handle has not reached the cluster yet. It returns
- * CAIRN_UNSUPPORTED if a node is older than 0.3.0.
+ * cairn_snapshot_tentative blocks only if the handle has not reached the cluster yet.
  *
  * cairn_snapshot_validate blocks. It returns 0 if all results so far were the state of the cluster
  * at one instant during the call, and always for other kinds of snapshots. It returns CAIRN_ABORTED
@@ -551,7 +549,7 @@ void cairn_snapshot_detach(struct cairn_snapshot *snapshot);
  *   cairn_load_open   a streamed transaction, for more data than should be held in memory
  *
  * A transaction fails with CAIRN_LIMIT if it exceeds 320 MiB, which leaves room for 256 MiB of
- * values. It fails with CAIRN_UNSUPPORTED if a node is too old for transactions.
+ * values.
  *
  * Except in a load, a PUT may have more than CAIRN_VALUE_BYTES_MAX ("Large values"). The library
  * uploads such a value first, which counts toward neither that limit nor the timeout. If the
@@ -628,7 +626,7 @@ struct cairn_outcome {
     uint64_t version; /* the new version of the written keys if all are in one partition; else 0 */
     struct cairn_result *reads; /* if a condition failed, one result for each read; else NULL */
     char id[CAIRN_TXN_ID_BYTES]; /* for cairn_txn_outcome, for ten minutes; "" if never sent */
-    struct cairn_commit commit;  /* if it committed; zero from nodes of 0.1.0 */
+    struct cairn_commit commit;  /* if it committed */
 };
 
 /* Blocking. Runs the transaction, fills in *outcome, and returns outcome->status. Conflicts are
@@ -713,8 +711,8 @@ void cairn_load_abandon(struct cairn_load *load);
  * most about 20 MiB. A change sends only the chunks that it touches. A content also works for small
  * values, which it stores in the ordinary way.
  *
- * Writes fail with CAIRN_VALUE_TOO_LARGE above the nodes' limit, or if a node is too old for large
- * values. So do gets, scans and watches at a value over 1 GiB, unless --value-bytes is set. */
+ * Writes fail with CAIRN_VALUE_TOO_LARGE above the nodes' limit. So do gets, scans and watches at a
+ * value over 1 GiB, unless --value-bytes is set. */
 
 /* Returns the nodes' limit on the size of a value (the highest, if they differ), or 0 if no node
  * has reported it yet. It does not block. Use it to refuse an oversized value early. */
@@ -853,8 +851,7 @@ void cairn_link_writes(const struct cairn_meta *name, uint64_t count, uint64_t c
 /* --- File identity
  *
  * A file system must tell a file from another one that takes its name later, and must find a file
- * after another client has renamed it. Everything in this section needs nodes of 0.2.0 or later,
- * and fails with CAIRN_UNSUPPORTED before; cairn_check_ids tests that.
+ * after another client has renamed it.
  *
  * FILE IDS. A record may store a 64-bit id, which its creator draws at random and gives as
  * cairn_request.id. A record that stores none has an id that is derived from its key and version.
@@ -863,14 +860,14 @@ void cairn_link_writes(const struct cairn_meta *name, uint64_t count, uint64_t c
  *
  * 1. The request has an id: it is stored. So a write with CAIRN_IF_ID stores a derived id, and a
  *    rename passes the id of the old key to the new one.
- * 2. A PUT sets CAIRN_ATTR_FLAGS: the id is removed. Mounts of 0.1.0 rename over a file that way.
+ * 2. A PUT sets CAIRN_ATTR_FLAGS: the id is removed.
  * 3. The id is kept, and a derived id is stored. The exception is a PUT over a record that has no
  *    id, mode, owner or flags: it stores none, so a plain key has a new id after each overwrite.
  *
  * The result of a write has no id. Ids are not attributes, so a program that copies attributes
  * copies no ids. The id of a file with hard links is in the linked inode, and the first link keeps
  * it. CAIRN_IF_ID on a link applies to the inode. A link's own record has a copy of the id in
- * meta.id, or 0 if an older client wrote it.
+ * meta.id, or 0 if the record was stored without one, as in the data of 0.1.0.
  *
  * CHANGE TIMES. A PUT or SETATTR stores cairn_request.ctime_us, and removes the stored change time
  * if that is 0. A file can thus keep the change time that it had before it was stored or moved.
@@ -900,9 +897,9 @@ void cairn_link_writes(const struct cairn_meta *name, uint64_t count, uint64_t c
  * link it returns meta->id, which may be 0. A derived id has bit 63 clear and bit 62 set. */
 uint64_t cairn_file_id(const void *key, size_t key_size, const struct cairn_meta *meta);
 
-/* Event-driven. Tests whether the cluster supports file identity. `done` gets 0, CAIRN_UNSUPPORTED
- * (cairn_last_error says to upgrade the nodes), or the error that prevented the test. If the call
- * itself fails, there is no callback. */
+/* Event-driven. Every cluster supports file identity, so `done` gets 0 once the handle has reached
+ * the cluster, or else the error that prevented that. If the call itself fails, there is no
+ * callback. */
 int cairn_check_ids(struct cairn *cairn, void (*done)(void *arg, int status), void *arg);
 
 /* --- Event-driven requests
@@ -945,8 +942,7 @@ int cairn_submit_txn_outcome(struct cairn *cairn, const char *txn_id, cairn_done
 
 /* Creates a hard link, like link(2). result->meta describes the link's own record, except that its
  * size is the new link count. The status is CAIRN_EXISTS if the new key exists, CAIRN_LIMIT if the
- * file has 65,000 links, CAIRN_LINKED if it has an expiry, CAIRN_USAGE if it is a directory, and
- * CAIRN_UNSUPPORTED if a node is too old for hard links. */
+ * file has 65,000 links, CAIRN_LINKED if it has an expiry, and CAIRN_USAGE if it is a directory. */
 int cairn_submit_link(struct cairn *cairn, const struct cairn_linking *linking, cairn_done done, void *arg);
 
 /* Starts a store, like cairn_content_store. Until `done` is called, changes to the content return
@@ -1060,8 +1056,7 @@ int cairn_scan_open(struct cairn *cairn, const struct cairn_scan_options *option
  * none, and in a reverse scan, the meta is zeroed. `limit` counts entries. The scan needs keys_only
  * or meta_only, and no shape; otherwise the result is CAIRN_USAGE.
  *
- * Nodes from 0.3.0 on skip the contents of subdirectories. With older nodes the result is the same,
- * but a large subdirectory costs a page from each node. */
+ * The nodes skip the contents of subdirectories. */
 int cairn_scan_directory(struct cairn *cairn, const struct cairn_scan_options *options, struct cairn_scan **out);
 
 /* Blocking. Returns 1 and fills in *entry, 0 at the end, or an error. The entry's key and value are
@@ -1084,12 +1079,11 @@ uint64_t cairn_scan_staleness_ms(const struct cairn_scan *scan);
  * *all. Both are known once something has been read. */
 uint32_t cairn_scan_partitions(const struct cairn_scan *scan, uint32_t *all);
 
-/* Returns how many keys were counted instead of returned so far (see `shape`). Older nodes return
- * all keys. */
+/* Returns how many keys were counted instead of returned so far (see `shape`). */
 uint64_t cairn_scan_counted(const struct cairn_scan *scan);
 
-/* cairn_scan_counted_bytes returns the total size of the counted keys' values, or
- * CAIRN_SIZE_UNKNOWN if an older node did not report it. */
+/* cairn_scan_counted_bytes returns the total size of the counted keys' values. It never returns
+ * CAIRN_SIZE_UNKNOWN, which is defined only so that programs that test for it still compile. */
 #define CAIRN_SIZE_UNKNOWN UINT64_MAX
 uint64_t cairn_scan_counted_bytes(const struct cairn_scan *scan);
 
@@ -1243,7 +1237,7 @@ struct cairn_query {
 
 /* Like cairn_scan_open, with a query, which is copied. options->shape and `references` must not be
  * set, nor keys_only and meta_only for a typed query. Returns CAIRN_USAGE or CAIRN_LIMIT for an
- * invalid query. Nodes of 0.1.0 send all records, and the result is the same. */
+ * invalid query. */
 int cairn_scan_query(struct cairn *cairn, const struct cairn_scan_options *options,
                      const struct cairn_query *query, struct cairn_scan **out);
 
@@ -1276,7 +1270,7 @@ uint64_t cairn_scan_index(const struct cairn_scan *scan);
  *
  * An index orders the records with one prefix by some of their fields. The nodes keep it up to date,
  * and use it for the queries that it suits; results never depend on it. Only SQL enforces a unique
- * index. The calls block, and changes need Cairn 0.3.0 on all nodes. */
+ * index. The calls block. */
 
 enum { CAIRN_INDEX_FIELDS_MAX = 4 };
 
@@ -1303,8 +1297,7 @@ struct cairn_index_list {
     size_t count;
 };
 
-/* Returns the indexes that cover a key which the user may read or write, oldest first. A cluster
- * that is too old for indexes has an empty list. */
+/* Returns the indexes that cover a key which the user may read or write, oldest first. */
 int cairn_index_list(struct cairn *cairn, struct cairn_index_list **out);
 /* The same from one node's copy, which may lack the newest changes. `known` is the version that the
  * caller already has, or 0. Only a node whose copy is older than that waits for the control group. */
@@ -1312,7 +1305,7 @@ int cairn_index_list_stale(struct cairn *cairn, uint64_t known, struct cairn_ind
 void cairn_index_list_free(struct cairn_index_list *list); /* NULL allowed */
 /* Defines an index, which the nodes then build in the background, and sets *id unless that is NULL.
  * The user must be allowed to read and write the whole prefix. Returns CAIRN_EXISTS if the prefix has
- * an index of that name, CAIRN_USAGE, CAIRN_LIMIT, CAIRN_DENIED or CAIRN_UNSUPPORTED. */
+ * an index of that name, CAIRN_USAGE, CAIRN_LIMIT or CAIRN_DENIED. */
 int cairn_index_create(struct cairn *cairn, const struct cairn_index *index, uint64_t *id);
 /* Returns when SQL writers can no longer commit without enforcing this unique index. A linearizable
  * scan then sees all that they have committed without it. It needs every partition. */
@@ -1373,9 +1366,8 @@ void cairn_range_free(struct cairn_range *range);
  * needs no checks or writes, may write into its own ranges, and must have no `reads`.
  *
  * A changed range gives CAIRN_CONDITION_FAILED, and outcome->failed counts checks, then writes,
- * then ranges. The other errors specific to ranges are CAIRN_LIMIT, CAIRN_DENIED if the user may
- * not read every key that a range could contain, and CAIRN_UNSUPPORTED until all nodes run 0.2.0 or
- * later. */
+ * then ranges. The other errors specific to ranges are CAIRN_LIMIT, and CAIRN_DENIED if the user
+ * may not read every key that a range could contain. */
 int cairn_transact_ranges(struct cairn *cairn, const struct cairn_transaction *transaction,
                           const struct cairn_range *const *ranges, size_t range_count,
                           struct cairn_outcome *outcome);
@@ -1581,8 +1573,7 @@ int cairn_lock_release(struct cairn *cairn, const struct cairn_lock_options *opt
  * names, with a lease on their own directory, or not at all.
  *
  * None of these functions blocks. The handle renews the leases in its steps, so step it at least
- * every 100 ms. Otherwise all entries expire within a second. The nodes grant no leases to this
- * library until all of them run 0.2.0 or later. */
+ * every 100 ms. Otherwise all entries expire within a second. */
 struct cairn_keep;
 
 /* The library's state for one cache entry. Embed it in your own entry and zero it before its first
@@ -1729,8 +1720,8 @@ struct cairn_keep_stats {
 };
 void cairn_keep_stats(const struct cairn_keep *keep, struct cairn_keep_stats *out);
 
-/* The next five functions are the interface of 0.1.0. They acquire a directory lease without
- * waiting for it, take a turn, and fill entries. */
+/* The next five functions are a shorter form of steps 1 to 4. They acquire a directory lease
+ * without waiting for it, take a turn, and fill entries. */
 
 /* Call this just before you read `name`. The read replaces whatever `kept` tracked before. Returns
  * a number (`turn`) for cairn_keep_came, or 0 if the result must not be cached, for example because
@@ -1757,8 +1748,7 @@ void cairn_keep_list_end(struct cairn_listing *listing);
  *
  * The cluster can keep the old versions of keys (docs/guides/history.md). A *rule* keeps every
  * version of the keys with a prefix for some time. A *named snapshot* keeps the state of a prefix
- * at one instant until it is removed. Everything in this section needs nodes of 0.2.0 or later, and
- * fails with CAIRN_UNSUPPORTED before. The past is judged by the user's present grants.
+ * at one instant until it is removed. The past is judged by the user's present grants.
  *
  * COMMIT TIMES. Every write has a 64-bit *commit time*, and all writes of a transaction have the
  * same. The state "at" a commit time includes the writes that have it, so the state before a change
@@ -1857,8 +1847,7 @@ int cairn_claim(struct cairn *cairn, const char *claim);
  * get the old label or the new one. Returns 0 or CAIRN_USAGE. */
 int cairn_label(struct cairn *cairn, const char *label);
 
-/* Whether the cluster records labels, as far as the handle has learned from its requests. It does
- * not block. Until all nodes run 0.3.0, writes succeed but lose their labels. */
+/* Returns true, because every cluster records labels. It does not block. */
 bool cairn_records_labels(const struct cairn *cairn);
 
 enum cairn_history_verb {
@@ -1954,8 +1943,7 @@ struct cairn_rule_details {
 };
 
 /* Blocking. Like cairn_history_call for a KEEP, but it also replaces the rule's filter. Adding an
- * exclusion to a rule, or adding or lowering max_versions, needs `is_forced`. A filter that is not
- * empty needs Cairn 0.3.0 on all nodes, and gives CAIRN_UNSUPPORTED otherwise. */
+ * exclusion to a rule, or adding or lowering max_versions, needs `is_forced`. */
 int cairn_history_keep(struct cairn *cairn, const struct cairn_history_request *request,
                        const struct cairn_rule_filter *filter, struct cairn_history_report **out);
 
@@ -2292,13 +2280,14 @@ struct cairn_row_answer {
 
 struct cairn_row_call;
 
-/* Returns 0 if the cluster has row locks, CAIRN_UNSUPPORTED, or why it cannot be reached. */
+/* Waits until the handle has reached the cluster. Returns 0, or why it cannot be reached. */
 int cairn_row_locks_probe(struct cairn *cairn, uint32_t timeout_ms);
-/* Returns the index of the key's partition, which is below *limit. The cluster must have row locks. */
+/* Returns the index of the key's partition, which is below *limit. cairn_row_locks_probe must have
+ * succeeded. */
 size_t cairn_row_partition(const struct cairn *cairn, const void *key, size_t key_size,
                            size_t *limit);
-/* Starts a request, which is copied and is sent with the handle's next call. The cluster must have
- * row locks. Returns 0 or CAIRN_NO_MEMORY. */
+/* Starts a request, which is copied and is sent with the handle's next call. cairn_row_locks_probe
+ * must have succeeded. Returns 0 or CAIRN_NO_MEMORY. */
 int cairn_row_call_start(struct cairn *cairn, const struct cairn_row_request *request,
                          struct cairn_row_call **out);
 /* Waits for the answer. After an error the lock may have been granted, so release it. */

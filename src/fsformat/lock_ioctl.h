@@ -2,7 +2,6 @@
  * any directory of the mount, and concerns the calling process and its descendants. The mount sends
  * and acknowledges their changes only until that time (fuse/op/fence.c).
  *
- *   ENOTTY, ENOSYS    the mount is older than 0.4.0
  *   EXDEV             the mount shows another cluster
  *   ESRCH             the mount cannot see the caller in its /proc
  *   EUSERS            the mount knows too many such processes, in all or of this user
@@ -34,7 +33,7 @@ struct lock_report {
 /* An ioctl needs an open directory, and so the right to read it. A caller without that right gets
  * an extended attribute instead, whose name holds the report. The kernel checks no permission for
  * the namespace "system.", and unlike setxattr, getxattr does not wait for the directory's lock.
- * The errors are the same, but mounts before 0.5.0 fail with EOPNOTSUPP. */
+ * The errors are the same. */
 #define LOCK_XATTR_PREFIX "system.cairn.lock."
 enum { LOCK_XATTR_BYTES = sizeof LOCK_XATTR_PREFIX + 2 * sizeof(struct lock_report) };
 
@@ -42,7 +41,7 @@ void lock_xattr_pack(const struct lock_report *report, char name[LOCK_XATTR_BYTE
 /* Returns false if the name is not that of a report. */
 bool lock_xattr_unpack(const char *name, struct lock_report *out);
 
-/* The value of this attribute is the caller's lock_standing. Mounts before 0.6.0 lack it. */
+/* The value of this attribute is the caller's lock_standing. */
 #define LOCK_STANDING_XATTR "system.cairn.standing"
 struct lock_standing {
     uint64_t instance;    /* random and not 0; a later mount can get the same device number */

@@ -1,9 +1,8 @@
 /* How a mount tells other programs which cluster and prefix it shows.
  *
  * The mount table has the SOURCE of the command line, but not if SOURCE was left out or `-o fsname`
- * replaced it. So every file of a mount also has two unlisted extended attributes. Mounts of 0.2.0
- * lack them. They are not in the "user." namespace, where anybody who can write to such a mount
- * could set them. */
+ * replaced it. So every file of a mount also has two unlisted extended attributes. They are not in
+ * the "user." namespace, whose attributes anybody who can write to a file may set. */
 #ifndef FSFORMAT_MOUNT_SOURCE_H
 #define FSFORMAT_MOUNT_SOURCE_H
 

@@ -2,8 +2,6 @@
  * mount. From then on, until the calling process exits, the mount labels the writes of that process
  * and of its descendants. A process can register only itself; doing so again changes its label.
  *
- *   ENOTTY, ENOSYS    the mount is older than 0.3.0
- *   EPROTONOSUPPORT   as far as the mount knows, the cluster does not record labels
  *   ESRCH             the mount cannot see the caller in its /proc
  *   EUSERS            the mount has too many runs, in all or of this user
  *   EINVAL            the label is malformed */
@@ -24,8 +22,8 @@ struct run_registration {
 
 /* Waits for the changes that `-o writeback` and `-o defer_unlink` have left pending, for up to the
  * mount's timeout. Unlike fsync of a directory, it does not receive a loss, which may be another
- * program's. Mounts before 0.4.0 fail with ENOTTY. ENOTRECOVERABLE means that a crash under
- * `-o recover` has stopped the mount, or banned the caller's session. */
+ * program's. ENOTRECOVERABLE means that a crash under `-o recover` has stopped the mount, or banned
+ * the caller's session. */
 #define RUN_IOCTL_SETTLE _IO(0xCB, 0xA3)
 
 #endif
