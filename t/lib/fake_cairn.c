@@ -13,6 +13,7 @@
 
 #include "base/file_id.h"
 #include "base/internal_key.h"
+#include "base/lock_line.h"
 #include "base/patch.h"
 #include "client/large/content_expect.h"
 #include "client/file_access.h"
@@ -62,6 +63,7 @@ struct store {
     struct item *items;
     size_t count, capacity;
     uint64_t version;
+    uint64_t resumed_us; /* see fake_cairn_end_outage */
     unsigned references;
 };
 
@@ -501,6 +503,32 @@ static void set_attributes(struct cairn_attributes *to, const struct cairn_attri
     }
 }
 
+static bool is_unnumbered(const struct item *item, uint64_t id)
+{
+    if (item == NULL || cairn_file_id(item->key, item->key_size, &item->meta) != id) {
+        return false;
+    }
+    const struct attributes flags = { .mask = item->meta.attributes.mask,
+                                      .flags = item->meta.attributes.flags };
+    return internal_xattrs_of(&flags).kind == INTERNAL_NONE;
+}
+
+/* As request/files/session_judge.h has it. */
+static bool ends_living_session(const struct store *store, const struct cairn_request *request,
+                                const struct item *item)
+{
+    uint64_t dead_since_us = now_us(CLOCK_REALTIME) - LOCK_SESSION_DEAD_US;
+    return request->verb == CAIRN_DELETE && request->condition == CAIRN_IF_VERSION &&
+           item != NULL &&
+           internal_key_parse(span_of(item->key, item->key_size)).kind == INTERNAL_SESSION &&
+           (item->meta.time_us > dead_since_us || store->resumed_us > dead_since_us);
+}
+
+void fake_cairn_end_outage(struct cairn *cairn)
+{
+    cairn->store->resumed_us = now_us(CLOCK_REALTIME);
+}
+
 static int check_condition(struct store *store, const struct cairn_request *request,
                            const struct item *item, struct cairn_result *result)
 {
@@ -508,6 +536,13 @@ static int check_condition(struct store *store, const struct cairn_request *requ
         return CAIRN_MOVED;
     }
     result->meta.version = item != NULL ? item->meta.version : 0;
+    if (request->condition == FILE_ACCESS_IF_UNNUMBERED) {
+        return is_unnumbered(item, request->id) ? 0 : CAIRN_CONDITION_FAILED;
+    }
+    if (ends_living_session(store, request, item)) {
+        result->meta.time_us = now_us(CLOCK_REALTIME);
+        return CAIRN_CONDITION_FAILED;
+    }
     switch (request->condition == FILE_ACCESS_PATCH ? CAIRN_IF_VERSION : request->condition) {
     case CAIRN_ALWAYS:
         return 0;
@@ -853,7 +888,7 @@ void reporter_close(struct reporter *reporter, const struct reporter_facts *fact
 
 bool file_access_judges_sessions(const struct cairn *cairn)
 {
-    return false; /* like a cluster below feature level 15 */
+    return true;
 }
 
 unsigned file_access_exceeded_quotas(const struct cairn *cairn, const void *key, size_t key_size)

@@ -15,6 +15,9 @@ void fake_cairn_fail(struct cairn *cairn, unsigned skip, unsigned count, int cod
  * CAIRN_TIMEOUT instead. Blocking calls don't wait, but time out in the same case. */
 void fake_cairn_delay_ms(struct cairn *cairn, unsigned delay_ms);
 
+/* The cluster has been down until now, so the silence of mounts' sessions counts from here. */
+void fake_cairn_end_outage(struct cairn *cairn);
+
 /* Writes to this handle's contents stop at this offset with CAIRN_BUSY, as if a chunk had to leave
  * first; 0: nowhere. Nothing calls the writer back. */
 void fake_cairn_block_writes(struct cairn *cairn, uint64_t offset);

@@ -11,7 +11,7 @@ void content_local_renew(struct cairn_content *content)
 
 bool content_local_can_move(const struct cairn *cairn)
 {
-    return false;
+    return true;
 }
 
 int content_local_convert(struct cairn_content *content)

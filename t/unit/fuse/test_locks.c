@@ -569,6 +569,7 @@ static void test_an_outage_ends_no_lock(void **state)
     struct call *patient = ask_range(a, 2, 'w', 1, 1);
     patient->request.patience_us = UINT64_MAX;
     pass(120 * SECOND);
+    fake_cairn_end_outage(b->cairn);
     cut_off(b, false);
     pass(5 * SECOND);
     cut_off(a, false);
@@ -644,11 +645,11 @@ static void test_a_living_holder_refuses_at_once(void **state)
 
 static void test_dead_holders_are_ended_together_at_the_first_try(void **state)
 {
+    uint64_t since_us = time_us;
     assert_int_equal(now(a, 1, 'r'), 0);
     assert_int_equal(now(c, 1, 'r'), 0);
     a->is_stopped = c->is_stopped = true;
-    pass(20 * SECOND);
-    uint64_t since_us = time_us;
+    pass(5 * SECOND); /* their heartbeats are overdue */
     assert_int_equal(now(b, 1, 'w'), 0);
     assert_in_range(time_us - since_us, lock_times_usual.dead_us,
                     lock_times_usual.dead_us + SECOND);
@@ -664,7 +665,7 @@ static void test_an_overdue_holder_that_returns_keeps_its_lock(void **state)
 {
     assert_int_equal(now(a, 1, 'w'), 0);
     a->is_stopped = true;
-    pass(20 * SECOND);
+    pass(5 * SECOND);
     struct call *rival = ask(b, 1, 'w');
     pass(6 * SECOND);
     assert_int_equal(rival->answer, UNANSWERED);
