@@ -143,10 +143,6 @@ static void note_start(struct session *session, const struct heartbeat *beat,
         confirm(session, beat, result->meta.time_us);
         return;
     }
-    if (result->status == CAIRN_DENIED) {
-        host_log(LOG_WARNING, "no locks advice=\"upgrade all nodes to 0.2.0; older nodes need a "
-                              "grant on " INTERNAL_LOCKS "\"");
-    }
     forget(session);
     if (result->status == CAIRN_EXISTS || lock_record_may_retry(result->status)) {
         session->due_us = clock_now_us() + session->times.beat_us / 8;

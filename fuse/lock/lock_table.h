@@ -18,7 +18,7 @@ struct lock {
 };
 
 /* The upper half of `owner` for a lock that the mount holds itself. Such a lock conflicts only with
- * other mounts' locks. Mounts before 0.4.0 take it for a process's. */
+ * other mounts' locks. */
 #define LOCK_OWNER_MOUNT ((uint64_t)0xffffffff << 32)
 
 static inline bool lock_is_mounts(const struct lock *lock)

@@ -13,9 +13,7 @@
  *
  * A file's table is the key .cairn-locks/HASH/. A mount's session is .cairn-locks/mount-NUMBER/,
  * and has its host and pid. A line of a table counts only while the record of its session exists.
- * All releases since 0.1.0 use these records, so their mounts exclude each other. A waiter's line
- * names the session `ffffffffffffffff`, which never exists. Mounts before 0.4.0 therefore discard
- * it. */
+ * A waiter's line names the session `ffffffffffffffff`, which never exists. */
 #ifndef FUSE_LOCKS_H
 #define FUSE_LOCKS_H
 

@@ -41,7 +41,6 @@
 #include "base/hash.h"
 #include "base/lock_line.h"
 #include "base/mem.h"
-#include "client/file_access.h"
 #include "fuse/sys/host.h"
 
 enum {
@@ -108,11 +107,6 @@ bool object_is_rival_line(const struct lock_object *object, const struct lock *l
 {
     return line->session != LOCK_WAITER_SESSION && !is_own_line(object, line) &&
            rivals_verdict(&object->locks->rivals, line->session) != RIVAL_GONE;
-}
-
-bool object_may_announce(const struct lock_object *object)
-{
-    return !object->is_reader || file_access_judges_sessions(object->locks->session.cairn);
 }
 
 /* The granted locks, plus the current request's claim if it has reached `least`. A claim adds to
@@ -415,7 +409,7 @@ static void transact(struct lock_object *object, struct cairn_request write,
                                               .condition = CAIRN_IF_ABSENT };
     }
     size_t count = 1 + ended->count;
-    if (object->stored.text != NULL && object_may_announce(object)) { /* to notice a knock */
+    if (object->stored.text != NULL) { /* to notice a knock */
         checks[count++] = (struct cairn_check){ .key = write.key,
                                                 .key_size = write.key_size,
                                                 .condition = CAIRN_IF_VERSION,

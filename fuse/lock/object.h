@@ -98,8 +98,6 @@ void object_check(const struct lock_object *object);
 bool object_is_matched(const struct lock_object *object);
 /* Whether the line is a lock of another session that is not known to have ended. */
 bool object_is_rival_line(const struct lock_object *object, const struct lock *line);
-/* Whether the nodes let this user add and remove waiters' lines. */
-bool object_may_announce(const struct lock_object *object);
 
 /* --- queue.c */
 

@@ -3,10 +3,8 @@
  * it for eight (lock_session.c). Time in which the cluster took no heartbeats should not count
  * either.
  *
- * From feature level 15 the primary sees to both, so the rival sends the delete at once, and
- * repeats it while the heartbeat is overdue. Below that level the rival watches the record for
- * twelve seconds by its own clock. Each answer counts for at most a second, which leaves outages
- * out.
+ * The primary sees to both (request/files/session_judge.h). So the rival sends the delete at once,
+ * and repeats it while the heartbeat is overdue.
  *
  * Clocks decide only whether a heartbeat is overdue, and so whether a request waits for the
  * verdict. A wrong clock cannot end a session early. */
@@ -17,7 +15,6 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "client/file_access.h"
 #include "fuse/sys/host.h"
 
 enum {
@@ -41,7 +38,6 @@ struct rival {
     uint64_t asked_us;  /* when the last request was sent */
     uint64_t newest_us; /* `version` was still the newest after this time */
     uint64_t beaten_us; /* it was stored after this time; 0: unknown */
-    uint64_t silent_us; /* for how long the cluster has answered with it since */
     uint64_t looked_us; /* when the last answer came */
     uint64_t wanted_us; /* when the verdict was last of interest */
     uint64_t logged_us; /* by rivals_log; 0: never */
@@ -172,16 +168,11 @@ static void looked(void *arg, struct cairn_result *result)
         rival->stored_us = result->meta.time_us;
         rival->seen_us = now_us;
         rival->beaten_us = rival->newest_us;
-        rival->silent_us = 0;
-    } else {
-        rival->silent_us += gap_us < 2 * look_period_us(rival) ? gap_us : 2 * look_period_us(rival);
     }
     rival->newest_us = rival->asked_us;
     enum rival_verdict verdict =
         has_just_beaten ? RIVAL_ALIVE : judge(rival, session_nodes_now_us(own));
-    bool may_delete = file_access_judges_sessions(own->cairn)
-                          ? verdict == RIVAL_OVERDUE || (is_new && !has_just_beaten)
-                          : rival->silent_us >= own->times.dead_us;
+    bool may_delete = verdict == RIVAL_OVERDUE || (is_new && !has_just_beaten);
     if (rival->is_contested && may_delete) {
         ask(rival,
             (struct cairn_request){

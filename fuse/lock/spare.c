@@ -7,7 +7,7 @@
  *     unlock the pending byte        shared            pending, shared
  *     unlock all                                                         yes
  *
- * The lines are ordinary read locks of that owner, so released mounts need not know of this. They
+ * The lines are ordinary read locks of that owner, so other mounts need not know of this. They
  * grant nothing: each call is still queued, checked and prepared as usual.
  *
  * S1  An object has spare lines for at most one owner, and only while that owner has or claims one

@@ -7,14 +7,13 @@
  * blocked: that would deadlock a process that holds a shared lock and needs a second one.
  *
  * A distant mount cannot add its line while near ones change the table more than once in a round
- * trip. From feature level 15, it *knocks* after 200 ms of that: an unconditional SETATTR puts its
- * session into the table's mtime. That fails the next conditional write, whose mount reads the
- * table, and adds a line on behalf of the distant one.
+ * trip. After 200 ms of that it *knocks*: an unconditional SETATTR puts its session into the
+ * table's mtime. That fails the next conditional write, whose mount reads the table, and adds a
+ * line on behalf of the distant one.
  *
  * The lines exclude nobody, so losing one is harmless, and its mount adds it again. Any write drops
  * the lines of mounts whose heartbeat is more than 4 seconds old. */
 #include "base/lock_line.h"
-#include "client/file_access.h"
 #include "object.h"
 
 enum {
@@ -76,15 +75,14 @@ static bool strike(const struct lock *announced[], size_t count, const struct lo
 bool waiters_collect(const struct lock_object *object, uint64_t now_us, struct lock_table *out)
 {
     const struct lock *announced[OWN_LINES_MAX];
-    bool may_change = object_may_announce(object), differs = false;
-    size_t count = may_change ? find_announced(object, now_us, announced) : 0;
+    size_t count = find_announced(object, now_us, announced);
+    bool differs = false;
     for (size_t i = 0; i < object->stored.lines.count; i++) {
         const struct lock *line = &object->stored.lines.locks[i];
         if (!is_waiter(line)) {
             continue;
         }
-        if (!may_change ||
-            (is_own(object, line) ? strike(announced, count, line) : !is_dead(object, line))) {
+        if (is_own(object, line) ? strike(announced, count, line) : !is_dead(object, line)) {
             lock_table_add(out, line);
         } else if (is_own(object, line)) {
             differs = true;
@@ -128,7 +126,7 @@ bool waiters_knock(const struct lock_object *object, uint64_t now_us, struct cai
         .attributes = { .mask = CAIRN_ATTR_MTIME, .mtime_us = session->id },
     };
     return waits && object->losing_us != 0 && now_us >= object->losing_us + KNOCK_US &&
-           session_has_begun(session) && file_access_judges_sessions(session->cairn);
+           session_has_begun(session);
 }
 
 /* A knock does not say which lock is wanted, so its lines ask for the whole file. */

@@ -1,6 +1,5 @@
 /* Mounts that lock the same file, on a cluster in memory: who waits and who gets the lock, what a
- * failed request leaves, and what becomes of a mount that falls silent. The cluster is below feature
- * level 15, so rivals judge sessions themselves. */
+ * failed request leaves, and what becomes of a mount that falls silent. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
