@@ -1,19 +1,20 @@
 /* A lock belongs to the file and not to its name, so its *place* in the cluster is derived from the
- * number by which the record names its extended attributes. The file id would serve too, but
- * released mounts do not lock there.
+ * number by which the record names its extended attributes.
  *
- * P1  The first lock gives the file its number. From feature level 15, whoever may read the file can
- *     do that, whichever version it has by then.
+ * P1  The first lock gives the file its number. Whoever may read the file can do that, whichever
+ *     version it has by then.
  * P2  The number is derived from the file id where possible. So a mount that finds its open file
  *     removed can *guess* a number that it has never seen. If the id yields none, the lock fails,
  *     except on the one mount that has itself deleted the file without a number.
- * P3  Below level 15, and on released mounts, a user who may not write the record locks its key. The
- *     transaction that gives the number checks that the key is not locked, and the holder of a key's
- *     lock checks again for a number, so a file never uses both places.
- * P4  From level 15, a file is never locked both under a guess and under a random number. Before a
- *     mount uses the latter, it stores a *mark* for the file id. It then checks that the file still
- *     exists, or else that the derived number has no table. A mount that guesses stores its lock,
- *     and then checks that there is no mark. Each writes before it reads, so one sees the other.
+ * P3  Data from before 0.4.0 can have a *leftover* table, which is derived from the key of a file
+ *     without a number. The file is then locked there, until the last unlock removes that table.
+ *     The transaction that gives the number checks that there is none, and the holder of a lock in
+ *     it checks again for a number, so a file never uses both places. A leftover table does not
+ *     follow its file to another key.
+ * P4  A file is never locked both under a guess and under a random number. Before a mount uses the
+ *     latter, it stores a *mark* for the file id. It then checks that the file still exists, or
+ *     else that the derived number has no table. A mount that guesses stores its lock, and then
+ *     checks that there is no mark. Each writes before it reads, so one sees the other.
  *
  * The number is stored in one transaction with an empty list of attributes, which reserves it. That
  * changes the file's version, because a rename that has read the record before must not drop the
@@ -23,8 +24,8 @@
  * other file gets a random number, because its id can be guessed from its key. A user who could
  * predict a number could collect a ticket for it without being allowed to read the file. Numbers
  * have 30 bits, and a file whose derived number is taken gets a random one too. That happens to one
- * file in a thousand when a million files have numbers. The number is also random if an older
- * mount, an import, a restore or an undo gives it.
+ * file in a thousand when a million files have numbers. The number is also random if an import, a
+ * restore or an undo gives it.
  *
  * A lock that P2 or P4 refuses fails with ENOLCK. The mount that P2 excepts uses a private table. A
  * mark is an empty table whose key is derived from the whole file id, and it is never removed.
@@ -44,10 +45,7 @@
 #include "fuse/op/errors.h"
 #include "locked.h"
 
-enum {
-    BY_VERSION_MAX = 16, /* P3: for a file that keeps changing; then its key is locked */
-    ATTEMPTS_MAX = 64,
-};
+enum { ATTEMPTS_MAX = 64 };
 
 /* The nodes judge access to a lock table by the user's rights on this key. */
 static void name_table(struct placing *self, struct span key, char table[INTERNAL_KEY_BYTES])
@@ -86,11 +84,6 @@ static void place_by_number(struct placing *self, uint32_t number)
 
 static void read_record(struct op *op, int error);
 
-static bool has_unnumbered_condition(const struct placing *self)
-{
-    return file_access_judges_sessions(self->op.mount->cairn); /* both come with level 15 */
-}
-
 /* --- Marks (P4) */
 
 /* A mark is an empty table at a local place, which is open to all users who know the file id. */
@@ -107,8 +100,7 @@ static struct cairn_request mark_request(struct placing *self, char table[INTERN
 static bool needs_mark(const struct placing *self, uint32_t number)
 {
     uint32_t derived = inode_derive_number(self->inode->id);
-    return derived != 0 && number != derived && number != self->inode->marked_number &&
-           has_unnumbered_condition(self);
+    return derived != 0 && number != derived && number != self->inode->marked_number;
 }
 
 static void mark_stored(struct op *op, struct cairn_result *result)
@@ -178,20 +170,19 @@ static void derived_table_read(struct op *op, struct cairn_result *result)
 
 /* --- Giving a number */
 
-enum { ITEM_KEY_IS_UNLOCKED, ITEM_LIST }; /* of give_number */
+enum { ITEM_NO_LEFTOVER, ITEM_LIST }; /* of give_number */
 
 static void numbered(struct op *op, const struct cairn_outcome *outcome)
 {
     struct placing *self = OP_STATE(struct placing, op);
     int status = outcome->status;
     bool is_refused = status == CAIRN_CONDITION_FAILED || status == CAIRN_EXISTS;
-    bool has_failed = status != 0 && status != CAIRN_ABORTED && !is_refused;
-    if (has_failed && has_unnumbered_condition(self)) {
+    if (status != 0 && status != CAIRN_ABORTED && !is_refused) {
         self->placed(op, lock_record_errno(status));
         return;
     }
     self->is_number_taken |= is_refused && outcome->failed == ITEM_LIST;
-    self->may_give_number = !has_failed && !(is_refused && outcome->failed == ITEM_KEY_IS_UNLOCKED);
+    self->may_give_number = !(is_refused && outcome->failed == ITEM_NO_LEFTOVER); /* P3 */
     self->attempts++;
     read_record(op, 0);
 }
@@ -223,11 +214,11 @@ static void tmpfile_numbered(struct op *op, struct cairn_result *result)
         number_tmpfile(self);
         return;
     }
-    if (result->status != 0 && has_unnumbered_condition(self)) {
+    if (result->status != 0) {
         self->placed(op, lock_record_errno(result->status));
         return;
     }
-    if (result->status == 0 && xattr_id(&meta) == 0) {
+    if (xattr_id(&meta) == 0) {
         meta.attributes =
             (struct cairn_attributes){ .mask = CAIRN_ATTR_FLAGS, .flags = self->number };
         data_set_attributes(data, &meta.attributes);
@@ -255,17 +246,15 @@ static void give_number(struct placing *self, const struct mapping_target *file,
 {
     char list[XATTR_KEY_BYTES];
     const char *table = self->place.table;
-    struct cairn_check is_unlocked = { .key = table,
-                                       .key_size = strlen(table),
-                                       .condition = CAIRN_IF_ABSENT };
+    struct cairn_check has_no_leftover = { .key = table,
+                                           .key_size = strlen(table),
+                                           .condition = CAIRN_IF_ABSENT };
     struct cairn_request writes[] = {
         draw_number(self, list),
         { .verb = CAIRN_SETATTR,
           .key = file->key,
           .key_size = file->key_size,
-          .condition =
-              has_unnumbered_condition(self) ? FILE_ACCESS_IF_UNNUMBERED : CAIRN_IF_VERSION,
-          .version = meta->version,
+          .condition = FILE_ACCESS_IF_UNNUMBERED,
           .id = self->inode->id,
           .attributes.mask = CAIRN_ATTR_FLAGS },
     };
@@ -274,7 +263,7 @@ static void give_number(struct placing *self, const struct mapping_target *file,
         setattr_keep_time(&writes[1].attributes, meta);
     }
     struct cairn_transaction transaction = {
-        .checks = &is_unlocked, .check_count = 1, .writes = writes, .write_count = 2
+        .checks = &has_no_leftover, .check_count = 1, .writes = writes, .write_count = 2
     };
     op_transact(&self->op, &transaction, numbered);
 }
@@ -288,9 +277,7 @@ static void derived_list_reached(struct op *op, struct cairn_result *result)
     char list[XATTR_KEY_BYTES];
     int status = result->status;
     xattr_key(self->number, list);
-    if (status == CAIRN_DENIED && !has_unnumbered_condition(self)) {
-        place_by_number(self, 0); /* P3 */
-    } else if (status != 0 && status != CAIRN_NOT_FOUND && status != CAIRN_EXISTS) {
+    if (status != 0 && status != CAIRN_NOT_FOUND && status != CAIRN_EXISTS) {
         self->placed(op, lock_record_errno(status));
     } else if (self->is_mark_stored) {
         char table[INTERNAL_KEY_BYTES];
@@ -380,9 +367,7 @@ static void record_read(struct op *op, struct cairn_result *result)
         inode_key(&mount->inodes, inode, &file);
         inode_rebind(&mount->inodes, inode, &result->meta);
         set_place(self, file.key, file.key_size, true);
-        if (self->may_give_number &&
-            (has_unnumbered_condition(self) ||
-             (self->attempts < BY_VERSION_MAX && may_write(self, &file)))) {
+        if (self->may_give_number) {
             give_number(self, &file, &result->meta);
         } else {
             self->placed(op, 0);

@@ -64,11 +64,6 @@ void locks_keep_access(const struct locks *locks);
 void locks_log_holder(struct locks *locks, const struct lock *lock, const char *event,
                       const char *path);
 
-enum table_use { TABLE_UNUSED, TABLE_IN_DOUBT, TABLE_HELD };
-/* Whether a stored table has a lock of a living session. Like a request for a lock, it ends the
- * sessions of dead hosts. Call it again and again while the answer is in doubt. */
-enum table_use locks_judge_table(struct locks *locks, const char *text, size_t size);
-
 /* --- Requests */
 
 enum lock_verb {

@@ -8,7 +8,6 @@
 
 #include "fuse/file/damage.h"
 #include "fuse/file/holder.h"
-#include "fuse/file/name_lock.h"
 #include "fuse/file/pages.h"
 #include "fuse/file/unlinks.h"
 #include "fuse/file/writeback.h"
@@ -32,7 +31,6 @@ struct link {
     struct refresh file;
     struct file_pause pause;
     struct name name;
-    struct name_lock lock;
     struct owner_check owners;
 };
 
@@ -61,7 +59,6 @@ static void link_read(struct op *op, int error)
 static int link_errno(int status)
 {
     switch (status) {
-    case CAIRN_UNSUPPORTED:
     case CAIRN_LINKED:
         return EPERM;
     case CAIRN_LIMIT:
@@ -82,25 +79,13 @@ static void existence_checked(struct op *op, int error)
     link_paused(op, exists ? EEXIST : error);
 }
 
-static void link_again(struct op *op, int error)
-{
-    if (!op_failed(op, error)) {
-        op_find_name(op, &OP_STATE(struct link, op)->name, existence_checked);
-    }
-}
-
 static void link_answered(void *arg, struct cairn_result *result)
 {
     struct link *self = arg;
     op_end_wait(&self->op);
     bool is_outdated = result->status == CAIRN_EXISTS || result->status == CAIRN_CONDITION_FAILED;
-    bool may_retry =
-        (is_outdated || result->status == CAIRN_DENIED) && ++self->attempts < ATTEMPTS_MAX;
-    if (may_retry && op_await_name_lock(&self->op, &self->lock, result->status, link_again)) {
-        return;
-    }
-    if (may_retry && is_outdated) {
-        link_again(&self->op, 0);
+    if (is_outdated && ++self->attempts < ATTEMPTS_MAX) {
+        op_find_name(&self->op, &self->name, existence_checked);
         return;
     }
     if (result->status != 0) {
@@ -120,7 +105,7 @@ static void link_send(struct op *op, int error)
     struct link *self = OP_STATE(struct link, op);
     const struct mapping_target *name = &self->name.found.target;
     struct mapping_target file, marker;
-    struct cairn_check checks[3];
+    struct cairn_check checks[2];
     if (refusal_is_due_for_change(op->mount, self->knode, error_is_missing(error))) {
         op_refuse(op, self->knode);
         return;
@@ -147,8 +132,6 @@ static void link_send(struct op *op, int error)
             .key = file.key, .key_size = file.key_size, .condition = CAIRN_IF_ID, .id = inode->id
         };
     }
-    count += name_lock_check(&self->lock, op->mount, span_of(file.key, file.key_size), &inode->meta,
-                             checks + count);
     struct claim claim;
     struct cairn_linking linking = {
         .claim = claim_make(&claim, op->mount, op->uid, op_label(op)),

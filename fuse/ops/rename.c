@@ -36,7 +36,6 @@
 #include "fuse/file/backlog.h"
 #include "fuse/file/damage.h"
 #include "fuse/file/holder.h"
-#include "fuse/file/name_lock.h"
 #include "fuse/file/unlinks.h"
 #include "fuse/file/writeback.h"
 #include "fuse/inode/known.h"
@@ -61,8 +60,7 @@ struct side {
     struct name name;
     struct tree tree;
     struct file_pause pause;
-    size_t link_cursor; /* in the tree */
-    struct name_lock lock;
+    size_t link_cursor;   /* in the tree */
     struct inode *moving; /* the directory that was marked is_moving; a reference, or NULL */
     struct inode *inode;  /* of what was found; a reference, or NULL */
 };
@@ -72,8 +70,6 @@ struct rename {
     struct side from, to;
     struct side *reading;
     unsigned flags, attempts, conversions;
-    size_t lock_checks; /* the first conditions of the transaction, on lock tables */
-    int refusal;        /* the status that they may have caused */
     uint64_t asks_again_us;
     struct buf marked;     /* the keys whose records ask other mounts to yield */
     uint64_t same_version; /* of the source link when the target was last found to be its file */
@@ -242,24 +238,6 @@ static void yielded(struct op *op, int error)
     }
 }
 
-static void source_unlocked(struct op *op, int error)
-{
-    struct rename *self = OP_STATE(struct rename, op);
-    if (error != 0 || !op_await_name_lock(op, &self->to.lock, self->refusal, yielded)) {
-        yielded(op, error);
-    }
-}
-
-/* Returns whether a lock on a name may have refused the transaction. */
-static bool awaits_locks(struct rename *self, const struct cairn_outcome *outcome)
-{
-    self->refusal = outcome->status;
-    return self->lock_checks > 0 &&
-           (outcome->status == CAIRN_DENIED || outcome->failed < self->lock_checks) &&
-           (op_await_name_lock(&self->op, &self->from.lock, self->refusal, source_unlocked) ||
-            op_await_name_lock(&self->op, &self->to.lock, self->refusal, yielded));
-}
-
 static void sent(struct op *op, const struct cairn_outcome *outcome)
 {
     struct rename *self = OP_STATE(struct rename, op);
@@ -269,9 +247,6 @@ static void sent(struct op *op, const struct cairn_outcome *outcome)
                      (status != 0 && data_errno(status) == EINVAL && name_is_link(&self->to.name));
     self->to.name.refusals += status == CAIRN_MOVED && self->attempts > ATTEMPTS_MIN / 2;
     op->must_finish = false;
-    if (awaits_locks(self, outcome)) {
-        return;
-    }
     if (status == CAIRN_EXISTS || status == CAIRN_NOT_FOUND || status == CAIRN_CONDITION_FAILED ||
         status == CAIRN_MOVED || status == CAIRN_ABORTED || is_linked) {
         conflicted(self);
@@ -354,15 +329,6 @@ static void note_ancestors(struct plan *plan, struct mount *mount, const struct 
     }
 }
 
-static size_t check_lock(struct side *side, struct mount *mount, struct cairn_check *check)
-{
-    const struct resolve *found = &side->name.found;
-    struct span key = span_of(found->target.key, found->target.key_size);
-    return found->kind == RESOLVE_FILE
-               ? name_lock_check(&side->lock, mount, key, &found->value_meta, check)
-               : 0;
-}
-
 static void send_plan(struct op *op, int error)
 {
     struct rename *self = OP_STATE(struct rename, op);
@@ -377,22 +343,19 @@ static void send_plan(struct op *op, int error)
     }
     struct plan plan;
     struct cairn_link_writes links;
-    struct cairn_check checks[3];
+    struct cairn_check check;
     struct mapping_target marker;
     uint64_t ancestors[INODE_DEPTH_MAX], above_to[INODE_DEPTH_MAX], above_from[INODE_DEPTH_MAX];
     const struct cairn_range *ranges[2];
     error = plan_init(&plan, op->mount, &from->tree, &to->tree, is_exchange(self));
     if (!op_failed(op, error)) {
-        struct cairn_transaction transaction = { .checks = checks, .ranges = ranges };
-        size_t count = check_lock(from, op->mount, checks);
-        count += is_exchange(self) ? check_lock(to, op->mount, checks + count) : 0;
-        self->lock_checks = count;
+        struct cairn_transaction transaction = { .checks = &check, .ranges = ranges };
         if (!is_exchange(self)) {
             plan_replacement(self, &plan, &links);
         }
         /* Otherwise a record of the same directory is a condition already. */
         if (!is_exchange(self) && from->name.directory != to->name.directory) {
-            count += name_check_directory(&to->name, op->mount, checks + count, &marker);
+            transaction.check_count = name_check_directory(&to->name, op->mount, &check, &marker);
             plan.writes[0].ancestors = ancestors;
             plan.writes[0].ancestor_count = name_ancestors(&to->name, op->mount, ancestors);
         }
@@ -405,7 +368,6 @@ static void send_plan(struct op *op, int error)
                 ranges[transaction.range_count++] = side->tree.range;
             }
         }
-        transaction.check_count = count;
         transaction.writes = plan.writes;
         transaction.write_count = plan.write_count;
         transaction.moves = plan.moves;
