@@ -91,7 +91,6 @@ struct lock_request {
     struct locker *locker;
     struct lock lock;     /* without `session` and `via` */
     bool waits;           /* LOCK_TAKE: for other owners' locks */
-    bool skips_mounts;    /* LOCK_TEST: ignores the mounts that have a lock of their own here */
     uint64_t patience_us; /* for a cluster that does not answer; UINT64_MAX: no limit */
     /* The request has the queue to itself, and must call lock_request_prepared, now or later. A new
      * holder now loads the file, and one that gives a lock up stores it. If the session is lost

@@ -69,21 +69,9 @@ static bool step_aside(struct lock_request *request, enum request_state state, u
     return false;
 }
 
-static bool has_mounts_lock(const struct lock_table *table, uint64_t session)
-{
-    for (size_t i = 0; i < table->count; i++) {
-        if (table->locks[i].session == session && lock_is_mounts(&table->locks[i])) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static bool is_obstacle(const struct lock_request *request, const struct lock *line)
 {
-    const struct lock_object *object = request->object;
-    return lock_excludes(line, &request->lock) && object_is_rival_line(object, line) &&
-           !(request->skips_mounts && has_mounts_lock(&object->stored.lines, line->session));
+    return lock_excludes(line, &request->lock) && object_is_rival_line(request->object, line);
 }
 
 /* A lock of another mount that conflicts with the request, or NULL. Prefers one whose holder is

@@ -13,13 +13,12 @@
  *                                            it has closed it
  *
  *     stage      the mount's own locks
- *     READING    read: NAME's shared range, and the writers' bytes of NAME-shm
+ *     READING    read: NAME's shared range
  *     CLAIMING   also write: NAME's pending byte, which keeps new connections of other mounts out
  *     OWNING     also write: NAME's shared range
  *
  * D1  While a mount has an index, no other mount changes NAME or NAME-wal. The index stays valid.
- * D2  Mounts before 0.4.0 keep their index in the cluster, and write without owning. The lock on
- *     NAME-shm stops their writers, and a mount does not attach while one has a connection.
+ * D2  The cluster has no lock on NAME-shm. Mounts exclude each other only through NAME.
  * D3  Two mounts that both keep trying to write would wait for each other for ever. The one without
  *     the claim gives up its locks on NAME. Its ownership is then lost.
  * D4  A write lock on NAME ends only after NAME-wal is stored. Under that lock SQLite writes
@@ -506,82 +505,21 @@ static void store_log(struct op *op, int error)
     }
 }
 
-/* Makes SQLite close the index and try again. It would take a failed GETLK for an I/O error. */
-static void reply_busy(fuse_req_t request, const struct shm_call *call)
+/* Another host may have created the index first, which does no harm. */
+static void index_stored(struct op *op, int error)
 {
-    struct flock held = { .l_type = F_WRLCK, .l_start = SQLITE_OPEN_BYTE, .l_len = 1, .l_pid = -1 };
-    if (call->is_test) {
-        fuse_reply_lock(request, &held);
-    } else {
-        fuse_reply_err(request, EAGAIN);
-    }
+    const struct data *index = HELD(op)->ownership->memory;
+    store_log(op, data_is_unstored(index) && data_needs_commit(index) ? error : 0);
 }
 
-/* D2 */
-static void older_mounts_tested(struct op *op, int error)
+/* Other hosts see the index as an empty file (ownership.c, M4). */
+static void store_index(struct op *op, int error)
 {
-    struct held_call *self = HELD(op);
-    if (error == EAGAIN) {
-        database_log_rival(self->ownership->database, &self->request.obstacle);
-        reply_busy(op->request, &self->call);
-        op_free(op);
+    struct data *index = HELD(op)->ownership->memory;
+    if (error == 0 && data_is_unstored(index)) {
+        op_data(op, index, DATA_COMMIT, index_stored);
     } else {
         store_log(op, error);
-    }
-}
-
-static void test_database(struct op *op, int error);
-
-/* A current mount looks like an older one for a moment, while it opens or closes the database. */
-static void database_tested(struct op *op, int error)
-{
-    if (error == EAGAIN && clock_now_us() < HELD(op)->until_us) {
-        op_sleep(op, READERS_POLL_US, test_database);
-    } else {
-        older_mounts_tested(op, error);
-    }
-}
-
-static void test_database(struct op *op, int error)
-{
-    struct lock shared = { .first = SQLITE_SHARED_FIRST,
-                           .last = SQLITE_SHARED_LAST,
-                           .is_write = true };
-    const struct ownership *self = HELD(op)->ownership;
-    if (error != 0 || self->is_lost) {
-        older_mounts_tested(op, self->is_lost ? EIO : error);
-    } else {
-        held_call_lock(op, NULL, lock_object_place(self->on_database->object), shared,
-                       database_tested);
-    }
-}
-
-/* An older mount stores the log between its releases of the other two files, in either order. */
-static void test_older_mounts(struct op *op, int error)
-{
-    struct lock open = { .first = SQLITE_OPEN_BYTE, .last = SQLITE_OPEN_BYTE, .is_write = true };
-    HELD(op)->until_us = clock_now_us() + READERS_WAIT_US;
-    if (error != 0) {
-        older_mounts_tested(op, error);
-    } else {
-        held_call_lock(op, NULL, &HELD(op)->placing.place, open, test_database);
-    }
-}
-
-static void bar_older_mounts(struct op *op, int error)
-{
-    struct held_call *self = HELD(op);
-    struct lock writers = { .first = SQLITE_WRITE_BYTE, .last = SQLITE_CHECKPOINT_BYTE };
-    if (!op_failed(op, error)) {
-        held_call_lock(op, self->ownership->on_memory, &self->placing.place, writers,
-                       test_older_mounts);
-    }
-}
-
-static void find_index_place(struct op *op, int error)
-{
-    if (!op_failed(op, error)) {
-        op_find_lock_place(&HELD(op)->placing, true, bar_older_mounts);
     }
 }
 
@@ -591,8 +529,7 @@ static void attach(struct op *op)
     const struct lock_object *connections = lockers_object(self->database->inode);
     struct lock shared = { .first = SQLITE_SHARED_FIRST, .last = SQLITE_SHARED_LAST };
     if (!op_failed(op, connections == NULL ? EAGAIN : 0)) {
-        held_call_lock(op, self->on_database, lock_object_place(connections), shared,
-                       find_index_place);
+        held_call_lock(op, self->on_database, lock_object_place(connections), shared, store_index);
     }
 }
 
@@ -655,6 +592,17 @@ static int join(struct description *description)
     ownership_join(self != NULL ? self : ownership_new(description->data, database, log),
                    description);
     return 0;
+}
+
+/* Makes SQLite close the index and try again. It would take a failed GETLK for an I/O error. */
+static void reply_busy(fuse_req_t request, const struct shm_call *call)
+{
+    struct flock held = { .l_type = F_WRLCK, .l_start = SQLITE_OPEN_BYTE, .l_len = 1, .l_pid = -1 };
+    if (call->is_test) {
+        fuse_reply_lock(request, &held);
+    } else {
+        fuse_reply_err(request, EAGAIN);
+    }
 }
 
 /* A connection that was opened after the loss has read nothing. It may wait under its busy_timeout

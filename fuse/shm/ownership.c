@@ -19,8 +19,8 @@
  *     returns.
  *
  * The mount's own lock is a line in an ordinary lock table. So the session, the rivals and the
- * fence work as for any lock, and released mounts respect it. For M5, file/versions.c marks a file
- * whose bytes have given way to another client's. */
+ * fence work as for any lock. For M5, file/versions.c marks a file whose bytes have given way to
+ * another client's. */
 #include "ownership.h"
 
 #include <errno.h>
@@ -373,16 +373,14 @@ void held_call_lock(struct op *op, struct locker *locker, const struct lock_plac
 {
     struct held_call *self = HELD(op);
     struct locks *locks = holder_locks(op->mount);
-    lock.owner = self->ownership != NULL ? self->ownership->owner : LOCK_OWNER_MOUNT;
+    lock.owner = self->ownership->owner;
     lock.pid = op->thread;
-    self->request =
-        (struct lock_request){ .verb = locker != NULL ? LOCK_TAKE : LOCK_TEST,
-                               .locker = locker,
-                               .lock = lock,
-                               .skips_mounts = locker == NULL && self->ownership != NULL,
-                               .patience_us = holder_patience_us(op->mount),
-                               .prepare = prepare,
-                               .done = locked };
+    self->request = (struct lock_request){ .verb = LOCK_TAKE,
+                                           .locker = locker,
+                                           .lock = lock,
+                                           .patience_us = holder_patience_us(op->mount),
+                                           .prepare = prepare,
+                                           .done = locked };
     op_wait(op, step, limit_of(self), interrupt, NULL);
     locks_submit(locks, place, &self->request);
     locks_run(locks);

@@ -112,9 +112,8 @@ struct held_call *held_call_start(fuse_req_t request, const struct shm_call *cal
                                   struct ownership *ownership);
 /* Waits until no other call is changing the ownership. Others wait until the operation ends. */
 void held_call_serialize(struct op *op, op_step step);
-/* Takes the lock for the mount, or tests it if `locker` is NULL. It does not wait for holders. A
- * test for an ownership ignores the mounts that have one too. The step gets an error of struct
- * lock_request; after EAGAIN, request.obstacle is set. */
+/* Takes the lock for the call's ownership. It does not wait for holders. The step gets an error of
+ * struct lock_request; after EAGAIN, request.obstacle is set. */
 void held_call_lock(struct op *op, struct locker *locker, const struct lock_place *place,
                     struct lock lock, op_step step);
 /* Ends the operation, and passes the request to its handler. */
