@@ -24,8 +24,7 @@ uint64_t meta_mtime_us(const struct cairn_meta *meta);
 uint64_t meta_ctime_us(const struct cairn_meta *meta);
 /* A mount whose rename of a directory keeps failing asks the others to stay out for a moment. It
  * stores meta_yield_mark as the time of the markers and of busy files. So does a mount whose appends
- * to a file keep losing. A mount of 0.1.0 marks a file that it renames without a transaction. A mark
- * counts for three seconds. */
+ * to a file keep losing. A mark counts for three seconds. */
 uint64_t meta_yield_mark(const struct cairn_meta *meta);
 bool meta_asks_to_yield(const struct cairn_meta *meta, uint64_t wall_us);
 /* Whether no mount has written the key. Such a key has a new derived id after each write. */

@@ -8,8 +8,8 @@
  * many files at once, and stop answering if they are not in its page cache.
  *
  * It chooses the files that free the most bytes, so as few as possible change. It spares the newest
- * ones, which are the most likely to be open: a converted file is slower to write in place, and a
- * mount before 0.4.0 takes the conversion for a conflict with its unstored edits. */
+ * ones, which are the most likely to be open, because a converted file is slower to write in place.
+ * */
 #include "convert.h"
 
 #include <errno.h>
@@ -126,8 +126,8 @@ static void store(void *arg)
     }
 }
 
-/* Returns by how much a conversion would shorten the record. Released mounts read the value of a
- * symbolic link or a device only from its record. */
+/* Returns by how much a conversion would shorten the record. Mounts read the value of a symbolic
+ * link or a device only from its record. */
 static uint64_t gain_of(const struct cairn_meta *meta, uint64_t record_bytes)
 {
     uint64_t pieces = (meta->size + CHUNK_BYTES - 1) / CHUNK_BYTES;

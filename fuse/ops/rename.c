@@ -21,17 +21,12 @@
  * three seconds, other mounts then wait before they enter these directories or store these files.
  * Other clients ignore that bit, so a node that sees a third attempt also parks other sessions'
  * writes under both prefixes, until the rename commits or two seconds have passed
- * (request/txn/reservations.h). A rename that fails clears the bits.
- *
- * Mounts of 0.1.0 know no ids. A rename therefore also keeps two things in the record's flags: the
- * number under which they find locks and extended attributes, and a hash of the old key, by which
- * they recognize a renamed log. */
+ * (request/txn/reservations.h). A rename that fails clears the bits. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/check.h"
-#include "client/large/content_local.h"
 #include "dentry_change.h"
 #include "fuse/file/backlog.h"
 #include "fuse/file/damage.h"
@@ -158,14 +153,10 @@ static void conflicted(struct rename *self)
 
 /* --- Too large */
 
-/* After EXDEV, mv(1) copies and deletes. It then loses what others write meanwhile, and reports
- * success. That remains only for clusters that cannot rename the directory for every user. */
+/* It avoids EXDEV, after which mv(1) copies and deletes. That loses what others write meanwhile,
+ * and reports success. */
 static void refuse_size(struct op *op)
 {
-    if (!content_local_can_move(op->mount->cairn)) {
-        op_fail(op, EXDEV);
-        return;
-    }
     host_log(LOG_ERR,
              "a directory has too many entries to be renamed entries_max=%d advice=\"move its "
              "entries one by one, or stop its writers and copy it\"",
@@ -191,7 +182,7 @@ static void shrink(struct rename *self, int error)
     struct mapping_target base = self->reading->tree.base;
     if (self->reading == &self->to && !is_exchange(self)) {
         op_fail(op, ENOTEMPTY);
-    } else if (error == EFBIG || !content_local_can_move(op->mount->cairn)) {
+    } else if (error == EFBIG) {
         refuse_size(op);
     } else if (self->conversions++ == CONVERSIONS_MAX) {
         op_fail(op, EBUSY);

@@ -9,7 +9,6 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
-#include "base/hash.h"
 #include "base/mem.h"
 #include "client/files/record_move.h"
 #include "fsformat/xattr_list.h"
@@ -343,19 +342,6 @@ void tree_withdraw_marks(struct op *op, const struct buf *marked)
 
 /* --- Planning */
 
-/* Mounts of 0.1.0 find a file's locks and extended attributes by the number in its flags. Without
- * one, they recognize a renamed log by a hash of its former key there. */
-static uint32_t moved_flags(const struct tree_item *item)
-{
-    uint32_t number = xattr_id(&item->meta);
-    if (key_is_marker(&item->meta)) {
-        return CAIRN_FLAG_DIRECTORY | number;
-    }
-    uint32_t origin = (uint32_t)hash_bytes(item->bytes, item->key_size);
-    return number != 0 ? number
-                       : (origin & ~(uint32_t)CAIRN_FLAG_DIRECTORY) | CAIRN_FLAG_DIRECTORY << 1;
-}
-
 static void adjust_attributes(struct cairn_attributes *attributes, const struct mount *mount,
                               const struct tree_item *item, bool replaces)
 {
@@ -368,7 +354,8 @@ static void adjust_attributes(struct cairn_attributes *attributes, const struct 
     };
     data_merge_attributes(attributes, &defaults);
     attributes->mask |= CAIRN_ATTR_FLAGS;
-    attributes->flags = moved_flags(item);
+    attributes->flags =
+        xattr_id(&item->meta) | (key_is_marker(&item->meta) ? CAIRN_FLAG_DIRECTORY : 0);
     attributes->mtime_us = meta_mtime_us(&item->meta); /* without the mark of op_ask_to_yield */
 }
 
