@@ -211,7 +211,7 @@ static int report(const char *target, const struct unmount_status *status, uint6
     return 0;
 }
 
-/* A mount that is dead, old or another user's refuses the first query, and is simply unmounted. */
+/* A mount that is dead or another user's refuses the first query, and is simply unmounted. */
 static int settle(const struct options *options)
 {
     struct settling self = { .target = options->target, .began_ms = now_ms() };

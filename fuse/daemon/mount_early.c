@@ -89,7 +89,7 @@ static void waiter_free(struct waiter *waiter)
     mem_free(waiter);
 }
 
-/* The answers to these depend on the cluster's id and feature level. */
+/* Only a mount that has reached its cluster can answer these. */
 static bool is_cluster_ioctl(const struct fuse_ioctl_in *call)
 {
     return call->cmd == LOCK_IOCTL_REPORT || call->cmd == RUN_IOCTL_REGISTER;

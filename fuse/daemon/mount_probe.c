@@ -1,5 +1,4 @@
-/* An attempt makes one linearizable read, or with `-o stale` a stale one if that fails. Then it
- * checks that all nodes have file ids, which the mount needs.
+/* An attempt makes one linearizable read, or with `-o stale` a stale one if that fails.
  *
  * A mount of all keys is of use while some partitions are lost. So it reads keys in several
  * partitions, and takes the first status that is no outage. */
@@ -7,6 +6,7 @@
 
 #include <stdio.h>
 
+#include "client/file_access.h"
 #include "fuse/sys/host.h"
 
 enum { AFTER_OUTAGE_US = 200 * 1000, AFTER_REFUSAL_US = 2 * 1000 * 1000 };
@@ -16,12 +16,20 @@ static bool is_outage(int status)
     return status != 0 && cairn_error(status)->is_retryable;
 }
 
-static void note_status(void *arg, int status)
+/* A user may lack a grant on the key. But if the handle has not even learned the cluster's id, the
+ * nodes refuse the user as such. */
+static bool is_served(const struct mount_probe *probe, int status)
 {
-    struct mount_probe *probe = arg;
+    char cluster[FILE_ACCESS_CLUSTER_BYTES];
+    file_access_cluster(probe->cairn, cluster);
+    return status == CAIRN_NOT_FOUND || (status == CAIRN_DENIED && cluster[0] != '\0');
+}
+
+static void note_status(struct mount_probe *probe, int status)
+{
     probe->waiting--;
     if (is_outage(probe->status)) {
-        probe->status = status;
+        probe->status = is_served(probe, status) ? 0 : status;
     }
 }
 
@@ -34,7 +42,7 @@ static void begin_reads(struct mount_probe *probe)
 {
     const struct mapping *mapping = &probe->options->mapping;
     unsigned count = mapping->prefix_size > 0 || probe->options->reads_stale ? 1 : MOUNT_PROBE_KEYS;
-    probe->phase = MOUNT_PROBE_READING;
+    probe->is_reading = true;
     probe->status = CAIRN_UNAVAILABLE;
     for (probe->id_count = 0; probe->id_count < count; probe->id_count++) {
         char key[] = { '/', (char)('0' + probe->id_count) };
@@ -61,39 +69,22 @@ static void begin_reads(struct mount_probe *probe)
     }
 }
 
-static void begin_check(struct mount_probe *probe)
-{
-    probe->phase = MOUNT_PROBE_CHECKING;
-    probe->status = CAIRN_UNAVAILABLE;
-    probe->waiting++;
-    int status = cairn_check_ids(probe->cairn, note_status, probe);
-    if (status != 0) {
-        note_status(probe, status);
-    }
-}
-
 /* Returns false if the reads have decided the attempt. */
-static bool follow_reads(struct mount_probe *probe)
+static bool retry_stale(struct mount_probe *probe)
 {
-    int status = probe->status;
-    if (status == 0 || status == CAIRN_NOT_FOUND || status == CAIRN_DENIED) {
-        begin_check(probe);
-        return true;
+    if (!is_outage(probe->status) || !probe->options->reads_stale || probe->is_stale) {
+        return false;
     }
-    if (is_outage(status) && probe->options->reads_stale && !probe->is_stale) {
-        probe->is_stale = true;
-        snprintf(probe->outage_error, sizeof probe->outage_error, "%s",
-                 cairn_last_error(probe->cairn));
-        begin_reads(probe);
-        return true;
-    }
-    return false;
+    probe->is_stale = true;
+    snprintf(probe->outage_error, sizeof probe->outage_error, "%s", cairn_last_error(probe->cairn));
+    begin_reads(probe);
+    return true;
 }
 
 static void end_attempt(struct mount_probe *probe)
 {
     const char *detail = cairn_last_error(probe->cairn);
-    probe->phase = MOUNT_PROBE_IDLE;
+    probe->is_reading = false;
     probe->due_us =
         clock_now_us() + (is_outage(probe->status) ? AFTER_OUTAGE_US : AFTER_REFUSAL_US);
     if (probe->status == 0) {
@@ -106,7 +97,7 @@ static void end_attempt(struct mount_probe *probe)
 
 bool mount_probe_step(struct mount_probe *probe)
 {
-    if (probe->phase == MOUNT_PROBE_IDLE) {
+    if (!probe->is_reading) {
         if (clock_now_us() >= probe->due_us) {
             probe->is_stale = false;
             begin_reads(probe);
@@ -116,7 +107,7 @@ bool mount_probe_step(struct mount_probe *probe)
     while (probe->waiting > 0 && probe->id_count > 0 && !is_outage(probe->status)) {
         cairn_cancel(probe->cairn, probe->ids[--probe->id_count]);
     }
-    if (probe->waiting > 0 || (probe->phase == MOUNT_PROBE_READING && follow_reads(probe))) {
+    if (probe->waiting > 0 || retry_stale(probe)) {
         return false;
     }
     end_attempt(probe);

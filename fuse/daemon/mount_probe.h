@@ -20,7 +20,7 @@ struct mount_probe {
     bool is_stale;                            /* `-o stale` has found no majority */
     char outage_error[MOUNT_PROBE_ERROR_MAX]; /* with is_stale: why the first read failed */
 
-    enum { MOUNT_PROBE_IDLE, MOUNT_PROBE_READING, MOUNT_PROBE_CHECKING } phase;
+    bool is_reading;                /* an attempt is under way */
     uint64_t due_us;                /* monotonic: when the next attempt may begin */
     uint64_t ids[MOUNT_PROBE_KEYS]; /* of the reads that have not been cancelled */
     unsigned id_count;

@@ -335,31 +335,21 @@ static bool pack_patch(const struct data *data, struct buf *out)
     return is_patch;
 }
 
-/* Sends the request without the bytes that the nodes have. Below feature level 15, they can only
- * append. */
+/* Sends the request without the bytes that the nodes have. */
 static void submit(struct data *data, struct cairn_request request)
 {
-    struct cairn *cairn = data->mount->cairn;
     struct buf patch = { 0 };
-    size_t appended = 0;
     data->task->is_patch = false;
     if (puts_over_base(data, &request) && !data->task->must_be_whole) {
         CHECK(data->changes.kind != DATA_CLEAN && data->changes.ranges.count > 0);
-        if (file_access_can_patch(cairn)) {
-            data->task->is_patch = pack_patch(data, &patch);
-        } else if (data->changes.kind == DATA_APPENDED && data_size(data) > data->base.size) {
-            appended = data_size(data) - data->base.size;
-        }
+        data->task->is_patch = pack_patch(data, &patch);
     }
     if (data->task->is_patch) {
         request.condition = FILE_ACCESS_PATCH;
         request.value = patch.data;
         request.value_size = patch.size;
     }
-    uint64_t id = task_submit(data, request, sent);
-    if (id != 0 && appended > 0) {
-        file_access_note_append(cairn, id, appended);
-    }
+    task_submit(data, request, sent);
     buf_fini(&patch);
 }
 

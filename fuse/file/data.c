@@ -838,8 +838,7 @@ static int choose_form(struct data *data, enum data_change kind, uint64_t size)
     struct buffer *buffer = &data->buffer;
     bool extends_chunks = buffer->content != NULL && size > buffer->size;
     data->inode->is_edited |= kind != DATA_APPENDED && kind != DATA_REPLACED && !extends_chunks &&
-                              data->changes.kind != DATA_REPLACED && data->base.size > 0 &&
-                              file_access_can_patch(data->mount->cairn);
+                              data->changes.kind != DATA_REPLACED && data->base.size > 0;
     if (data_is_changed(data) || data->task != NULL) {
         return 0;
     }

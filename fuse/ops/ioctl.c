@@ -23,9 +23,6 @@ static int register_run(fuse_req_t request, const struct run_registration *given
     if (!author_label_is_valid(text)) {
         return EINVAL;
     }
-    if (!cairn_records_labels(mount->cairn)) {
-        return EPROTONOSUPPORT;
-    }
     memcpy(label.text, text.data, text.size);
     return runs_register(&mount->runs, caller->pid, caller->uid, given->pid, &label);
 }

@@ -2,13 +2,13 @@
  * neither the names nor the struct may change.
  *
  * A query is a getxattr of any file of the mount, which answers at once. An ioctl would need an open
- * directory, and opening one waits during an outage if it is a bind mount of a subdirectory, or if
- * the mount is older than 0.6.0. The kernel needs no attributes for the namespace "system.".
+ * directory, and opening one waits during an outage if it is a bind mount of a subdirectory. The
+ * kernel needs no attributes for the namespace "system.".
  *
  * Each name is followed by a decimal serial, which leaves out later closes and unlinks. 0 stands for
  * now. No query gives up a change, or publishes a draft.
  *
- *   EOPNOTSUPP   the mount is older than 0.6.0, or shows the past
+ *   EOPNOTSUPP   the mount shows the past
  *   EPERM        the caller is neither root nor the user who mounted */
 #ifndef FUSE_UNMOUNT_QUERY_H
 #define FUSE_UNMOUNT_QUERY_H
