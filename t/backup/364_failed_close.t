@@ -72,11 +72,11 @@ for my $close (1, 2) {
     is_deeply(files($copy), $before, 'and no file has changed');
 }
 
-# --- --keep 2 writes backup 4 and the guard layer, merges 1 to 3 into a full layer, and removes them.
+# --- --keep 2 writes backup 4, merges 1 to 3 into a full layer, and removes them.
 my $kept = copy($three);
-is(scalar(() = (disturbed({}, qw(backup --keep 2), $kept))[1] =~ /^close/mg), 6, '--keep closes six files');
+is(scalar(() = (disturbed({}, qw(backup --keep 2), $kept))[1] =~ /^close/mg), 4, '--keep closes four files');
 is(verdict($kept), 'good 3 4', 'and removes the old backups');
-for my $case ((map { [ FAIL_CLOSE => $_ ] } 3 .. 6), map { [ SPOIL_CLOSE => $_ ] } 1, 2, 5, 6) {
+for my $case ((map { [ FAIL_CLOSE => $_ ] } 3, 4), map { [ SPOIL_CLOSE => $_ ] } 1 .. 4) {
     my $copy = copy($three);
     like((disturbed({@$case}, qw(backup --keep 2), $copy))[0],
         qr/\A1 .*(could not be removed: closing|cannot be read back: .* is damaged)/, "@$case fails --keep");

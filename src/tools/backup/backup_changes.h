@@ -14,7 +14,7 @@
  * *patch*: the byte ranges that differ. Two large values are compared by their tails and the
  * identity of their chunks, not by checksums. Others are compared in blocks of 4 KiB. A patch needs
  * the key's older records, so damage to those costs the key in this backup too, as it does for a
- * key that has not changed. 0.3.0 writes patches only of large values, but reads both. */
+ * key that has not changed. */
 #ifndef TOOLS_BACKUP_CHANGES_H
 #define TOOLS_BACKUP_CHANGES_H
 

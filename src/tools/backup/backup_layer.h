@@ -18,7 +18,7 @@
  *   offset size field
  *        0   16 "cairn backup", padded with zeroes
  *       16    4 format: 1, or 2 if the layer or one that it needs was merged, or written by
- *               `backup --follow`. Only format 2 has patches. Releases before 0.3.0 refuse it
+ *               `backup --follow`. Only format 2 has patches
  *       20    4 flags: 1 if the layer is full (it needs no earlier layer), 2 if --follow wrote it
  *       24    8 id of the layer
  *       32    8 id of the previous layer; 0 if there is none
@@ -43,20 +43,20 @@
  * change time, then for each range its offset 8 and size 8, in ascending order. The ranges' bytes
  * are adjacent in the values stream. In a sparse record, a range whose size has the highest bit set
  * is a hole: it reads as zeroes, and stores nothing. Its ranges may cover the whole value, so that
- * it can be part of any layer. Releases before 0.4.0 refuse such a record.
+ * it can be part of any layer.
  *
  * Zeroes between two values are padding, which limits the number of keys that one block can cost.
  *
  * A file with hard links is stored once, as in the cluster. Each link is a record without a value,
  * whose attributes identify the linked inode (base/name.h). The inode is a value under its own key.
- * So is the link count, but its records have kinds of their own, which releases before 0.3.0 skip.
+ * So is the link count, but its records have kinds of their own.
  *
  * The body of the end record: snapshot time (µs) 8, keys in the backup 8, their bytes 8, greatest
  * version 8, values added 8, keys deleted 8, size of the values stream 8, flags 4, commit time of
  * the snapshot 8, bytes of link counts and padding in the values stream 8, and size of the whole
  * record 4. Readers find the record by that last field. The flags are 1 if the layer completes a
  * backup, 2 if it was taken with --at, 8 if the backup has link counts, 16 for lacks_keys and 32 for
- * has_broken. Releases before 0.3.0 have only the first flag, and lack the two fields after the
+ * has_broken. Layers from before 0.3.0 have only the first flag, and lack the two fields after the
  * flags.
  *
  * To write a layer, backup_cycle.c and backup_merge.c call layer_create, add the records, and
@@ -79,7 +79,7 @@ enum layer_kind {
         /* a hard link, laid out as a value; a reader that does not know this kind must stop, or it
          * would restore empty files */
     4,
-    LAYER_FENCES = 5, /* no key; see backup_fences.h. Readers of 0.1.0 skip it */
+    LAYER_FENCES = 5,   /* no key; see backup_fences.h */
     LAYER_SETTINGS = 6, /* no key; see ctl_settings.h; precedes the keys. It may be skipped */
     LAYER_ABSORBED = 7, /* no key; the ids of the earlier layers that a merged, incremental layer
                          * replaces, 8 bytes each; precedes the keys */
@@ -90,13 +90,11 @@ enum layer_kind {
     LAYER_COUNT = 8,      /* the link count of an inode, laid out as a value. It may be skipped */
     LAYER_COUNT_GONE = 9, /* it may be skipped */
     LAYER_PATCH = 10,
-    LAYER_SPARSE = 11, /* a patch with holes; only of a cluster at LEVEL_0_4 */
+    LAYER_SPARSE = 11, /* a patch with holes */
 };
 
-/* Releases before 0.3.0 see only layers with six digits. A directory whose numbers have grown
- * beyond them has an empty layer of format 2 with this number, so that those releases refuse the
- * directory instead of restoring an old backup. So has a directory in which --keep has merged
- * layers. That layer is part of no backup. */
+/* Releases 0.3.0 to 0.7.0 have left an empty layer with this number in some directories. It is part
+ * of no backup, so readers skip it, and no new layer gets its number. */
 enum { LAYER_NUMBER_GUARD = 999999 };
 
 /* Identifies a layer's keys file. */

@@ -214,9 +214,7 @@ static void merge(struct pass *pass, size_t first, size_t last, bool is_full)
     const struct backup_set *set = &pass->set;
     const struct backup_layer *oldest = &set->layers[first], *newest = &set->layers[last];
     struct err err = { 0 };
-    /* Releases before 0.3.0 do not see merged layers. --follow keeps them out by its newest one. */
-    int code = prune->tiers ? 0 : backup_set_guard(set, &err);
-    code = code ? code : backup_merge(set, first, last, is_full, prune->goes_on, prune->ctx, &err);
+    int code = backup_merge(set, first, last, is_full, prune->goes_on, prune->ctx, &err);
     if (code != 0) {
         if (local_file_is_full(&err) && last - first + 1 > pass->too_big) {
             pass->too_big = last - first + 1;

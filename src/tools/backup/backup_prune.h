@@ -17,12 +17,7 @@
  * at once. That frees the values that a run has overwritten, and may make room for the whole merge.
  *
  * The caller must hold the directory's lock, and no set of it with the shared lock. With tiers, a
- * pass may run beside the writing of a new layer. It prints nothing and uses no cluster.
- *
- * Releases before 0.3.0 see neither merged layers nor numbers with seven digits. They must refuse
- * the directory instead of restoring old data. So --follow never merges the newest layer. Before
- * --keep merges, and before the numbers get seven digits, an empty layer of format 2 with the
- * number 999999 is written. */
+ * pass may run beside the writing of a new layer. It prints nothing and uses no cluster. */
 #ifndef TOOLS_BACKUP_PRUNE_H
 #define TOOLS_BACKUP_PRUNE_H
 

@@ -401,25 +401,6 @@ void backup_set_release(const struct backup_set *set)
     (void)backup_io_flock(set->readers, LOCK_UN);
 }
 
-int backup_set_guard(const struct backup_set *set, struct err *err)
-{
-    struct stat file;
-    char *path = layer_keys_path(set->directory, (struct layer_name){ 0, LAYER_NUMBER_GUARD });
-    bool is_there = backup_io_stat(path, &file) == 0;
-    mem_free(path);
-    if (is_there) {
-        return 0;
-    }
-    struct layer_writer writer = { 0 };
-    struct layer_head head = { .is_format_2 = true };
-    struct layer_end end = { 0 };
-    int code = layer_new_id(&head.id, err);
-    code = code ? code : layer_create(&writer, set->directory, LAYER_NUMBER_GUARD, &head, err);
-    code = code ? code : layer_finish(&writer, &end, err);
-    layer_writer_fini(&writer);
-    return code;
-}
-
 int backup_set_next_number(const struct backup_set *set, uint32_t *out, struct err *err)
 {
     uint32_t last = set->count > 0 ? set->layers[set->count - 1].number : 0;
@@ -428,7 +409,7 @@ int backup_set_next_number(const struct backup_set *set, uint32_t *out, struct e
                        set->directory);
     }
     *out = last + (last + 1 == LAYER_NUMBER_GUARD ? 2 : 1);
-    return *out > LAYER_NUMBER_GUARD ? backup_set_guard(set, err) : 0;
+    return 0;
 }
 
 void backup_set_fini(struct backup_set *set)

@@ -34,9 +34,9 @@
  * present follows it, it may be the newest, and `restore` then asks for --at.
  *
  * An incremental layer always builds on the layer with the previous number, even if that has older
- * data. Earlier releases can read no other chain. The result is correct because a layer holds every
- * difference from its base, in either direction. The first run after a backup of the past therefore
- * stores again the values that have changed since that time. */
+ * data. The result is correct because a layer holds every difference from its base, in either
+ * direction. The first run after a backup of the past therefore stores again the values that have
+ * changed since that time. */
 #ifndef TOOLS_BACKUP_SET_H
 #define TOOLS_BACKUP_SET_H
 
@@ -99,11 +99,7 @@ void backup_set_order(struct backup_set *set);
 void backup_set_release(const struct backup_set *set);
 void backup_set_fini(struct backup_set *set);
 
-/* Writes the layer LAYER_NUMBER_GUARD, unless it exists. The directory must be locked, and no cycle
- * may be running. */
-int backup_set_guard(const struct backup_set *set, struct err *err);
-/* Returns the number for a new layer, and writes the layer LAYER_NUMBER_GUARD when that is due. The
- * directory must be locked. */
+/* Returns the number for a new layer, which is never LAYER_NUMBER_GUARD. */
 int backup_set_next_number(const struct backup_set *set, uint32_t *out, struct err *err);
 
 /* Returns the last unreadable layer that may have the newest data up to a time, or NULL. */

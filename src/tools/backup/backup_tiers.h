@@ -13,8 +13,8 @@
  * all earlier layers. If all layers before a full one have expired, they are removed without a
  * merge. That includes damaged ones.
  *
- * The newest layer is never merged: the next one builds on it, and it makes releases before 0.3.0
- * refuse the directory. Neither are the layers of single backups, or those of another series. */
+ * The newest layer is never merged, because the next one builds on it. Neither are the layers of
+ * single backups, or those of another series. */
 #ifndef TOOLS_BACKUP_TIERS_H
 #define TOOLS_BACKUP_TIERS_H
 

@@ -11,7 +11,7 @@
  *
  * The statement stays true when later layers are added, so the file may be copied in any order with
  * them. It is not synced, and no restore needs it: without it, a backup only looks older than it
- * is. Releases before 0.7.0 ignore it. */
+ * is. */
 #ifndef TOOLS_BACKUP_UNCHANGED_H
 #define TOOLS_BACKUP_UNCHANGED_H
 

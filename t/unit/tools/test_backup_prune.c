@@ -142,9 +142,6 @@ static void keep_merges_under_a_new_name(void **state)
     expect_pass(fixture, 0, "1 2 3 4 5");
     add_layers(fixture, "i");
     expect_pass(fixture, 0, "3-4 5 6");
-    glob_t guard = find_files(fixture, "999999.keys");
-    assert_int_equal(guard.gl_pathc, 1);
-    globfree(&guard);
 }
 
 static void keep_leaves_other_series(void **state)

@@ -549,7 +549,7 @@ static void an_incomplete_copy_uses_the_old_layers(void **state)
     layer_reader_fini(&reader);
 }
 
-static void seven_digits_bring_the_guard(void **state)
+static void the_guard_layer_is_skipped(void **state)
 {
     struct fixture *fixture = *state;
     struct backup_set set;
@@ -564,9 +564,12 @@ static void seven_digits_bring_the_guard(void **state)
     add_layer(fixture, 2, start_us + 1);
 
     size_t first;
-    char *guard = layer_keys_path(fixture->directory, (struct layer_name){ 0, LAYER_NUMBER_GUARD });
-    assert_int_equal(access(guard, F_OK), 0);
-    mem_free(guard);
+    struct layer_writer writer = { 0 };
+    struct layer_head head = { .id = 7, .is_format_2 = true };
+    struct layer_end end = { 0 };
+    assert_int_equal(layer_create(&writer, fixture->directory, LAYER_NUMBER_GUARD, &head, NULL), 0);
+    assert_int_equal(layer_finish(&writer, &end, NULL), 0);
+    layer_writer_fini(&writer);
     read_set(fixture, &set);
     assert_true(set.count == 2 && set.layers[1].number == number);
     assert_int_equal(backup_set_chain(&set, 1, &first, NULL), 0);
@@ -648,7 +651,7 @@ int main(void)
         WITH_FILES(verifying_stops_within_a_value),
         WITH_FILES(a_walk_needs_bounded_memory),
         WITH_FILES(an_incomplete_copy_uses_the_old_layers),
-        WITH_FILES(seven_digits_bring_the_guard),
+        WITH_FILES(the_guard_layer_is_skipped),
         cmocka_unit_test(patches_have_what_may_differ),
     };
     return cmocka_run_group_tests_name("backup_tiers", tests, NULL, NULL);
