@@ -163,8 +163,8 @@ static int add_large(struct copying *copying, struct span key, const struct cair
         buf_clear(&packed);
         buf_append(&packed, &whole, sizeof whole);
     }
-    bool has_holes = status == 0 && copying->copy.keeps_holes &&
-                     changes_mark_holes(span_of(found->value, found->value_size), &packed);
+    bool has_holes =
+        status == 0 && changes_mark_holes(span_of(found->value, found->value_size), &packed);
     const struct layer_range *ranges = packed.size ? (void *)packed.data : &whole;
     size_t count = packed.size / sizeof *ranges;
     for (size_t i = 0; i < count && status == 0; i++) {

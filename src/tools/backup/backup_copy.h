@@ -30,7 +30,6 @@ struct backup_copy {
     const struct cairn_snapshot *before;
     bool has_exclusions; /* a history rule may hide keys in `snapshot`; they are not deleted */
     bool has_named_broken; /* an earlier cycle has printed the keys that are left out */
-    bool keeps_holes;      /* the cluster is at LEVEL_0_4, so holes need not be stored */
     /* Set if the nodes cannot write, perhaps because they have lost their data directories. Then
      * the large values that they cannot read are left out, and counted here. */
     uint64_t *unreadable;

@@ -2,7 +2,6 @@
 #include "tools/backup/backup_cycle.h"
 
 #include "base/check.h"
-#include "base/level.h"
 #include "client/users.h"
 #include "tools/backup/backup_copy.h"
 #include "tools/backup/backup_tiers.h"
@@ -36,11 +35,6 @@ static bool is_following(const struct cycle *cycle)
     return cycle->source->every_us != 0;
 }
 
-static bool is_unsupported(int status)
-{
-    return status == CAIRN_UNSUPPORTED || status == ERR_UNKNOWN_VERB;
-}
-
 /* --- Snapshots */
 
 static int open_old_snapshot(struct cycle *cycle)
@@ -54,7 +48,7 @@ static int open_old_snapshot(struct cycle *cycle)
     if (status == 0 && old->name[0]) {
         status = cairn_snapshot_at(ctl_open(cycle->source->ctl), old->time, &cycle->before);
     }
-    return is_unsupported(status) && !is_following(cycle) ? 0 : status;
+    return status;
 }
 
 /* A read snapshot writes nothing, so it still works when the catalog or the stores are full, and
@@ -183,7 +177,6 @@ static int add_keys(struct cycle *cycle)
                                       .before = cycle->before,
                                       .has_named_broken = is_following(cycle) && cycle->last &&
                                                           cycle->last->end.has_broken,
-                                      .keeps_holes = cycle->source->feature_level >= LEVEL_0_4,
                                       .has_exclusions = result->end.lacks_keys,
                                       .unreadable = is_rescue ? &result->unreadable : NULL,
                                       .writer = &cycle->writer,
@@ -215,9 +208,7 @@ static int add_fences(struct cycle *cycle)
     fences->is_known = true;
     int status =
         is_following(cycle) ? fences_list_cluster(ctl, fences) : fences_read_cluster(ctl, fences);
-    cycle->result->lacks_fences = status == CAIRN_UNSUPPORTED;
-    status = status ? status : fences_write_layer(fences, &cycle->writer, &cycle->result->err);
-    return cycle->result->lacks_fences ? 0 : status;
+    return status ? status : fences_write_layer(fences, &cycle->writer, &cycle->result->err);
 }
 
 static int fill_layer(struct cycle *cycle)

@@ -42,7 +42,6 @@ struct cycle_result {
     uint64_t unchanged_until;
     uint64_t unreadable; /* large values that were left out; see struct backup_copy */
     bool is_scanned;     /* the cycle has read the metadata of all keys */
-    bool lacks_fences;   /* the cluster could not list them */
     bool is_local;       /* the error is not the cluster's, but usually the directory's */
     struct err err;
 };

@@ -6,14 +6,11 @@
  *
  * Each layer that completes a backup holds all fences of that backup in LAYER_FENCES records, after
  * its keys. A record's body has the format in which nodes list fences: for each key, fence u64, key
- * size u16, key. If a layer has no such record, its writer could not list the fences.
+ * size u16, key. A layer from 0.1.0 has no such record.
  *
  * The fence of a file with hard links is stored under each of its names. `backup --follow` stores
  * it under the key of the linked inode instead, because finding the names takes a scan. `restore`
  * then finds the names.
- *
- * Nodes list their fences only when all of them run 0.2.0. Until then, `backup` saves everything
- * else and warns; has_fences is false in JSON.
  *
  * A restored key refuses the writes that it refused before. So does a deleted key whose fence was
  * still remembered; the cluster remembers that fence for a day from the restore. Locks taken after
@@ -41,7 +38,7 @@ struct fence {
 struct fences {
     struct fence *items;
     size_t count, capacity;
-    bool is_known; /* false: the source could not list its fences */
+    bool is_known; /* false: the backup has no record of fences */
 };
 
 /* Copies the key. Call fences_sort before the set is used. */

@@ -8,7 +8,6 @@
 #include <unistd.h>
 
 #include "base/hash.h"
-#include "base/level.h"
 #include "base/mem.h"
 #include "cluster/backup_report.h"
 #include "health/cluster_view.h"
@@ -40,7 +39,6 @@ int source_load(struct backup_source *source, bool *is_standby)
     snprintf(source->cluster_name, sizeof source->cluster_name, "%s",
              cluster_text(cluster, "cluster_name"));
     source->key_estimate = (uint64_t)cluster_count_keys(cluster);
-    source->feature_level = (uint32_t)cluster_number(cluster, "feature_level");
     json_t *standby = standby_lag_describe(cluster);
     if (is_standby) {
         *is_standby = standby != NULL;
@@ -223,7 +221,7 @@ int source_find_record(const struct backup_source *source, struct backup_record 
     *out = (struct backup_record){ 0 };
     int status = source_list(source, &report);
     if (status != 0) {
-        return status == CAIRN_UNSUPPORTED || status == ERR_UNKNOWN_VERB ? 0 : status;
+        return status;
     }
     const struct history_extras *extras = history_extras_of(report);
     for (size_t i = 0; i < extras->backup_count; i++) {
@@ -258,16 +256,6 @@ int source_has_exclusions(const struct backup_source *source, bool *out)
     return 0;
 }
 
-/* The level may have risen since the command began. */
-static bool knows_failures(const struct backup_source *source, int status)
-{
-    struct backup_source now = *source;
-    if (now.feature_level < LEVEL_0_5 && !is_unanswered(status)) {
-        (void)source_load(&now, NULL);
-    }
-    return now.feature_level >= LEVEL_0_5;
-}
-
 int source_report(const struct backup_source *source, uint64_t time, uint32_t troubles,
                   const struct err *cause)
 {
@@ -279,30 +267,21 @@ int source_report_until(const struct backup_source *source, uint64_t time, uint6
 {
     _Static_assert(sizeof cause->text <= BACKUP_CAUSE_BYTES_MAX + 1, "every error fits");
     int code = cause && (troubles & BACKUP_FAILED) ? cause->code : 0;
-    if (code != 0 && !knows_failures(source, code)) { /* it would count as a good backup */
-        troubles &= ~(uint32_t)BACKUP_FAILED;
-        if (troubles == 0) {
-            return 0;
-        }
-    }
     const struct backup_record record = { .name = source->name,
                                           .time = time,
                                           .unchanged_until = until,
                                           .every_us = source->every_us,
                                           .troubles = troubles,
                                           .cause = cause && cause->code ? cause->text : "" };
-    int status = backup_record_send(ctl_open(source->ctl), &record,
-                                    is_unanswered(code) ? SHORT_TIMEOUT_MS : 0);
-    return status == CAIRN_UNSUPPORTED || status == ERR_UNKNOWN_VERB ? 0 : status;
+    return backup_record_send(ctl_open(source->ctl), &record,
+                              is_unanswered(code) ? SHORT_TIMEOUT_MS : 0);
 }
 
 void source_expect_backup(struct ctl *ctl, const char *directory)
 {
     struct backup_source source = { .ctl = ctl, .directory = directory };
     source_name(&source);
-    if (source_load(&source, NULL) == 0 && source.feature_level >= LEVEL_0_4) {
-        (void)source_report(&source, BACKUP_TIME_NONE, BACKUP_MISSING, NULL);
-    }
+    (void)source_report(&source, BACKUP_TIME_NONE, BACKUP_MISSING, NULL);
 }
 
 int source_describe_error(const struct backup_source *source, int status, struct err *err)

@@ -28,7 +28,6 @@ struct backup_source {
     uint8_t cluster_id[16];
     char cluster_name[65];
     uint64_t key_estimate;
-    uint32_t feature_level;
 
     /* Set by source_name: */
     char name[BACKUP_NAME_BYTES_MAX + 1]; /* "HOST:/directory" */
@@ -71,8 +70,7 @@ int source_list(const struct backup_source *source, struct cairn_history_report 
 /* Gets the last report of this directory, without its texts. out->time is 0 if there is none. */
 int source_find_record(const struct backup_source *source, struct backup_record *out);
 /* Tells the cluster that the state at this commit time can be restored from the directory.
- * `troubles` has flags of enum backup_trouble, and `cause` is NULL or the error behind them. Nodes
- * that are too old for that are no error. */
+ * `troubles` has flags of enum backup_trouble, and `cause` is NULL or the error behind them. */
 int source_report(const struct backup_source *source, uint64_t time, uint32_t troubles,
                   const struct err *cause);
 /* The same, if no key has changed from `time` up to the commit time `until`, which may be 0. */

@@ -133,10 +133,6 @@ static int print_summary(const struct run *run, uint32_t number)
 {
     const struct layer_end *end = &run->last.end;
     char all[UNITS_TEXT_BYTES], added[UNITS_TEXT_BYTES], files[UNITS_TEXT_BYTES], when[40];
-    if (run->last.lacks_fences) {
-        fprintf(stderr, "cairn: warning: this backup has all keys but no fences, because a node is "
-                        "older than 0.2.0; upgrade all nodes to back up fences\n");
-    }
     if (run->ctl->output == CTL_JSON || run->ctl->output == CTL_JSONL) {
         json_t *object = json_object();
         ctl_format_time((int64_t)end->snapshot_us, when);
@@ -148,7 +144,7 @@ static int print_summary(const struct run *run, uint32_t number)
         json_object_set_new(object, "gone", json_integer((json_int_t)run->gone));
         json_object_set_new(object, "bytes_added", json_integer((json_int_t)run->bytes_added));
         json_object_set_new(object, "bytes_written", json_integer((json_int_t)run->file_bytes));
-        json_object_set_new(object, "has_fences", json_boolean(!run->last.lacks_fences));
+        json_object_set_new(object, "has_fences", json_true());
         ctl_print_json(object, run->ctl->output == CTL_JSON);
         return ctl_finish_output(0);
     }
@@ -171,10 +167,6 @@ static int print_failure(struct run *run, int status)
     if (status == CAIRN_CANCELLED && follow_is_over()) {
         return ctl_fail(status, "interrupted; the last backup is unchanged, and the next run "
                                 "reuses what this one fetched");
-    }
-    if (status == ERR_UNKNOWN_VERB || status == CAIRN_UNSUPPORTED) {
-        return ctl_fail(status, "cannot back up: a node runs a version of Cairn without snapshots; "
-                                "upgrade all nodes first");
     }
     if (run->outage[0]) {
         return ctl_fail(CAIRN_UNAVAILABLE, "%s", run->outage);

@@ -62,8 +62,8 @@ static void print_layer(const struct follower *follower, const struct cycle_resu
                                  (json_int_t)end->keys, "bytes", (json_int_t)end->bytes, "changed",
                                  (json_int_t)end->added, "gone", (json_int_t)end->gone,
                                  "bytes_added", (json_int_t)layer_bytes_added(end), "bytes_written",
-                                 (json_int_t)result->file_bytes, "has_fences",
-                                 !result->lacks_fences, "scanned", result->is_scanned),
+                                 (json_int_t)result->file_bytes, "has_fences", true, "scanned",
+                                 result->is_scanned),
                        false);
     } else if (result->unchanged_until != 0) {
         printf("backup %u is still current at %s\n", result->number, when);
@@ -166,15 +166,6 @@ static void report(struct follower *follower, const struct cycle_result *result,
     }
 }
 
-static int fail(const struct cycle_result *result, int status)
-{
-    if (!result->is_local && (status == CAIRN_UNSUPPORTED || status == ERR_UNKNOWN_VERB)) {
-        return ctl_fail(CAIRN_UNSUPPORTED, "--follow needs Cairn 0.3.0 on all nodes; until then, "
-                                           "run `cairn backup` without it");
-    }
-    return ctl_fail(status, "%s", result->err.text);
-}
-
 static void wait_until(struct follower *follower, uint64_t until_us)
 {
     for (;;) {
@@ -201,7 +192,7 @@ static int follow(struct follower *follower)
         } else if (follow_is_over()) {
             break;
         } else if (is_permanent(&result, status)) {
-            return fail(&result, status);
+            return ctl_fail(status, "%s", result.err.text);
         } else if (!result.is_local) {
             next_us = backup_io_monotonic_us() + RETRY_US;
         }

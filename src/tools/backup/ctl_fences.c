@@ -2,8 +2,8 @@
  *
  * A fence is raised by a fenced write that changes nothing else. For an absent key this is a delete
  * on the condition that the key is absent. For an existing key it sets the modification time to its
- * current value, on the condition that the key is unchanged. Nodes of 0.1.0 support both, and both
- * can be repeated safely. CAIRN_FENCED means that the key already has a greater fence. */
+ * current value, on the condition that the key is unchanged. Both can be repeated safely.
+ * CAIRN_FENCED means that the key already has a greater fence. */
 #include "tools/backup/ctl_fences.h"
 
 #include "base/mem.h"

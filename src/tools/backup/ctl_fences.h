@@ -13,8 +13,7 @@
 
 /* Adds the cluster's fences to the set, and sorts it. The fence of a file with hard links is added
  * under each of its names, because a restore gives the file a new inode. The names are read from
- * ctl->snapshot if that is open. Returns 0 or a status; CAIRN_UNSUPPORTED means that a node is
- * older than 0.2.0. */
+ * ctl->snapshot if that is open. Returns 0 or a status. */
 int fences_read_cluster(struct ctl *ctl, struct fences *fences);
 /* The same, but such a fence stays under the key of its linked inode, which needs no scan. */
 int fences_list_cluster(struct ctl *ctl, struct fences *fences);

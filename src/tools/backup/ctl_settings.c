@@ -242,11 +242,6 @@ static const struct settings_kind kinds[] = {
 
 enum { KIND_COUNT = sizeof kinds / sizeof *kinds };
 
-static bool is_unsupported(int status)
-{
-    return status == CAIRN_UNSUPPORTED || status == ERR_UNKNOWN_VERB;
-}
-
 int settings_read_cluster(struct ctl *ctl, struct buf *out)
 {
     json_t *all = json_object();
@@ -257,7 +252,6 @@ int settings_read_cluster(struct ctl *ctl, struct buf *out)
         if (status == 0) {
             json_object_set(all, kinds[i].member, settings);
         }
-        status = is_unsupported(status) ? 0 : status;
         json_decref(settings);
     }
     if (status == 0) {
@@ -292,10 +286,9 @@ static int restore_setting(struct ctl *ctl, const struct settings_kind *kind, co
     int status = kind->create(ctl_open(ctl), setting);
     if (status == 0) {
         fprintf(stderr, "cairn: restored the %s %s\n", kind->noun, name);
-    } else if (is_unsupported(status) || status == CAIRN_DENIED) {
-        ctl_warn("the %s %s was not restored, because %s", kind->noun, name,
-                 status == CAIRN_DENIED ? "that needs an administrator"
-                                        : "a node is too old for it");
+    } else if (status == CAIRN_DENIED) {
+        ctl_warn("the %s %s was not restored, because that needs an administrator", kind->noun,
+                 name);
         status = 0;
     } else if (is_refusal(kind, status)) {
         ctl_warn("the %s %s was not restored: %s", kind->noun, name,
@@ -313,7 +306,6 @@ static int add_missing(struct ctl *ctl, const struct settings_kind *kind, const 
 {
     json_t *present = json_array();
     int status = json_array_size(saved) > 0 ? kind->list(ctl_open(ctl), present) : 0;
-    status = is_unsupported(status) ? 0 : status;
     for (size_t i = 0; i < json_array_size(saved) && status == 0; i++) {
         const json_t *setting = json_array_get(saved, i);
         if (!has_setting(kind, present, json_object_get(setting, kind->key))) {

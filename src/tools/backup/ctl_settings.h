@@ -22,8 +22,8 @@ enum settings_phase {
 
 /* Creates the settings of this phase in `saved` that the cluster does not have, and lists them on
  * stderr. It never changes or removes a setting, so it is safe to repeat. `saved` may be empty. It
- * only warns of settings that the nodes or this program are too old for, and of those that the
- * cluster cannot have, as over a limit. Returns 0, or prints an error and returns the exit code. */
+ * only warns of settings that this program does not know, and of those that the cluster cannot
+ * have, as over a limit. Returns 0, or prints an error and returns the exit code. */
 int settings_restore(struct ctl *ctl, struct span saved, enum settings_phase phase);
 /* The same for only the indexes whose prefix begins with `from`. They get `to` in its place. */
 int settings_restore_indexes(struct ctl *ctl, struct span saved, struct span from, struct span to);

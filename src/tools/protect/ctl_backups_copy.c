@@ -7,7 +7,6 @@
 #include <pthread.h>
 #include <time.h>
 
-#include "base/level.h"
 #include "tools/backup/backup_step.h"
 #include "tools/backup/backup_unchanged.h"
 #include "tools/history/ctl_past.h"
@@ -62,8 +61,8 @@ static int report(struct backup_source *source, const struct backup_set *set, co
     const struct backup_layer *newest =
         set->backup_count > 0 ? &set->layers[set->backups[set->backup_count - 1]] : NULL;
     int status = source_load(source, NULL);
-    if (status != 0 || source->feature_level < LEVEL_0_5) {
-        return status ? status : CAIRN_UNSUPPORTED;
+    if (status != 0) {
+        return status;
     }
     bool has_time = err->code == 0 && newest && step_is_own(newest, source->cluster_id) &&
                     newest->end.commit_time != 0;

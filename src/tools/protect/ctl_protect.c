@@ -6,7 +6,6 @@
 #include <sys/file.h>
 #include <unistd.h>
 
-#include "base/level.h"
 #include "tools/backup/backup_base.h"
 #include "tools/backup/backup_io.h"
 #include "tools/cli/shell_word.h"
@@ -52,12 +51,6 @@ static int check_cluster(struct protect *protect)
     int status = source_load(&protect->source, &is_standby);
     if (status != 0) {
         return ctl_fail_last(protect->ctl, status);
-    }
-    if (protect->source.feature_level < LEVEL_0_5) { /* a failed first backup would go unnoticed */
-        return ctl_fail(CAIRN_UNSUPPORTED,
-                        "this needs Cairn 0.5.0 on all nodes; until then, keep "
-                        "this command running: cairn backup %s --follow",
-                        shell_word(protect->source.directory).text);
     }
     return is_standby ? ctl_fail(CAIRN_FAILED, "this cluster is a standby; protect its source") : 0;
 }

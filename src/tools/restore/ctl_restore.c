@@ -25,7 +25,6 @@
 #include <unistd.h>
 
 #include "base/internal_key.h"
-#include "base/level.h"
 #include "base/mem.h"
 #include "client/history/schedules.h"
 #include "client/repair/references.h"
@@ -71,7 +70,7 @@ static int check_target(struct restore *restore)
                : 0;
 }
 
-/* Says which backup was chosen, and sets is_same_cluster and feature_level. */
+/* Says which backup was chosen, and sets is_same_cluster. */
 static int announce(struct restore *restore)
 {
     const struct backup_layer *backup = restore->backup;
@@ -86,7 +85,6 @@ static int announce(struct restore *restore)
     json_t *cluster = json_loads(text, 0, NULL);
     const char *found = json_string_value(json_object_get(cluster, "cluster_id"));
     restore->is_same_cluster = found && strcmp(found, id) == 0;
-    restore->feature_level = json_integer_value(json_object_get(cluster, "feature_level"));
     json_decref(cluster);
     free(text);
     ctl_format_time((int64_t)backup->end.snapshot_us, when);
@@ -146,7 +144,7 @@ static bool has_record(const struct restore *restore, char name[BACKUP_NAME_BYTE
     struct span target = restore_target(restore);
     snprintf(name, BACKUP_NAME_BYTES_MAX + 1, RECORD_NAME "%.*s", (int)target.size,
              target.size > 0 ? (const char *)target.data : "");
-    return !restore->is_one_key && restore->feature_level >= LEVEL_0_4;
+    return !restore->is_one_key;
 }
 
 /* Sets is_fresh. Call it before begin_record. The caller may be unable to see or leave a record. */
@@ -168,13 +166,13 @@ static int begin_record(struct restore *restore)
 {
     struct cairn *cairn = ctl_open(restore->ctl);
     char name[BACKUP_NAME_BYTES_MAX + 1];
-    int status = has_record(restore, name)
-                     ? backup_record_report(cairn, name, BACKUP_TIME_NONE, 0, BACKUP_RESTORING)
-                     : CAIRN_UNSUPPORTED;
+    if (!has_record(restore, name)) {
+        return 0;
+    }
+    int status = backup_record_report(cairn, name, BACKUP_TIME_NONE, 0, BACKUP_RESTORING);
     restore->is_recorded = status == 0;
     restore->is_fresh &= restore->is_recorded;
-    return status == 0 || status == CAIRN_UNSUPPORTED || status == CAIRN_DENIED ||
-                   status == CAIRN_LIMIT
+    return status == 0 || status == CAIRN_DENIED || status == CAIRN_LIMIT
                ? 0
                : ctl_fail_last(restore->ctl, status);
 }
@@ -333,7 +331,7 @@ static int run(struct restore *restore)
     }
     load_begin(&restore->load, restore->ctl);
     restore->load.over = restore->is_merge ? LOAD_AS_WAS : LOAD_INTO_NOTHING;
-    restore->load.removes_rights = restore->feature_level >= LEVEL_0_3;
+    restore->load.removes_rights = true;
     restore->load.rewinds_sequences = restore->is_one_key && !restore->is_missing_only;
     exit_code = report_omissions(restore, write_all(restore, &duplicates));
     load_fini(&restore->load);

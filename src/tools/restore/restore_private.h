@@ -64,7 +64,6 @@ struct restore {
     bool is_one_key, is_merge, is_missing_only, is_exact, is_dry_run;
     struct span into;     /* replaces the prefix; empty without --into */
     bool is_same_cluster; /* the backup was taken from the cluster that it is restored into */
-    long long feature_level;
     struct backup_walk walk;
     struct backup_links links;
     struct restore_users users;

@@ -25,7 +25,7 @@ int restore_raise_versions(struct restore *restore)
     return status ? ctl_fail_last(restore->ctl, status) : 0;
 }
 
-/* Damage can remove what an old release would not have saved, and is reported as such. */
+/* Damage can remove the records that an old backup lacks, and is reported as such. */
 static bool is_intact(const struct restore *restore)
 {
     return !restore->set.damage || restore->set.damage->count == 0;
@@ -52,15 +52,13 @@ int restore_read_fences(struct restore *restore)
                 "nodes of 0.1.0; stop the former holders of locks before they can write again\n",
                 restore->backup->number);
     }
-    /* Nodes of 0.1.0 cannot list their fences, and newer ones list them only for administrators.
-     * Both still accept the fences of the backup. */
     int status = fences_read_cluster(restore->ctl, &restore->fences);
     if (status == CAIRN_DENIED) {
         fprintf(stderr, "cairn: warning: only an administrator can list the cluster's fences; a "
                         "hard link that is replaced keeps only the fence that the backup has\n");
         return 0;
     }
-    return status && status != CAIRN_UNSUPPORTED ? ctl_fail_last(restore->ctl, status) : 0;
+    return status ? ctl_fail_last(restore->ctl, status) : 0;
 }
 
 /* A living cluster may have removed a rule or a schedule on purpose. */
@@ -98,7 +96,7 @@ int restore_all(struct restore *restore)
     return exit_code ? exit_code : settings_restore(ctl, settings, SETTINGS_AFTER_KEYS);
 }
 
-/* Nodes that cannot list their fences have no history either. */
+/* A backup without fences comes from a cluster that had no history either. */
 void restore_warn_of_history(const struct restore *restore)
 {
     if (restore->walk.settings.size == 0 && restore->fences.is_known && !restore->is_same_cluster &&

@@ -8,10 +8,10 @@
  *   5  delete the mark, as an ordinary client           no mark
  *   6  remove the command's own user, if there is one
  *
- * So only a recovery leaves a standby without its mark. 0.3.0 took step 5 before step 4.
+ * So a standby lacks its mark only after a recovery, or after an unfinished promotion by 0.3.0.
  *
- * Step 6 may lock out the caller (restore/ctl_restore_users.h). Releases before 0.8.0 restored the
- * users in its place, so a repetition also closes a promoted cluster that has none.
+ * Step 6 may lock out the caller (restore/ctl_restore_users.h). An unfinished promotion from before
+ * 0.8.0 can have left the cluster without users, so a repetition also closes such a cluster.
  *
  * Fences, history rules and schedules are restored before the role changes, so they apply to the
  * first write of any client. */

@@ -50,7 +50,7 @@ static int use_users(struct standby *standby, const struct backup_set *set, size
     return status;
 }
 
-/* Releases before 0.8.0 have left standbys open, and an idle source sends no further layer. */
+/* A standby from before 0.8.0 may be open, and an idle source sends no further layer. */
 static int check_own_users(struct standby *standby, const struct backup_set *set)
 {
     for (size_t i = 0; !standby->has_checked_users && i < set->backup_count; i++) {

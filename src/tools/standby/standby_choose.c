@@ -178,8 +178,8 @@ static int check_kind(const struct backup_set *set, const struct backup_layer *l
 {
     if (!layer->end.has_counts) {
         return err_set(err, ERR_FORMAT,
-                       "backup %u in %s lacks the link counts that a standby needs; take a backup "
-                       "with Cairn 0.3.0 or later",
+                       "backup %u in %s lacks the link counts that a standby needs; take a new "
+                       "backup",
                        layer->number, set->directory);
     }
     if (layer->end.lacks_keys) {

@@ -148,9 +148,6 @@ int standby_change_role(struct standby *standby, const struct restorer_role *wan
 {
     bool is_known = false;
     int status = standby_note(standby, restorer_change_role(standby->cairn, wanted, out));
-    if (status == ERR_UNSUPPORTED) {
-        return err_set(&standby->err, status, "a standby needs Cairn 0.3.0 or later on all nodes");
-    }
     for (int tries = 0; status == 0 && !is_known; tries++) {
         if (tries == AWAIT_TRIES) {
             return err_set(&standby->err, ERR_TIMEOUT,

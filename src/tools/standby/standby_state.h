@@ -6,7 +6,7 @@
  *
  * `cairnd recover` can lose any key, chunks and the mark included. It gives a readable standby the
  * role *loading*. The mark also records the last recovery that it accounts for, so the restorer
- * notices one that an earlier release has made.
+ * notices one that has left the role unchanged, as those before 0.4.0 did.
  *
  * If that number differs from the topology's, or the mark is gone, the restorer writes a mark that
  * is loading, with a turn above both the old mark's and the topology's. The next layer is then

@@ -18,14 +18,12 @@
 
 #include "base/check.h"
 #include "base/internal_key.h"
-#include "base/level.h"
 #include "base/mem.h"
 #include "base/name.h"
 #include "base/reference.h"
 #include "client/history/sequence_key.h"
 #include "client/large/client_upload.h"
 #include "client/large/content_local.h"
-#include "client/versions.h"
 #include "tools/transfer/ctl_names.h"
 #include "tools/transfer/retry.h"
 #include "tools/transfer/xattrs.h"
@@ -98,8 +96,7 @@ static int keep_identity(const struct load *load, const struct cairn_meta *there
         !(gets->mask & CAIRN_ATTR_FLAGS)) {
         return 0;
     }
-    uint32_t level = versions_feature_level(ctl_open(load->ctl));
-    if (type_of(gets) == type_of(&there->attributes) && (level == 0 || level >= LEVEL_0_2)) {
+    if (type_of(gets) == type_of(&there->attributes)) {
         put->id = cairn_file_id(put->key, put->key_size, there);
     }
     if (id == 0 || given != 0) {

@@ -28,7 +28,7 @@ struct load {
         LOAD_AS_TYPE,      /* symbolic links and hard links are replaced by separate files */
         LOAD_AS_WAS,       /* the same, and a mode or owner that the put lacks is reset */
     } over;
-    bool removes_rights;    /* and those are removed instead; it needs feature level 14 */
+    bool removes_rights;    /* and those are removed instead */
     bool spares_existing;   /* the next puts leave a key alone if it exists when they arrive */
     bool rewinds_sequences; /* see client/history/sequence_key.h */
     time_t awaits_quota_until; /* see load_expect_room */
