@@ -341,9 +341,6 @@ static bool read_validated(struct ctl *ctl, struct batch *batch)
         return false;
     }
     int status = cairn_snapshot_tentative(ctl_open(ctl), &tentative);
-    if (status == CAIRN_UNSUPPORTED) {
-        return false;
-    }
     if (status != 0) {
         exit(ctl_fail_last(ctl, status));
     }

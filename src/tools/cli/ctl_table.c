@@ -1058,7 +1058,7 @@ const struct ctl_command ctl_commands[] = {
             "If one is damaged, it warns and takes a full backup.\n\n"
             "With --follow, each backup reads only the keys that have changed, and old backups "
             "are merged into coarser ones. The command waits out a cluster that is unavailable, "
-            "and ends at SIGINT or SIGTERM. It needs Cairn 0.3.0 on all nodes.\n\n"
+            "and ends at SIGINT or SIGTERM.\n\n"
             "If the cluster has users, run it as an administrator or a backup user. Exits with 5 "
             "if the cluster is unavailable, and with 1 on a local error such as a full disk.",
         .examples = {
@@ -1605,7 +1605,7 @@ const struct ctl_command ctl_commands[] = {
             NO_WAIT,
         },
         .details =
-            "The number cannot be lowered again. It needs feature level 15, and at least N nodes "
+            "The number cannot be lowered again. It needs at least N nodes "
             "that can hold data. The cluster keeps serving, and the command waits until all "
             "replicas exist. If you interrupt it, the copying continues; repeat the command to "
             "wait again.\n\n"
@@ -1628,7 +1628,7 @@ const struct ctl_command ctl_commands[] = {
             "beside writers then need fewer round trips. Peak throughput can be lower, because "
             "one node does most of the work.\n\n"
             "No data is copied, and the cluster keeps serving. The command waits while the "
-            "primaries move, and then shows where they are. It needs feature level 17.",
+            "primaries move, and then shows where they are.",
         .examples = { "cairn topology gather", "cairn topology gather --undo" },
     },
     {

@@ -45,7 +45,7 @@ static void print_troubles(const json_t *cluster, const char *name)
     printf("%s\n", count ? "" : "  -");
 }
 
-/* How full it is; older nodes don't tell. */
+/* Prints nothing for a node that has not answered. */
 static void print_room(const char *name, const json_t *counters)
 {
     char used[UNITS_TEXT_BYTES], size[UNITS_TEXT_BYTES];

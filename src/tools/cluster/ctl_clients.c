@@ -116,9 +116,8 @@ static int ask_nodes(struct ctl *ctl, const json_t *cluster, struct buf *packed)
         int status = is_up ? clients_list(ctl_open(ctl), name, packed, &is_cut) : CAIRN_UNAVAILABLE;
         if (status != 0) {
             ctl_warn("the clients of %s are not listed: %s", name,
-                     !is_up                       ? "it does not answer, or refuses this user"
-                     : status == ERR_UNKNOWN_VERB ? "it needs Cairn 0.3.0 or later"
-                                                  : cairn_last_error(ctl_open(ctl)));
+                     is_up ? cairn_last_error(ctl_open(ctl))
+                           : "it does not answer, or refuses this user");
             failure = status;
         } else if (is_cut) {
             ctl_warn("%s has too many clients to list them all", name);

@@ -385,8 +385,8 @@ static int change_with_arguments(struct ctl *ctl, unsigned what, const char *bet
     if (exit_code) {
         return exit_code;
     }
-    json_t *plan = ctl_is_json(ctl) && text ? json_loads(text, 0, NULL) : NULL;
-    if (ctl_is_json(ctl)) { /* an older node answers with plain text */
+    if (ctl_is_json(ctl)) {
+        json_t *plan = text ? json_loads(text, 0, NULL) : NULL;
         ctl_print_json(plan ? plan : json_pack("{s:s?}", "told", text), ctl->output == CTL_JSON);
     } else {
         printf("%s\n", text ? text : "");

@@ -10,20 +10,7 @@
 static long long find_room(const json_t *status, const char *name)
 {
     const json_t *counters = json_object_get(cluster_node(status, name), "counters");
-    long long limit = cluster_number(counters, "store_size_bytes");
-    long long disk = cluster_number(counters, "disk_free_bytes");
-    long long room = limit - cluster_store_used(counters);
-    if (limit == 0) {
-        return -1;
-    }
-    if (json_object_get(counters, "replica_room_bytes")) { /* from 0.5.0 on */
-        return cluster_number(counters, "replica_room_bytes");
-    }
-    if (room < 0 || cluster_number(counters, "disk_full") ||
-        cluster_number(counters, "store_full")) {
-        return 0;
-    }
-    return disk > 0 && disk < room ? disk : room;
+    return counters ? cluster_number(counters, "replica_room_bytes") : -1;
 }
 
 /* Checks one element of the plan's "nodes". Returns an exit code. */
@@ -58,7 +45,7 @@ int cluster_check_room(struct ctl *ctl, const char *plan_text, const char *drain
     json_t *status = NULL, *plan = plan_text ? json_loads(plan_text, 0, NULL) : NULL;
     const json_t *nodes = json_object_get(plan, "nodes");
     int exit_code = cluster_load(ctl, &status);
-    if (exit_code == 0 && !nodes && !drained) { /* older nodes answer a drain's plan as text */
+    if (exit_code == 0 && !nodes) {
         exit_code = ctl_fail(CAIRN_FAILED, "cannot parse the cluster's plan; nothing was changed");
     }
     for (size_t i = 0; exit_code == 0 && i < json_array_size(nodes); i++) {

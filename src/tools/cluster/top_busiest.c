@@ -215,18 +215,14 @@ static int measure(struct ctl *ctl, const struct busiest *view, json_t **out)
 static int judge_nodes(const json_t *top)
 {
     const json_t *node;
-    int status = ERR_UNAVAILABLE;
     size_t i;
     json_array_foreach(json_object_get(top, "nodes"), i, node)
     {
         if (!json_object_get(node, "error")) {
             return 0;
         }
-        if (strcmp(cluster_text(node, "error"), err_info(ERR_UNKNOWN_VERB)->name) == 0) {
-            status = ERR_UNKNOWN_VERB;
-        }
     }
-    return status;
+    return ERR_UNAVAILABLE;
 }
 
 int busiest_print_once(struct ctl *ctl, const struct busiest *view)

@@ -226,8 +226,7 @@ static int take_snapshot(struct way_back *way, const struct cairn_history_report
 static bool is_refusal(int status)
 {
     return status == CAIRN_QUOTA || status == CAIRN_SHARE || status == CAIRN_LIMIT ||
-           status == CAIRN_DENIED || status == CAIRN_UNSUPPORTED || status == CAIRN_STORE_FULL ||
-           status == CAIRN_DISK_FULL;
+           status == CAIRN_DENIED || status == CAIRN_STORE_FULL || status == CAIRN_DISK_FULL;
 }
 
 static int go_on_without(struct way_back *way, int status)

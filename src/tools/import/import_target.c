@@ -84,7 +84,7 @@ int target_open(struct target *target, struct ctl *ctl, struct span prefix)
     uint64_t limit = cairn_value_bytes_max(ctl_open(ctl));
     target->value_bytes_max = target->is_offline ? VALUE_LARGEST_BYTES
                               : limit > 0        ? limit
-                                                 : CAIRN_VALUE_BYTES_MAX; /* nodes of 0.1.0-alpha */
+                                                 : CAIRN_VALUE_BYTES_MAX; /* not reported yet */
     follow_until_signal();
     return 0;
 }

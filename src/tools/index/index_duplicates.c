@@ -116,7 +116,7 @@ int index_check_begin(struct index_check *check, struct ctl *ctl)
         return 0;
     }
     check->list = NULL;
-    return status == CAIRN_UNSUPPORTED ? 0 : ctl_fail_last(ctl, status);
+    return ctl_fail_last(ctl, status);
 }
 
 void index_check_note_key(struct index_check *check, struct span key)

@@ -76,11 +76,6 @@ static struct cairn_history_report *ask_cluster(struct run *run)
         return NULL;
     }
     run->since = now.time;
-    if (!cairn_records_labels(ctl_open(ctl))) {
-        ctl_fail(CAIRN_UNSUPPORTED, "the cluster cannot record labels; upgrade all its nodes to "
-                                    "0.3.0 or later");
-        return NULL;
-    }
     struct cairn_history_report *catalog = past_catalog(ctl);
     if (!catalog) {
         ctl_fail(CAIRN_FAILED, "cannot list the history rules: %s", cairn_last_error(ctl->cairn));

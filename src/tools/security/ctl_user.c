@@ -16,7 +16,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/level.h"
 #include "base/mem.h"
 #include "client/transport/sockets.h"
 #include "client/users.h"
@@ -178,27 +177,10 @@ static int edit_prefixes(struct ctl *ctl, struct list *list, const char *option,
     return 0;
 }
 
-/* Returns false if the nodes are known to be too old. They would store the right and ignore it. */
-static bool has_backup_users(struct ctl *ctl)
-{
-    char *text;
-    if (cairn_status_json(ctl_open(ctl), NULL, &text) != 0) {
-        return true;
-    }
-    json_t *cluster = json_loads(text, 0, NULL);
-    bool has = cluster_number(cluster, "feature_level") >= LEVEL_0_3;
-    json_decref(cluster);
-    free(text);
-    return has;
-}
-
 static int edit_rights(struct ctl *ctl, struct list *list, User *user, bool is_grant)
 {
     user->is_admin = ctl_flag(ctl, "admin") ? is_grant : user->is_admin;
     user->is_backup = ctl_flag(ctl, "backup") ? is_grant : user->is_backup;
-    if (is_grant && ctl_flag(ctl, "backup") && !has_backup_users(ctl)) {
-        return ctl_fail(CAIRN_UNSUPPORTED, "backup users need Cairn 0.3.0 on all nodes");
-    }
     int exit_code = edit_prefixes(ctl, list, "read", is_grant, &user->reads, &user->n_reads);
     return exit_code ? exit_code
                      : edit_prefixes(ctl, list, "write", is_grant, &user->writes, &user->n_writes);
@@ -216,8 +198,8 @@ static void warn_of_internal_grants(const struct ctl *ctl)
                 ctl_escape(text, strlen(text), shown, sizeof shown);
                 fprintf(stderr,
                         "cairn: warning: --%s %s gives %s access to other users' hard-linked "
-                        "files, extended attributes and locks. Only clients and nodes older than "
-                        "0.2.0 need it (remove it with: %s %s --%s %s)\n",
+                        "files, extended attributes and locks. No program needs it (remove it "
+                        "with: %s %s --%s %s)\n",
                         options[i], shown, ctl->argv[0], printed_command(ctl, "user revoke").text,
                         ctl->argv[0], options[i], shell_word(text).text);
             }

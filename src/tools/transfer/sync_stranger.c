@@ -5,7 +5,6 @@
 #include <string.h>
 
 #include "base/internal_key.h"
-#include "base/level.h"
 #include "health/cluster_view.h"
 #include "tools/watch/ctl_follow.h"
 
@@ -51,8 +50,7 @@ static int check_restores(struct cairn *cairn)
     const json_t *primary = cluster_node(cluster, cluster_text(control, "primary"));
     const json_t *count =
         json_object_get(json_object_get(primary, "counters"), "restores_unfinished");
-    bool is_counted = cluster_number(cluster, "feature_level") >= LEVEL_0_4;
-    status = json_integer_value(count) > 0 ? RESTORING : count || !is_counted ? READY : UNDECIDED;
+    status = json_integer_value(count) > 0 ? RESTORING : count ? READY : UNDECIDED;
     json_decref(cluster);
     return status;
 }

@@ -8,7 +8,7 @@
  * The size of a file with hard links is in its linked inode, and its extended attributes are in a
  * list. Each is read once, through the first of the file's names in byte order, and counted there.
  *
- * Scripts read the table by position, so without --wide it has the columns and order of 0.3.0. */
+ * Scripts read the table by position, so further columns appear only with --wide. */
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -45,7 +45,6 @@ struct tally {
     struct hashtab directories; /* by the hash of the name, rehashed after a collision */
     struct hashtab files;       /* by the number of the inode or the list */
     uint64_t keys;
-    bool is_partial; /* see struct usage_options */
     struct progress progress;
 };
 
@@ -240,7 +239,7 @@ static const struct {
     { "TOTAL", "total_bytes" },   { "NAMES", "name_bytes" },      { "XATTRS", "xattr_bytes" },
     { "INDEXES", "index_bytes" }, { "STORED", "stored_bytes" },   { "SNAPSHOTS", "snapshot_bytes" },
 };
-enum { COLUMNS = sizeof columns / sizeof *columns, COLUMNS_0_3 = 4 };
+enum { COLUMNS = sizeof columns / sizeof *columns, COLUMNS_NARROW = 4 };
 enum { COLUMN_TOTAL = 3, COLUMN_STORED = 7 };
 
 struct line {
@@ -330,8 +329,7 @@ static void print_row(struct printer *printer, const struct tally *tally,
     struct line line = line_of(row);
     struct span name = name_of(row);
     int64_t rest = (int64_t)row->bytes[USAGE_STORE] - line.bytes[COLUMN_STORED];
-    print_line(printer, line, name,
-               row->bytes[USAGE_STORE] > 0 && !tally->is_partial ? &rest : NULL);
+    print_line(printer, line, name, row->bytes[USAGE_STORE] > 0 ? &rest : NULL);
     while (row->parent && (name = directory_of(tally, span_of(name.data, name.size - 1))).size >
                               row->parent->size) {
         print_line(printer, line, name, NULL);
@@ -352,10 +350,10 @@ static void note_omitted(const struct line *whole)
 
 static void print_tally(const struct ctl *ctl, struct tally *tally)
 {
-    bool is_wide = ctl_flag(ctl, "wide") && !tally->is_partial;
-    bool has_all = is_wide || (ctl_is_json(ctl) && !tally->is_partial);
+    bool is_wide = ctl_flag(ctl, "wide");
+    bool has_all = is_wide || ctl_is_json(ctl);
     struct printer printer = { .ctl = ctl,
-                               .column_count = has_all ? COLUMNS : COLUMNS_0_3,
+                               .column_count = has_all ? COLUMNS : COLUMNS_NARROW,
                                .width = ctl_flag(ctl, "bytes") ? 14 : 10 };
     add_forks(tally);
     size_t count = tally->directories.count;
@@ -415,7 +413,6 @@ int ctl_du(struct ctl *ctl)
         .lists_keys = ctl_flag(ctl, "all"),
         .visit = add_row,
         .arg = &tally,
-        .is_partial = &tally.is_partial,
     };
     get_directory(&tally, tally.prefix);
     progress_begin(&tally.progress, "counting", "keys", 0);
