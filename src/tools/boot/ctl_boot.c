@@ -187,8 +187,7 @@ static int check_machine(struct boot *boot)
                             line->directory, NULL };
     struct err err;
     if (helper_program_run(check, NULL, &err) != 0) {
-        bool is_old = strstr(err.text, "unknown option -o nowait") != NULL;
-        return ctl_usage("%s%s", err.text, is_old ? "; upgrade the package cairn-fuse" : "");
+        return ctl_usage("%s", err.text);
     }
     return 0;
 }

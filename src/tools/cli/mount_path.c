@@ -43,9 +43,8 @@ static enum mount_path_status read_source(const struct mountinfo_entry *mount,
     if (!mount->is_cairn) {
         return MOUNT_PATH_ELSEWHERE;
     }
-    bool is_default = strcmp(mount->source, "cairn") == 0; /* no SOURCE, and so no prefix */
-    snprintf(source, MOUNT_SOURCE_BYTES_MAX, "%s", is_default ? "" : mount->source);
-    return is_default || mount_path_is_source(source) ? MOUNT_PATH_OK : MOUNT_PATH_UNKNOWN_PREFIX;
+    snprintf(source, MOUNT_SOURCE_BYTES_MAX, "%s", mount->source); /* it does not answer */
+    return mount_path_is_source(source) ? MOUNT_PATH_OK : MOUNT_PATH_UNKNOWN_PREFIX;
 }
 
 /* Moves the prefix from the source into the mapping, which leaves the endpoints. */
@@ -258,8 +257,8 @@ const char *mount_path_status_text(enum mount_path_status status)
     static const char *const texts[] = {
         [MOUNT_PATH_OK] = "it is on a Cairn mount",
         [MOUNT_PATH_ELSEWHERE] = "it is not on a Cairn mount",
-        [MOUNT_PATH_UNKNOWN_PREFIX] = "the mount does not say which prefix it shows; upgrade "
-                                      "cairn-fuse, or mount without -o fsname",
+        [MOUNT_PATH_UNKNOWN_PREFIX] = "the mount does not answer, so its prefix is unknown; check "
+                                      "that it runs, and that this user may use it",
         [MOUNT_PATH_IN_PAST] = "it is inside " MAPPING_SNAPSHOTS " or " MAPPING_HISTORY
                                "; use the path that the file has, or had, outside them",
         [MOUNT_PATH_NO_KEY] = "no key has this path",

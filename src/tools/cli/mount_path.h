@@ -18,8 +18,8 @@ enum mount_path_kind {
 
 struct mount_path {
     const struct mountinfo_entry *mount; /* borrowed from the table */
-    /* The mount's endpoints. Empty for a mount of 0.2.0 that was started without SOURCE. They are
-     * the word of mount->owner: send no credentials there unless that is root or the caller. */
+    /* The mount's endpoints. They are the word of mount->owner: send no credentials there unless
+     * that is root or the caller. */
     char endpoints[MOUNT_SOURCE_BYTES_MAX];
     enum mount_path_kind kind;
     /* The key. For a directory it is the prefix of its keys, which is empty for the whole cluster.
@@ -33,7 +33,7 @@ enum mount_path_status {
     MOUNT_PATH_ELSEWHERE, /* the path is not on a Cairn mount */
     /* In these cases it is on one, and only `mount` and `endpoints` are set: */
     MOUNT_PATH_UNREADABLE,     /* a directory on the way cannot be read; errno says why */
-    MOUNT_PATH_UNKNOWN_PREFIX, /* a mount of 0.2.0 with `-o fsname` */
+    MOUNT_PATH_UNKNOWN_PREFIX, /* it does not answer, and the mount table hides its source */
     MOUNT_PATH_IN_PAST,        /* it is inside .cairn-snap or .cairn-history */
     MOUNT_PATH_NO_KEY,         /* no key has this path; it may be too long */
 };
@@ -54,7 +54,7 @@ bool mount_path_is_source(const char *text);
 /* Whether the mount's line has ":/PREFIX", and so does not show the endpoints. */
 bool mount_path_hides_endpoints(const struct mountinfo_entry *mount);
 
-/* Asks a mount for its cluster's id, in hexadecimal. Returns false for a mount of 0.2.0. */
+/* Asks a mount for its cluster's id, in hexadecimal. Returns false if it does not answer. */
 bool mount_path_cluster(const struct mountinfo_entry *mount, char *out, size_t room);
 
 /* The reason for a status other than MOUNT_PATH_OK, for messages. Call it before errno changes. */

@@ -11,9 +11,9 @@
  *
  * Rule 3 cannot tell a path from a prefix whose keys do not exist yet, or no longer. The second run
  * of a script's `del --prefix /data/tmp/` must neither delete the files of a mount at /data, nor
- * fail. So in a script, only the history commands and `locks` take a path, as in 0.3.0. The others
- * take one from a person, who must confirm it where help does not show PATH. A command with
- * reads_directory changes nothing in the cluster, and only needs the directory to be there.
+ * fail. So in a script, only the history commands and `locks` take a path. The others take one
+ * from a person, who must confirm it where help does not show PATH. A command with reads_directory
+ * changes nothing in the cluster, and only needs the directory to be there.
  *
  * With --path, the user has said that every prefix is a path, and only rule 2 is checked.
  *
@@ -248,7 +248,7 @@ static bool names_keys(struct translation *self)
 }
 
 /* Whether the cluster has keys that begin like the text, such as "/srv/" for "/srv/app/". The history
- * commands and `locks` take a path in spite of such keys, as they did in 0.3.0. */
+ * commands and `locks` take a path in spite of such keys. */
 static bool has_similar_keys(struct translation *self)
 {
     const char *slash = strchr(self->typed + 1, '/');
@@ -328,8 +328,7 @@ static int use_mount_endpoints(struct translation *self)
     struct ctl *ctl = self->ctl;
     const struct mount_path *path = &self->path;
     char shown[PAST_KEY_TEXT_BYTES];
-    if (ctl->has_endpoints || !path->endpoints[0] ||
-        path_share_endpoint(path->endpoints, ctl->endpoints)) {
+    if (ctl->has_endpoints || path_share_endpoint(path->endpoints, ctl->endpoints)) {
         return 0;
     }
     ctl_escape(path->endpoints, strlen(path->endpoints), shown, sizeof shown);
@@ -361,25 +360,22 @@ static struct shell_word quote_key(const char *key)
     return word;
 }
 
-/* A node must have answered before. A mount of 0.2.0 does not report its cluster's id. */
+/* A node must have answered before. */
 static int check_cluster(struct translation *self)
 {
     const struct mount_path *path = &self->path;
     char ours[FILE_ACCESS_CLUSTER_BYTES], its[FILE_ACCESS_CLUSTER_BYTES];
     file_access_cluster(ctl_open(self->ctl), ours);
-    bool has_id = mount_path_cluster(path->mount, its, sizeof its);
-    if (has_id ? strcmp(ours, its) == 0
-               : path_share_endpoint(path->endpoints, self->ctl->endpoints)) {
-        return 0;
-    }
-    if (!path->endpoints[0]) {
+    if (!mount_path_cluster(path->mount, its, sizeof its)) {
         return ctl_usage("the mount of %s does not say which cluster it shows; if that is %s, pass "
                          "the key %s instead of the path",
                          self->shown, self->ctl->endpoints, quote_key(path->key).text);
     }
-    return ctl_usage("%s is on a mount of %s cluster than %s; pass --endpoints %s", self->shown,
-                     has_id ? "another" : "what may be another", self->ctl->endpoints,
-                     shell_word(path->endpoints).text);
+    if (strcmp(ours, its) != 0) {
+        return ctl_usage("%s is on a mount of another cluster than %s; pass --endpoints %s",
+                         self->shown, self->ctl->endpoints, shell_word(path->endpoints).text);
+    }
+    return 0;
 }
 
 int path_use_endpoints(struct ctl *ctl, const struct mount_path *directory)
@@ -407,8 +403,8 @@ static bool exists_locally(const struct translation *self)
     return faccessat(AT_FDCWD, self->typed, F_OK, AT_SYMLINK_NOFOLLOW) == 0;
 }
 
-/* For a text that leads to a mount, but also names keys. It stays a key, as in all releases. Only a
- * person who may have meant the path is stopped before something changes. */
+/* For a text that leads to a mount, but also names keys. It stays a key. Only a person who may have
+ * meant the path is stopped before something changes. */
 static int keep_key(const struct translation *self)
 {
     if (!self->takes_path && can_ask() && (self->has_switched_cluster || exists_locally(self))) {

@@ -52,7 +52,7 @@ struct courier {
     bool is_given_up;              /* by lock_mounts_check, or because it was made later */
     bool is_fencing;               /* the mount with this device number has taken a report */
     bool is_original;              /* it has been fencing the command since the start */
-    struct lock_standing standing; /* with is_fencing; zero for a mount that does not tell it */
+    struct lock_standing standing; /* with is_fencing; zero if it could not be read */
 };
 
 struct lock_mounts {
@@ -81,7 +81,7 @@ static void read_standing(const char *path, struct lock_standing *standing)
     }
 }
 
-/* The ioctl comes before the report's attribute, because mounts of 0.4.0 know only that. */
+/* The ioctl needs an open directory. A user who cannot open it sends the attribute instead. */
 static int send_report(const char *path, const struct lock_report *report)
 {
     int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -415,12 +415,6 @@ static const char *explain(const struct courier *courier)
         return NULL;
     case EACCES:
         return courier->mount->owner == geteuid() ? strerror(EACCES) : NULL;
-    case ENOTTY:
-    case ENOSYS:
-        return "its cairn-fuse is older than 0.4.0; upgrade it, stop its programs, and mount again";
-    case EOPNOTSUPP:
-        return "this user cannot read its top directory, and its cairn-fuse is older than 0.5.0; "
-               "upgrade it, stop its programs, and mount again";
     case ESRCH:
         return "its cairn-fuse cannot see this process; run both in the same PID namespace, or "
                "cairn-fuse in an outer one";

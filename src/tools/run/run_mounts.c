@@ -61,11 +61,8 @@ static int register_at(const char *directory, const char *label)
 static const char *explain(int error)
 {
     switch (error) {
-    case ENOTTY:
-    case ENOSYS:
-        return "its cairn-fuse is older than 0.3.0; upgrade it, stop its programs, and mount again";
     case EPROTONOSUPPORT:
-        return "it has not yet seen that all nodes run 0.3.0; write a file there, and try again";
+        return "it has not reached the cluster yet; write a file there, and try again";
     case ESRCH:
         return "its cairn-fuse cannot see this process; run both in the same PID namespace, or "
                "cairn-fuse in an outer one";
@@ -165,7 +162,7 @@ enum run_storage run_settle(const struct run *run)
                      mount->mountpoint);
         }
         /* The command may have removed the working directory, so this asks at the mountpoint. Other
-         * errors than those below come from a mount that is older, gone or private. */
+         * errors than those below come from a mount that is gone or private. */
         int error =
             run->probes[i].is_used ? ask_mount(mount->mountpoint, RUN_IOCTL_SETTLE, NULL) : 0;
         if (error == ENOTRECOVERABLE) {

@@ -162,7 +162,7 @@ int sql_preload_add(const struct libpq *pq, PGconn *connection)
         fprintf(stderr,
                 "cairn: warning: cannot set " SETTING ": %.*s\n"
                 "  INSERT … ON CONFLICT (key) fails until the session has used a Cairn table. Run "
-                "this command as a superuser, with version 0.2.0 or newer of the extension.\n",
+                "this command as a superuser.\n",
                 (int)strcspn(text, "\n"), text);
         is_usable = run(&preload, "ROLLBACK TO preload");
     }

@@ -26,7 +26,6 @@ static const char mountinfo[] =
     "6 1 0:53 / @/over/hidden rw - fuse.cairn a:1 rw,user_id=0\n"
     "7 1 0:54 / @/over rw - tmpfs none rw\n"
     "8 1 0:55 / @/named rw - fuse.cairn team rw,user_id=0\n"
-    "9 1 0:56 / @/default rw - fuse.cairn cairn rw,user_id=0\n"
     "10 1 0:57 / @/twice rw - fuse.cairn a:1/below rw,user_id=0\n"
     "11 10 0:58 / @/twice rw - fuse.cairn a:1/above rw,user_id=0\n"
     "12 1 0:59 / @/ssh rw - fuse.sshfs host:22/x rw,user_id=0\n"
@@ -72,7 +71,7 @@ static void lists_visible_cairn_mounts(void **state)
             sprintf(ids + strlen(ids), "%lu ", table.entries[i].id);
         }
     }
-    assert_string_equal(ids, "2 3 4 8 9 11 ");
+    assert_string_equal(ids, "2 3 4 8 11 ");
 }
 
 static void translates_present_and_deleted_paths(void **state)
@@ -99,8 +98,6 @@ static void applies_prefixes_and_bind_mounts(void **state)
     assert_string_equal(found.endpoints, "[::1]:1");
     expect("bound/f", MOUNT_PATH_ABSENT, "my team/x/./f");
     expect("twice/f", MOUNT_PATH_ABSENT, "above/f");
-    expect("default/f", MOUNT_PATH_ABSENT, "f");
-    assert_string_equal(found.endpoints, "");
 }
 
 static void follows_links_except_a_last_one_on_the_mount(void **state)
