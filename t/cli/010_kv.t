@@ -82,9 +82,6 @@ like($err, qr/ERR_VALUE_TOO_LARGE/, 'named');
 ($exit) = $cluster->cairn('put', 'large', '-', { input => 'x' x (8 << 20) });
 is($exit, 0, 'a value at the limit');
 
-($exit, $out, $err) = $cluster->cairn('debug', 'x');
-is($exit, 1, 'what is still to come is refused');
-like($err, qr/ERR_UNSUPPORTED/, 'by name');
 ($exit) = $cluster->cairn('putt', 'x');
 is($exit, 2, 'an unknown command: exit 2');
 ($exit) = $cluster->cairn('put', '--nonsense', 'x', 'y');

@@ -47,9 +47,6 @@ sub cairn { my ($exit, $out, $err) = $cluster->cairn(@_); return ("$exit $out", 
         is($exit, 0, "example: $example") or diag $err;
     }
     cairn('del', '--prefix', '', '--yes');
-
-    like(join('', cairn(split ' ', $_)), qr/^1 cairn: there is no command .*; use `cairn .*ERR_UNSUPPORTED/, "$_ names an alternative")
-        for 'debug', 'debug x', 'topology undo';
 }
 
 # --- Keys that are not regular files

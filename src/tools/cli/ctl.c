@@ -418,8 +418,7 @@ static int parse_command(struct parse *parse, struct ctl *ctl)
         return 0;
     }
     if (!found) {
-        int exit_code = ctl_refuse_planned(pair);
-        return exit_code ? exit_code : ctl_unknown_command(ctl_synonym(pair) ? pair : word);
+        return ctl_unknown_command(ctl_synonym(pair) ? pair : word);
     }
     ctl->command = found;
     if (found->is_raw) {

@@ -154,9 +154,6 @@ void ctl_warn(const char *format, ...) __attribute__((format(printf, 1, 2)));
 int ctl_unknown_command(const char *word);
 /* Cairn's name for a command of other stores or of the shell, or NULL. */
 const char *ctl_synonym(const char *name);
-/* If earlier releases listed `name` as planned, prints what to use instead and returns the exit
- * code of ERR_UNSUPPORTED. Otherwise returns 0. */
-int ctl_refuse_planned(const char *name);
 /* On stderr, of misspelt ones that would have named the endpoints. */
 void ctl_warn_of_variables(void);
 

@@ -35,7 +35,7 @@ static json_t *describe_options(const struct ctl_option *options, size_t count)
     return list;
 }
 
-/* "available" is always true. It remains for programs written for earlier releases. */
+/* "available" is always true. It stays because scripts may read any member. */
 static json_t *describe_command(const struct ctl_command *row)
 {
     json_t *examples = json_array();

@@ -49,27 +49,8 @@ const char *ctl_synonym(const char *name)
     return NULL;
 }
 
-int ctl_refuse_planned(const char *name)
-{
-    if (strcmp(name, "debug") == 0) {
-        return ctl_fail(CAIRN_UNSUPPORTED,
-                        "there is no command \"debug\"; use `cairn status NODE` for a node's "
-                        "state, or `cairn inspect` for its log files");
-    }
-    if (strcmp(name, "topology undo") == 0) {
-        return ctl_fail(CAIRN_UNSUPPORTED,
-                        "there is no command \"topology undo\"; use `cairn topology apply` with "
-                        "the old weights, or --undo with `node drain` or `topology pause`");
-    }
-    return 0;
-}
-
 int ctl_unknown_command(const char *word)
 {
-    int exit_code = ctl_refuse_planned(word);
-    if (exit_code) {
-        return exit_code;
-    }
     struct nearest nearest = nearest_to(word);
     char family[256] = "";
     size_t size = strlen(word);

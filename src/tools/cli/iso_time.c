@@ -12,7 +12,7 @@ bool iso_time_parse(const char *text, int64_t *time_us)
         return false;
     }
     if (date.form == DATE_ISO && !date.has_offset) {
-        /* Releases accept a time that daylight saving skips or repeats; zone_resolve would not. */
+        /* This accepts a time that daylight saving skips or repeats; zone_resolve would not. */
         *time_us = (int64_t)mktime(&date.fields) * 1000000 + date.part_us;
         return true;
     }

@@ -181,7 +181,7 @@ static int show_collected(struct comparison *comparison)
 static int compare(struct comparison *comparison, const struct past_scope *scope)
 {
     struct ctl *ctl = comparison->ctl;
-    /* Scripts rely on the four kinds of 0.2.0, so only a terminal gets renames unasked. */
+    /* Scripts rely on the four other kinds, so only a terminal gets renames unasked. */
     bool finds_renames = ctl_flag(ctl, "renames") || (!ctl_is_json(ctl) && isatty(STDOUT_FILENO));
     struct cairn_diff_options options = { .prefix = scope->prefix.data,
                                           .prefix_size = scope->prefix.size,

@@ -180,7 +180,7 @@ static void end_burst(struct listing *listing)
 static void end_series(struct listing *listing, struct open_series *series, uint64_t shown)
 {
     const struct deletion_series *deletions = &series->deletions;
-    /* For a key, a short series stays as scripts know it from 0.2.0. */
+    /* Scripts read the log of a key, so a short series gets no extra line there. */
     if ((deletions->count > BURST_WHOLE_MAX && deletions->transactions > 1) ||
         (deletions->count > 0 && listing->ctl->path)) {
         char what[80] = "these";

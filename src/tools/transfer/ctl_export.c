@@ -116,7 +116,7 @@ static int check_note(const struct export *export)
     }
     char *prefix = strchr(text, '\n');
     if (!prefix) {
-        return 0; /* Older versions write no note; find_last still checks the keys. */
+        return 0; /* The part has no note; find_last still checks the keys. */
     }
     *prefix++ = '\0';
     if (strcmp(text, export->settings) == 0 && strcmp(prefix, export->prefix) == 0) {

@@ -6,10 +6,10 @@
  * still owns all that was left behind. No key maps to the journal's name: a name that ends in "%+"
  * is a piece of a split long name, and such pieces are never this short.
  *
- * Releases before 0.7.0 ignore the other entries. '=' and a cluster's id says where the files come
- * from. '!' is written before a change for which a reload is owed, and '.' after that reload. '^'
- * and an octal mode says that the mirror has created its root, and has last given it that mode. The
- * mirror owns the root only while it has that mode.
+ * The other entries are absent in journals from before 0.7.0. '=' and a cluster's id says where the
+ * files come from. '!' is written before a change for which a reload is owed, and '.' after that
+ * reload. '^' and an octal mode says that the mirror has created its root, and has last given it
+ * that mode. The mirror owns the root only while it has that mode.
  *
  * A key that has other keys below it is a directory, and its own value is the file "%V" in it. A
  * file thus turns into a directory, and back, as keys are created and deleted. */
