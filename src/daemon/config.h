@@ -41,8 +41,7 @@ enum config_action { CONFIG_RUN, CONFIG_CHECK, CONFIG_HELP, CONFIG_VERSION };
 /* Reads everything and checks it as a whole (not with CONFIG_HELP and CONFIG_VERSION, which win
  * over errors behind them). environment: NULL-terminated "NAME=value" strings, as environ(7); names
  * that are no option's are other programs' business. ERR_USAGE with the option, its source and, for
- * an unknown one, the nearest name; ERR_UNSUPPORTED for a surface to come; errors of reading the
- * file. On failure *out needs no fini. */
+ * an unknown one, the nearest name; errors of reading the file. On failure *out needs no fini. */
 int config_load(struct env *env, int argc, char *const *argv, char *const *environment,
                 struct config *out, enum config_action *action, struct err *err);
 void config_fini(struct config *config);

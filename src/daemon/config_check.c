@@ -11,7 +11,6 @@
 #include <strings.h>
 
 #include "base/check.h"
-#include "base/level.h"
 #include "base/limits.h"
 #include "base/mem.h"
 #include "daemon/config_private.h"
@@ -320,13 +319,6 @@ int config_check(struct config *config, struct err *err)
     if (config->partitions & (config->partitions - 1)) {
         return err_set(err, ERR_USAGE, "--partitions: %llu is not a power of two",
                        (unsigned long long)config->partitions);
-    }
-    if (config->partitions < LIMIT_PARTITIONS_BASE && config->feature_level_max != 0 &&
-        config->feature_level_max < LEVEL_0_4) {
-        return err_set(err, ERR_USAGE,
-                       "fewer than %d partitions need feature level %d: remove "
-                       "--feature-level-max, or raise --partitions",
-                       LIMIT_PARTITIONS_BASE, LEVEL_0_4);
     }
     if (config->heartbeat_ms * 3 > config->election_timeout_ms) {
         return err_set(err, ERR_USAGE,

@@ -66,16 +66,6 @@ int config_load_environment(struct config *config, char *const *environment, str
             return status;
         }
     }
-    const char *later;
-    for (size_t i = 0; (later = config_later_name(i)); i++) {
-        config_name_variable(later, name);
-        text = config_find_variable(environment, name);
-        if (text && *text) {
-            char where[CONFIG_VARIABLE_BYTES + 20];
-            snprintf(where, sizeof where, "environment %s: ", name);
-            return config_find_name(later, where, err);
-        }
-    }
     warn_of_misspelt(config, environment);
     return 0;
 }

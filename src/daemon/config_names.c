@@ -12,22 +12,8 @@
 #include "base/nearest.h"
 #include "daemon/config_private.h"
 
-#define COUNT(array) (sizeof(array) / sizeof((array)[0]))
-
-static const struct {
-    const char *name, *what;
-} rows_later[] = {
-#define PARAM_LATER(name_, what_) { name_, what_ },
-#include "tbl/params.def"
-};
-
 const char *const config_commands[CONFIG_COMMANDS] = { "check-config", "help", "version",
                                                        "config" };
-
-const char *config_later_name(size_t index)
-{
-    return index < COUNT(rows_later) ? rows_later[index].name : NULL;
-}
 
 /* Returns the most similar option name, or NULL if none is similar. */
 static const char *name_nearest(const char *name)
@@ -48,12 +34,6 @@ int config_find_name(const char *name, const char *where, struct err *err)
     for (int i = 0; i < CONFIG_PARAMS; i++) {
         if (strcmp(config_rows[i].name, name) == 0) {
             return i;
-        }
-    }
-    for (size_t i = 0; i < COUNT(rows_later); i++) {
-        if (strcmp(rows_later[i].name, name) == 0) {
-            return err_set(err, ERR_UNSUPPORTED, "%s%s: %s is not supported yet", where, name,
-                           rows_later[i].what);
         }
     }
     for (size_t i = 0; i < CONFIG_COMMANDS; i++) {

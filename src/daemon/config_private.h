@@ -37,11 +37,8 @@ int config_set(struct config *config, int index, const char *text, enum config_s
 enum { CONFIG_COMMANDS = 4 };
 extern const char *const config_commands[CONFIG_COMMANDS];
 
-/* Returns the option's index. Fails with ERR_UNSUPPORTED for an option that is not implemented, or
- * with ERR_USAGE and the most similar name. */
+/* Returns the option's index, or fails with ERR_USAGE and the most similar name. */
 int config_find_name(const char *name, const char *where, struct err *err);
-/* Returns the name of an unimplemented option (PARAM_LATER), or NULL if index is past the last. */
-const char *config_later_name(size_t index);
 enum { CONFIG_VARIABLE_BYTES = 80 };
 /* Converts "election-timeout-ms" to "CAIRN_ELECTION_TIMEOUT_MS". */
 void config_name_variable(const char *name, char out[CONFIG_VARIABLE_BYTES]);

@@ -211,7 +211,6 @@ static void values_are_judged(void **state)
     } bad[] = {
         { "--partitions 100", "power of two" },
         { "--partitions 0", "1 to 4096" },
-        { "--partitions 8 --feature-level-max 14", "need feature level 15" },
         { "--partitions 8192", "1 to 4096" },
         { "--partitions many", "not a number" },
         { "--partitions 12x", "not a number" },
@@ -316,21 +315,6 @@ static void unknown_options_get_a_suggestion(void **state)
     assert_refused(*state, "--data", no_environment, ERR_USAGE, "--data: needs a value");
     assert_refused(*state, "--standalone --data /d", environment, ERR_USAGE,
                    "environment CAIRN_PARTITIONS: ");
-}
-
-static void surfaces_to_come_are_refused_by_name(void **state)
-{
-    struct fixture *fixture = *state;
-    char *environment[] = { "CAIRN_TLS_VERIFY=c", NULL };
-    char line[128];
-
-    assert_refused(fixture, "--standalone --data /d --tls-verify no", no_environment,
-                   ERR_UNSUPPORTED, "--tls-verify");
-    assert_refused(fixture, "--tls-verify=c", no_environment, ERR_UNSUPPORTED, "--tls-verify");
-    assert_refused(fixture, "--standalone --data /d", environment, ERR_UNSUPPORTED, "CAIRN_TLS_VERIFY");
-    write_file(fixture, "standalone = yes\n\ntls-verify = c\n");
-    snprintf(line, sizeof line, "--data /d --config %s", fixture->path);
-    assert_refused(fixture, line, no_environment, ERR_UNSUPPORTED, ":3: tls-verify");
 }
 
 static void the_file_is_judged_with_its_line(void **state)
@@ -606,7 +590,6 @@ int main(void)
         TEST(values_are_judged),
         TEST(a_node_comes_to_its_cluster_in_one_way),
         TEST(unknown_options_get_a_suggestion),
-        TEST(surfaces_to_come_are_refused_by_name),
         TEST(the_file_is_judged_with_its_line),
         TEST(files_come_from_many_editors),
         TEST(variables_come_from_files_too),
