@@ -14,10 +14,22 @@ use List::Util qw(sum);
 use Test::More;
 
 my ($http, @wrong) = free_ports(4);
-my $cluster = Cairn::Cluster->new(nodes => 3, start => 0, args => [qw(--partitions 16)]);
+my $cluster  = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
+my $postgres = Cairn::Postgres->new(endpoints => $cluster->address(1), options => "timeout '30s'");
+
+# Nodes do not forward requests for row locks, so the rows are written before the addresses change.
+is(sql(<<'SQL'), '', 'tables');
+CREATE FOREIGN TABLE t (id int OPTIONS (key '1'), email text, v int, w int) SERVER cairn
+    OPTIONS (prefix 't/', format 'json');
+CREATE TABLE here AS SELECT i AS id, 'user' || i AS email, i * 7 % 6001 AS v, i % 10 AS w
+    FROM generate_series(1, 6000) i;
+INSERT INTO t TABLE here;
+CREATE INDEX ON t (email);
+CREATE INDEX ON t (v);
+SQL
+$cluster->stop($_) for $cluster->nodes;
 $cluster->start($_, '--advertise', "127.0.0.1:$wrong[$_ - 1]", $_ == 1 ? ('--http', "127.0.0.1:$http") : ())
     for $cluster->nodes;
-my $postgres = Cairn::Postgres->new(endpoints => $cluster->address(1), options => "timeout '30s', row_locks 'local'");
 $cluster->wait_ready;
 
 sub cairn { return (run_command([ Cairn::Cluster::bin('cairn'), '--endpoints', $cluster->address(1), '--timeout', '30s', @_ ]))[1] }
@@ -29,15 +41,6 @@ wait_until('the topology to have the wrong addresses', sub {
     my $list = cairn(qw(node list -o json));
     return !grep { $list !~ /:$_\b/ } @wrong;
 });
-is(sql(<<'SQL'), '', 'tables');
-CREATE FOREIGN TABLE t (id int OPTIONS (key '1'), email text, v int, w int) SERVER cairn
-    OPTIONS (prefix 't/', format 'json');
-CREATE TABLE here AS SELECT i AS id, 'user' || i AS email, i * 7 % 6001 AS v, i % 10 AS w
-    FROM generate_series(1, 6000) i;
-INSERT INTO t TABLE here;
-CREATE INDEX ON t (email);
-CREATE INDEX ON t (v);
-SQL
 wait_until('the other nodes to lead partitions', sub {
     my $before = far('scans');
     cairn(qw(scan t/ --limit 1));

@@ -7,6 +7,7 @@ use strict;
 use warnings;
 use Fcntl qw(:flock);
 use JSON::PP qw(decode_json encode_json);
+use POSIX ();
 use Test::More;
 use Cairn::Api;
 use Cairn::Cluster qw(run_command wait_until);
@@ -107,13 +108,17 @@ subtest 'more refused deletes than a session has numbers' => sub {
 
 subtest 'a node dies' => sub {
     make(map {"f/$_"} 1 .. 100);
-    sql("ALTER SERVER cairn OPTIONS (row_locks 'local')");    # the node would take row locks with it
-    my $session = $postgres->session;
-    $session->ask('BEGIN; TRUNCATE f');
     $cluster->pause(3);
-    $session->send('COMMIT');
+    my $killer = fork // die "fork: $!";
+    if ($killer == 0) {
+        sleep 1;
+        kill 'KILL', $cluster->pid(3);
+        POSIX::_exit(0);
+    }
+    my ($exit, undef, $error) = attempt('txn', { input => join '', map {"delete f/$_\n"} 1 .. 100 });
+    waitpid $killer, 0;
     $cluster->kill9(3);
-    unlike($session->receive, qr/ERROR/, 'TRUNCATE commits');
+    is($exit, 0, 'a transaction that deletes the files commits') or diag $error;
     is_clean('and leaves nothing');
 };
 

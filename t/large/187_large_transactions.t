@@ -13,8 +13,7 @@ use Cairn::Mount qw(read_bytes write_bytes);
 use Cairn::Postgres;
 
 my $cluster  = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16 --value-bytes 50MiB)]);
-# The commits must outlast the failure of a node, which locks in the cluster do not.
-my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "commit_timeout '60s', row_locks 'local'");
+my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "commit_timeout '60s'");
 my $folder   = $cluster->folder;
 
 sub as { my $user = shift; return $cluster->cairn('--token-file', "$folder/$user", qw(--timeout 30s), @_) }
@@ -68,11 +67,17 @@ sub stop_in_upload {
 }
 
 my ($backend) = $session->ask('SELECT pg_backend_pid()') =~ /(\d+)/;
+
+# An autocommit statement runs again if a node's failure has lost its row lock. Its UPDATE comes last,
+# and waits for the gate, so that little but the commit has to run in slices.
+my $gate = $postgres->session;
 sub commit_during {
     my ($event) = @_;
-    $session->ask("BEGIN; $insert; UPDATE t SET value = 'new' WHERE key = 'x'");
+    $gate->ask('SELECT pg_advisory_lock(1)');
+    $session->send("WITH changed AS (UPDATE t SET value = 'new' || pg_advisory_xact_lock(1) WHERE key = 'x') $insert");
+    $postgres->wait_locked($backend);
     kill 'STOP', $backend;
-    $session->send('COMMIT');
+    $gate->ask('SELECT pg_advisory_unlock(1)');
     stop_in_upload($backend);
     $event->();
     kill 'CONT', $backend;
