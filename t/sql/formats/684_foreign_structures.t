@@ -1,6 +1,6 @@
 #!/usr/bin/perl
-# Arrays and composites that another program has stored read as they do in jsonb_populate_record, which
-# 0.3.0 used. What that function refuses is refused too.
+# Arrays and composites that another program has stored read as they do in jsonb_populate_record.
+# What that function refuses is refused too.
 #
 # Tier: short
 use strict;

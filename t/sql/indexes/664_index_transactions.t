@@ -272,12 +272,5 @@ subtest "another Cairn user's index" => sub {
     $far->ask('DROP USER MAPPING FOR PUBLIC SERVER cairn');
 };
 
-subtest 'nodes that cannot rename an index' => sub {
-    $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 16 --feature-level-max 14)]);
-    $near->ask("ALTER SERVER cairn OPTIONS (SET endpoints '" . $cluster->endpoints . "')");
-    replace_index($_) for qw(COMMIT ROLLBACK);
-    is($near->ask('SELECT name, is_valid FROM cairn_indexes WHERE relation = \'t\'::regclass'), "u|t\n", 'the copy is valid');
-};
-
 $_->close for $near, $far, $local;
 done_testing;

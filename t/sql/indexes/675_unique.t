@@ -406,43 +406,17 @@ subtest 'two roles with different credentials in one transaction' => sub {
     like($there->ask("BEGIN; DELETE FROM two WHERE id = 1; SET LOCAL ROLE second; INSERT INTO two VALUES (3, 'a'); COMMIT"), $duplicate, 'a freed value stays taken for the other role');
 };
 
-subtest 'rights and options' => sub {
+subtest 'rights' => sub {
     $there->ask('CREATE ROLE clerk; GRANT USAGE ON SCHEMA there TO clerk; GRANT INSERT ON u TO clerk');
     my $hidden = $there->ask("SET ROLE clerk; INSERT INTO u VALUES (95, 'ann', 0); RESET ROLE");
     ok($hidden =~ $duplicate && $hidden !~ /DETAIL/, 'a role that may not read the column gets no detail') or diag $hidden;
-    $there->ask("ALTER SERVER cairn OPTIONS (row_locks 'local')");
-    like($there->ask("INSERT INTO u VALUES (95, 'new', 0)"), qr/0A000.*needs row locks/, "row_locks 'local' is refused");
-    table('late', 'email text');
-    like($there->ask("BEGIN; INSERT INTO late VALUES (1, 'a'), (2, 'b'); CREATE UNIQUE INDEX ON late (email); COMMIT"),
-        qr/0A000.*needs row locks/, 'also for an index that is newer than the writes');
-    table('unseen', 'email text');
-    $there->ask("INSERT INTO unseen VALUES (1, 'a')");
-    $cluster->cairn(qw(index create --unique unseen/ email));
-    like($there->ask("INSERT INTO unseen VALUES (2, 'a')"), qr/0A000.*needs row locks/, 'and for one that the session has not heard of');
-    $there->ask('ALTER SERVER cairn OPTIONS (DROP row_locks)');
 
     my $folder = $cluster->folder;
     $cluster->cairn(qw(user add root --admin --keep-open --save), "$folder/root");
     my (undef, $token) = $cluster->cairn('--token-file', "$folder/root", qw(user add part --raw-prefix --write u/ --read u/9));
     chomp $token;
     $there->ask("CREATE USER MAPPING FOR PUBLIC SERVER cairn OPTIONS (token '$token')");
-    like($there->ask("INSERT INTO u VALUES (95, 'ann', 0)"), qr/42501.*right to read all keys/s, 'so is a Cairn user who may read only some rows');
-};
-
-# These nodes do not refuse a commit that has overlooked an index.
-subtest "row_locks 'local' below feature level 15" => sub {
-    my $old = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16 --feature-level-max 14)]);
-    my $session = connect_to('there');
-    is($session->ask("CREATE SERVER older FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '@{[ $old->endpoints ]}', row_locks 'local', timeout '60s', commit_timeout '60s');"
-        . "CREATE FOREIGN TABLE older (id int OPTIONS (key '1'), email text) SERVER older OPTIONS (prefix 'older/', format 'json');"
-        . "BEGIN; INSERT INTO older VALUES (1, 'a'), (2, 'a')"), '', 'a transaction writes a value twice');
-    is(($old->cairn(qw(--timeout 60s index create --unique older/ email)))[0], 0, 'an index is created meanwhile');
-
-    # Like CREATE INDEX in another session, GRANT marks the cached list as outdated. The commit
-    # gives up reading it after 2 s, which a stalled node can cause.
-    my $began  = time;
-    my $answer = $session->ask('GRANT SELECT ON older TO PUBLIC; COMMIT');
-    ok($answer =~ /0A000.*needs row locks/ || time - $began >= 2, 'the commit reads the list again') or diag $answer;
+    like($there->ask("INSERT INTO u VALUES (95, 'ann', 0)"), qr/42501.*right to read all keys/s, 'a Cairn user who may read only some rows is refused');
 };
 
 done_testing;

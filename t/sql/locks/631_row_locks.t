@@ -9,6 +9,7 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Postgres;
+use JSON::PP qw(encode_json);
 use List::Util qw(min);
 use Test::More;
 
@@ -58,23 +59,14 @@ subtest 'round trips' => sub {
     is($trips->('UPDATE t SET v = v WHERE id IN (' . join(', ', 1 .. 50) . ')'), 4, 'many rows are read again together');
 };
 
-subtest "more rows than locks, with row_locks 'local'" => sub {
-    $postgres->value("ALTER SERVER cairn OPTIONS (row_locks 'local')");
-    is($one->ask("BEGIN; UPDATE t SET v = v + 1; $locks"), "64\n", 'a transaction keeps max_locks_per_transaction locks');
-    $one->ask('SELECT v FROM t WHERE id = 999');    # so that COMMIT cannot recompute the UPDATE
-    is($two->ask('UPDATE t SET v = v + 10 WHERE id = 999'), '', 'so its other rows can be changed');
-    like($one->ask('COMMIT'), qr/ERROR:  40001/, 'which COMMIT notices');
-    is($one->ask("BEGIN; UPDATE t SET v = v + 1; $locks"), "65\n", 'the retry keeps the lock on that row too');
-    $two->send('UPDATE t SET v = v + 10 WHERE id = 999');
-    $postgres->wait_locked($pid_two);
-    is($one->ask('COMMIT') . $two->receive, '', 'and succeeds');
-
+subtest 'more rows than local locks' => sub {
+    is($one->ask("BEGIN; UPDATE t SET v = v + 1; $locks; COMMIT"), "64\n", 'a transaction keeps max_locks_per_transaction of them');
     $two->ask('BEGIN; UPDATE t SET v = v + 10 WHERE id = 998');
     $one->send("BEGIN; UPDATE t SET v = v + 1; $locks");
     $postgres->wait_locked($pid_one);
     $two->ask('COMMIT');
-    is($one->receive . $one->ask('COMMIT'), "66\n", 'a locked row beyond the limit is waited for, and kept');
-    is($one->ask('SELECT v, count(*) FROM t GROUP BY v ORDER BY v'), "2|1998\n12|1\n22|1\n", 'no update is lost');
+    is($one->receive . $one->ask('COMMIT'), "65\n", 'a locked row beyond the limit is waited for, and kept');
+    is($one->ask('SELECT v, count(*) FROM t GROUP BY v ORDER BY v'), "2|1999\n12|1\n", 'no update is lost');
     is($one->ask("BEGIN; SAVEPOINT s; DELETE FROM t; ROLLBACK TO s; DELETE FROM t WHERE id = 5; $locks; ROLLBACK"), "1\n",
        'a rollback to a savepoint makes room');
 
@@ -85,8 +77,7 @@ subtest "more rows than locks, with row_locks 'local'" => sub {
     $one->send("BEGIN; UPDATE t SET v = next(v) WHERE $rows; COMMIT; SELECT DISTINCT v FROM t WHERE $rows");
     $postgres->wait_locked($pid_one);
     $two->ask('COMMIT');
-    is($one->receive, "4\n", 'a statement that has waited for another large one rechecks its unlocked rows too');
-    $postgres->value('ALTER SERVER cairn OPTIONS (DROP row_locks)');
+    is($one->receive, "4\n", 'a statement that has waited for another large one rechecks all its rows');
 };
 
 subtest 'further locks, for all but bulk writes' => sub {
@@ -132,22 +123,21 @@ SQL
     like($two->receive, qr/^$|ERROR:  40001/, 'the busy session fails at worst with a conflict');
 };
 
-# Locks do not apply between servers with different `endpoints`, so session two writes as a mount
-# would. Set BUSY_ROWS for a longer run.
+# The command line takes no row locks. Set BUSY_ROWS for a longer run.
 subtest 'a large UPDATE beside a busy row of a client without locks' => sub {
     my $rows = $ENV{BUSY_ROWS} // 20_000;
-    my $endpoints = join ',', reverse split /,/, $cluster->endpoints;
     is($postgres->value(<<"SQL"), '', "$rows rows");
-CREATE SERVER unlocked FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '$endpoints', timeout '60s', commit_timeout '60s', row_locks 'local');
 CREATE FOREIGN TABLE big (id int OPTIONS (key '1') NOT NULL, v int) SERVER cairn OPTIONS (prefix 'big/', format 'json');
-CREATE FOREIGN TABLE beside (id int OPTIONS (key '1') NOT NULL, v int) SERVER unlocked OPTIONS (prefix 'big/', format 'json');
 INSERT INTO big SELECT g, 0 FROM generate_series(1, $rows) g;
 SQL
     my ($updates, $changes) = (0, 0);
     for my $statement ('UPDATE big SET v = v + 1', 'BEGIN; UPDATE big SET v = v + 1; COMMIT') {
         $one->send("$statement; SET application_name = 'done " . ++$updates . "'");
         do {
-            $changes += $two->ask('UPDATE beside SET v = v + 1 WHERE id = 997 RETURNING 1');
+            my $old = ($cluster->cairn(qw(--timeout 60s get big/997)))[1];
+            my $txn = encode_json({ if => [ { key => 'big/997', value => $old } ],
+                then => [ { key => 'big/997', value => $old =~ s/(\d+)/$1 + 1/er } ] });
+            $changes += ($cluster->cairn(qw(--timeout 60s txn), { input => $txn }))[0] eq '0';
             select undef, undef, undef, 0.1;
         } until $two->ask("SELECT application_name FROM pg_stat_activity WHERE pid = $pid_one") eq "done $updates\n";
         is($one->receive, '', "is not starved: $statement");
@@ -190,17 +180,15 @@ CREATE PROCEDURE worker() LANGUAGE plpgsql AS $$ BEGIN
 END $$;
 SQL
 
-# Each worker holds a job when the node dies. That loses the node's locks, but no local ones.
-sub kill_node_under_queue {
-    my ($are_locks_lost) = @_;
+# Each worker holds a job when the node dies. That loses the node's locks.
+subtest 'a job queue while a node is killed' => sub {
     my $jobs = 120;
-    is($postgres->value("TRUNCATE jobs, done; ALTER SEQUENCE handed_out RESTART; INSERT INTO jobs SELECT g, 0 FROM generate_series(1, $jobs) g"),
+    is($postgres->value("INSERT INTO jobs SELECT g, 0 FROM generate_series(1, $jobs) g"),
        '', 'jobs');
     $one->ask('SELECT pg_advisory_lock(1)');
     my @workers = map { $postgres->session->send('CALL worker()') } 1 .. 8;
     wait_until('all workers to hold a job', sub { $one->ask('SELECT count(*) FROM pg_locks WHERE objsubid = 1 AND NOT granted') == @workers });
-    my $victim = $cluster->primary_of('jobs/81');
-    $cluster->kill9($victim);
+    $cluster->kill9($cluster->primary_of('jobs/81'));
     $one->ask('SELECT pg_advisory_unlock(1)');
 
     # A statement whose snapshot was on that node fails before it has a job. A write to it can have an unknown outcome.
@@ -215,26 +203,12 @@ sub kill_node_under_queue {
     my $unknown = grep { /ERROR:  08007/ } @errors;
     my $lost    = grep { /ERROR:  40001.*A row lock was lost/s } @errors;
     is(join('', grep { !/ERROR:  (72000|08007|40001.*A row lock was lost)/s } @errors), '', 'no worker meets a changed row');
-    if ($are_locks_lost) {
-        ok($lost + $unknown >= 1 && $lost <= @workers, "a lost lock fails only the transaction that held it: $lost");
-    } else {
-        is($lost, 0, 'no lock is lost');
-    }
+    ok($lost + $unknown >= 1 && $lost <= @workers, "a lost lock fails only the transaction that held it: $lost");
     is($one->ask('SELECT runs, count(*) FROM jobs GROUP BY runs'), "1|$jobs\n", 'each job has run once');
     is($one->ask('SELECT count(*) - count(DISTINCT id), count(DISTINCT worker) > 1 FROM done'), "0|t\n", 'by one of several workers');
     cmp_ok($one->ask('SELECT count(*) FROM done'), '>=', $jobs - $unknown, 'which knows that it has');
     cmp_ok($one->ask('SELECT last_value FROM handed_out'), '<=', $jobs + $unknown + $lost, 'and only a failed job is handed out again');
-    return $victim;
-}
-
-subtest 'a job queue while a node is killed' => sub {
-    $cluster->start(kill_node_under_queue(1));
-    $cluster->wait_settled;
 };
 
-subtest "the same with row_locks 'local'" => sub {
-    $postgres->value("ALTER SERVER cairn OPTIONS (row_locks 'local')");
-    kill_node_under_queue(0);
-};
 $_->close for $one, $two;
 done_testing;

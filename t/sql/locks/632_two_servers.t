@@ -63,15 +63,6 @@ subtest 'more locks than the local table takes' => sub {
     is($one->ask('COMMIT'), '', 'the holder commits');
 };
 
-subtest "row_locks 'local'" => sub {
-    like($two->ask("ALTER SERVER cairn OPTIONS (row_locks 'none')"), qr/22023/, 'an unknown value is refused');
-    $two->ask("ALTER SERVER cairn OPTIONS (row_locks 'local')");
-    $one->ask('BEGIN; ' . lock_row(4));
-    is($two->ask('UPDATE t SET v = 1 WHERE id = 4'), '', 'does not wait for other servers');
-    like($one->ask('COMMIT'), qr/40001/, 'whose COMMIT notices');
-    $two->ask('ALTER SERVER cairn OPTIONS (DROP row_locks)');
-};
-
 subtest 'a job queue' => sub {
     my $jobs = $ENV{CAIRN_JOBS} // 400;
     my $file = "$near->{folder}/job.sql";

@@ -149,7 +149,6 @@ subtest 'refusals' => sub {
         [ "ALTER TABLE t ALTER n OPTIONS (key '2')", 'key columns' ],
         [ 'ALTER TABLE t ADD CHECK (n > 9) NOT VALID', 'NOT VALID' ],
         [ 'ALTER TABLE t ALTER n SET DEFAULT pg_backend_pid()', 'cannot publish' ],
-        [ "ALTER SERVER app OPTIONS (row_locks 'local')", 'row_locks' ],
         [ 'IMPORT FOREIGN SCHEMA shop FROM SERVER app INTO s', 'cannot import' ];
     refused('a', "BEGIN; ALTER EVENT TRIGGER cairn_fdw_$_ DISABLE; " . create('u') . '; TABLE u', '55000')
         for qw(alter_start ddl_end);
@@ -158,10 +157,6 @@ subtest 'refusals' => sub {
         'DELETE FROM t', "SELECT cairn_publish('t', true)";
     refused('postgres', "SELECT cairn_drop('t')",     'not an owned table');
     refused('postgres', "SELECT cairn_join('cairn')", 'owns no directory');
-
-    my $old = new_cluster(qw(--feature-level-max 15));
-    setup('copy', 'shop/', $old);
-    refused('copy', create('t'), 'feature level 16');
 };
 
 subtest 'migrations' => sub {

@@ -9,7 +9,7 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster qw(wait_until);
 use Cairn::Copies qw(start_servers next_name named ask_a ask_b must_a must_b creation new_table migrate
-    fresh_b session_on $NAME $ON_B $OUTDATED $REPLACE);
+    session_on $NAME $ON_B $OUTDATED $REPLACE);
 use Test::More;
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [ '--partitions', 16 ]);
@@ -40,11 +40,6 @@ subtest 'every way to write is refused' => sub {
         migrate("ALTER FOREIGN TABLE @ OPTIONS (SET prefix 'd/moved-@/')");
         like(ask_b($write), $OUTDATED, "$write, after the prefix has changed");
     }
-    new_table();
-    must_b("BEGIN; ALTER SERVER cairn OPTIONS (ADD row_locks 'local'); COMMIT", 'TABLE @');
-    migrate($REPLACE);
-    like(ask_b('INSERT INTO @ VALUES (2, 7)'), $OUTDATED, "with row_locks 'local'");
-    must_b('ALTER SERVER cairn OPTIONS (DROP row_locks)');
 };
 
 subtest 'what an outdated copy may do' => sub {
@@ -391,22 +386,6 @@ subtest 'a user with a grant on some of the rows' => sub {
         'may not hold back the writers');
     like(ask_b("SELECT value FROM kv WHERE key = 'd/.sql-tables/t1'"), qr/42501/,
         'and reads no other definition');
-};
-
-subtest 'below feature level 15' => sub {
-    $cluster = Cairn::Cluster->new(nodes => 1,
-        args => [qw(--partitions 16 --feature-level-max 14)]);
-    for (\&must_a, \&must_b) {
-        $_->('DROP USER MAPPING FOR CURRENT_USER SERVER cairn',
-            "ALTER SERVER cairn OPTIONS (SET endpoints '" . $cluster->endpoints . "')");
-    }
-    new_table();
-    migrate($REPLACE);
-    fresh_b();
-    like(ask_b('UPDATE @ SET n = 7'), $OUTDATED,
-        'a session refuses once it has read the definition');
-    is(ask_b("SELECT cairn_refresh('\@')", 'UPDATE @ SET n = 7 RETURNING n'), "t\n7",
-        'and refreshes');
 };
 
 done_testing;

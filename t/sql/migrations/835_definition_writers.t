@@ -11,6 +11,7 @@ use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Copies  qw(start_servers named ask_a ask_b must_a must_b new_table migrate $OUTDATED $REPLACE);
 use Cairn::Mount   qw(write_bytes);
 use Cairn::Standby qw(must);
+use Cairn::Upgrade qw(released_path);
 use Test::More;
 
 my $api     = Cairn::Api->new;
@@ -124,17 +125,29 @@ subtest 'a restored cluster' => sub {
     like(must($restored, 'put', $key, $value), qr/\A\d+$/, 'a user who may only write replaces it');
 };
 
-subtest 'a definition that is older than feature level 15' => sub {
-    my $old = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 16 --feature-level-max 14)]);
+# Data of 0.3.0 has such definitions. The previous release stores one if it is held at that level.
+subtest 'a stored definition without a generation' => sub {
+    plan skip_all => 'the previous release is not built' if !-x released_path('bin/cairnd');
+    my $source = Cairn::Cluster->new(standalone => 1);
+    my $use    = sub { $_->("ALTER SERVER cairn OPTIONS (SET endpoints '${\ $_[0]->endpoints}')") for \&must_a, \&must_b };
     must_b('DROP USER MAPPING FOR CURRENT_USER SERVER cairn');
-    $_->("ALTER SERVER cairn OPTIONS (SET endpoints '${\ $old->endpoints}')") for \&must_a, \&must_b;
+    $use->($source);
     new_table();
     must_b('ALTER FOREIGN TABLE @ OPTIONS (DROP published)');
     migrate($REPLACE);
+
+    my $old = Cairn::Cluster->new(nodes => 1, start => 0, args => [qw(--partitions 16)]);
+    my @cairn = (released_path('bin/cairn'), '--endpoints', $old->endpoints, qw(--timeout 60s));
+    $old->program(1, released_path('bin/cairnd'));
+    $old->start(1, qw(--feature-level-max 14));
+    wait_until('the keys to be stored', sub {
+        !grep { (run_command([ @cairn, 'put', $_, must($source, 'get', $_) ]))[0] ne '0' } map { named($_) } qw(d/.sql-tables/@ d/@/1);
+    });
     $old->stop(1);
-    $old->{args} = [qw(--partitions 16)];
+    $old->program(1, Cairn::Cluster::bin('cairnd'));
     $old->start(1);
     $old->wait_ready;
+    $use->($old);
     wait_until('the first writer to list it', sub {
         $servers[0]->select->value(named('UPDATE @ SET n = 6'));
         return $old->log_text(1) =~ /event=generations/;

@@ -68,10 +68,6 @@ race('a large UPDATE is run again', qr/\A0\n\z/, ['BEGIN; ' . move(9, 8) . "; $r
     start => 'INSERT INTO @ SELECT g, 5 FROM generate_series(100, 400) g',
     statement => 'UPDATE @ SET n = 6; SELECT count(*) FROM @ WHERE n = 5');
 
-must_b("ALTER SERVER cairn OPTIONS (ADD isolation 'downgrade')");
-race('a bulk move, without snapshots', $moved, [$bulk], start => $many);
-must_b('ALTER SERVER cairn OPTIONS (DROP isolation)');
-
 # B may read only the keys that its statement names.
 my $root = $cluster->folder . '/root';
 $cluster->cairn(qw(user add root --admin --keep-open --save), $root);

@@ -1,6 +1,6 @@
 #!/usr/bin/perl
 # Counts the read snapshots and round trips of small indexed queries beside writes of other rows, with
-# spread primaries. Writes of their own rows must still be seen, also with a node or a wrapper of 0.6.0.
+# spread primaries. Writes of their own rows must still be seen.
 #
 # Tier: slow
 use strict;
@@ -9,7 +9,6 @@ use lib 't/lib';
 use POSIX ();
 use Cairn::Cluster;
 use Cairn::Postgres;
-use Cairn::Upgrade qw(released_build);
 use Test::More;
 
 # Validations fail during an election, so a node that a busy machine stalls must not count as failed.
@@ -88,35 +87,17 @@ for my $sql ($NEWEST, $PAGE, $FIRST, $EQUAL) {
 
 # One row has the price 0, and each transaction passes it on to a row of any rank.
 sub check_moving_row {
-    my ($reader, $name) = @_;
+    my ($reader) = @_;
     $postgres->value('UPDATE t SET price = CASE id WHEN 100 THEN 0 ELSE id END WHERE id BETWEEN 100 AND 107');
     my @moves = map {
         my ($from, $to) = map { 100 + $_ % 8 } $_, $_ + 1;
         "UPDATE t SET price = CASE id WHEN $to THEN 0 ELSE id END WHERE id IN ($from, $to)";
     } 0 .. 99;
     my (undef, @results) = beside($reader, 'SELECT price FROM t ORDER BY price LIMIT 3', @moves);
-    is_deeply(\@results, ['0 1 2'], "$name: a moving first row is seen exactly once");
+    is_deeply(\@results, ['0 1 2'], 'a moving first row is seen exactly once');
 }
 
-check_moving_row($session, 'this release');
-$session->close;
-
-my $released = released_build('0.6.0');
-$cluster->destroy;
-$cluster = Cairn::Cluster->new(nodes => 3, start => 0, args => [qw(--partitions 16)]);
-$cluster->program(3, "$released/bin/cairnd");
-$cluster->start($_) for $cluster->nodes;
-$cluster->wait_settled;
-is($postgres->value("ALTER SERVER cairn OPTIONS (SET endpoints '@{[ $cluster->endpoints ]}'); $ROWS"), '',
-    'a cluster with a node of 0.6.0');
-$session = $postgres->session;
-check_moving_row($session, 'a node of 0.6.0');
-$session->close;
-
-my $old = do { local $ENV{BUILD} = $released; Cairn::Postgres->new(endpoints => $cluster->endpoints) };
-is($old->value($TABLE), '', 'a wrapper of 0.6.0');
-$session = $old->session;
-check_moving_row($session, 'a wrapper of 0.6.0');
+check_moving_row($session);
 $session->close;
 
 done_testing;

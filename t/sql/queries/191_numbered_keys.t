@@ -172,13 +172,4 @@ subtest 'grants' => sub {
     like(sql('SELECT sum(v) FROM seen WHERE id BETWEEN 2001 AND 3000'), qr/42501/, 'and is refused without any');
 };
 
-subtest 'below feature level 15' => sub {
-    $cluster->destroy;
-    $cluster = Cairn::Cluster->new(standalone => 1, args => [qw(--feature-level-max 14)]);
-    sql("ALTER SERVER cairn OPTIONS (SET endpoints '@{[ $cluster->endpoints ]}')", 'INSERT INTO t TABLE here');
-    like(sql('EXPLAIN ANALYZE ' . $SUM =~ s/TABLE/t/r), qr/Multi Get \(1000\)/, 'the wrapper lists the keys');
-    unlike(sql('EXPLAIN ANALYZE ' . $SUM =~ s/TABLE/small/r), qr/Multi Get|Key Numbers/, 'or scans');
-    same($_, "$_ has the right result", $SUM) for qw(t small);
-};
-
 done_testing;

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Counts the round trips of an indexed lookup on 128 partitions, by EXPLAIN and by the nodes'
 # counters. It takes one while its table is unchanged, and is validated after a write. A range of
-# integers is treated alike. Below feature level 15 every scan is validated.
+# integers is treated alike.
 #
 # Tier: short
 use strict;
@@ -67,15 +67,6 @@ $postgres->value('UPDATE t SET v = CASE id WHEN 7 THEN 71 ELSE 70 END WHERE id I
 is($session->ask($lookup), "9\n", "another session's commit is seen at once");
 is($session->ask("BEGIN; DELETE FROM t WHERE id = 9; INSERT INTO t VALUES (0, 70); $lookup; COMMIT"),
     "0\n", "so are the transaction's own writes");
-$session->close;
-
-$cluster->destroy;
-$cluster = Cairn::Cluster->new(standalone => 1, args => [qw(--feature-level-max 14)]);
-is($postgres->value("ALTER SERVER cairn OPTIONS (SET endpoints '@{[ $cluster->endpoints ]}'); $rows"),
-    '', 'a cluster at level 14');
-$session = $postgres->session;
-is(join('', map { $session->ask($lookup) } 1 .. 3), "7\n7\n7\n", 'finds the row');
-is(counters()->{validations}, 3, 'and validates every lookup');
 $session->close;
 
 done_testing;

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows which SELECTs and mgets are validated instead of taking a read snapshot, by the nodes'
 # counters, and that their results are exact while rows move between partitions. It also covers users
-# with grants, and a node of 0.2.0.
+# with grants.
 #
 # Tier: slow
 use strict;
@@ -10,7 +10,6 @@ use lib 't/lib';
 use POSIX ();
 use Cairn::Cluster;
 use Cairn::Postgres;
-use Cairn::Upgrade qw(released_path);
 use Test::More;
 
 # A node that a busy machine stalls must not count as failed, because validations fail during an
@@ -162,19 +161,5 @@ SQL
     is_deeply([ask("SELECT key FROM seen WHERE key LIKE 'u/%'")],
         ['u/a/1 u/a/2', 'snapshot'], 'but not a range that it may read only in part');
 };
-
-SKIP: {
-    my $released = released_path('0.2.0', 'bin/cairnd');
-    skip '0.2.0 is not built, because the git history is missing', 2 if !-x $released;
-    $cluster->destroy;
-    $cluster = Cairn::Cluster->new(standalone => 1, start => 0);
-    $cluster->program(1, $released);
-    $cluster->start(1);
-    $cluster->wait_ready;
-    $cluster->cairn('mput', { input => "a\t1\nb\t2\n" });
-    $postgres->value("ALTER SERVER cairn OPTIONS (SET endpoints '@{[ $cluster->endpoints ]}')");
-    is_deeply([ask('SELECT value FROM kv')], ['1 2', 'snapshot'], 'a node of 0.2.0 takes a snapshot');
-    is(($cluster->cairn(qw(mget --snapshot a b)))[1], "a\t1\nb\t2\n", 'also for mget');
-}
 
 done_testing;

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows what the nodes do for a query, by the rows that they examine and send, and that filters are
 # exact on the command line and over HTTP. It covers large values, hard links, expiry, snapshots,
-# users' rights, a node that dies, and nodes of a release that ignores queries.
+# users' rights, and a node that dies.
 #
 # Tier: slow
 use strict;
@@ -9,7 +9,6 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster qw(run_command wait_until free_ports);
 use Cairn::Postgres;
-use Cairn::Upgrade qw(released_path);
 use File::Temp qw(tempdir);
 use JSON::PP qw(decode_json);
 use Test::More;
@@ -213,17 +212,4 @@ subtest 'a node has died' => sub {
     $session->close;
 };
 
-SKIP: {
-    my $released = released_path('0.1.0', 'bin/cairnd');
-    skip 'the released build needs the git history', 3 if !-x $released;
-    $cluster->destroy;
-    $cluster = Cairn::Cluster->new(standalone => 1, start => 0);
-    $cluster->program(1, $released);
-    $cluster->start(1);
-    $cluster->wait_ready;
-    is($postgres->value("CREATE SERVER old FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '" . $cluster->endpoints
-        . "');\n" . table_on('old', 'released') . 'INSERT INTO released TABLE copy'), '', 'a node of 0.1.0 has the table');
-    agrees('released', 'it ignores queries, and the results are the same');
-    is(keys_where('n = 5 and g = "g5"', 't/'), 't/14005 t/5 t/7005', 'also of filters');
-}
 done_testing;

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Runs the queries that applications and dashboards send, on owned tables that nobody has analyzed,
 # with 20,000 and then 200,000 rows in each. Every shape must return what native tables do, and
-# examine no more of the 20,000 rows than the wrapper and the node of 0.5.0 do. Unless a shape says
+# examine no more of the 20,000 rows than the previous release does. Unless a shape says
 # why it grows, its rows examined must stay near the native number, and at most double with the
 # larger tables. `prove -v` prints all numbers.
 #
@@ -17,7 +17,7 @@ use List::Util qw(max sum0);
 use Test::More;
 
 my ($SMALL, $LARGE, $PARTITIONS) = (20_000, 200_000, 128);
-my $released = released_build('0.5.0');
+my $released = released_build();
 
 # A user has five orders or none, and a team has 20 users. Forty orders are open. :last is the
 # highest id, and at(i) is the time of order i.
@@ -216,11 +216,11 @@ measure('released', do { local $ENV{BUILD} = $released; start() }, 'owned', 1, $
 for my $shape (@shapes) {
     my ($name, $rows, $plan) = @$shape{qw(name rows plan)};
     my ($small, $large, $before, $native) = @{ $shape->{examined} }{ qw(small large released), 'native large' };
-    note sprintf '%-30s 0.5.0 %6d, now %6d; large %6d, native %6d  %s', $name, $before, $small, $large,
+    note sprintf '%-30s before %6d, now %6d; large %6d, native %6d  %s', $name, $before, $small, $large,
         $native, $shape->{grows} // '';
     ok(@{ $rows->{small} } && $small > 0, "$name: finds and examines rows");
     is_deeply($rows->{$_}, $rows->{"native $_"}, "$name: the native result in $_ tables") for qw(small large);
-    cmp_ok($small, '<=', $before * ($shape->{is_sliced} ? 1.05 : 1), "$name: examines no more than 0.5.0")
+    cmp_ok($small, '<=', $before * ($shape->{is_sliced} ? 1.05 : 1), "$name: examines no more than the previous release")
         or diag $plan->{small};
     next if $shape->{grows};
     cmp_ok($large, '<=', 2 * $small, "$name: does not grow with the tables") or diag $plan->{large};

@@ -66,8 +66,8 @@ if ((fork // die "fork: $!") == 0) {
 $cluster->start(1, '--advertise', $address);
 $cluster->wait_ready;
 my $postgres = Cairn::Postgres->new(endpoints => $address, options => "timeout '60s', commit_timeout '60s'");
-$postgres->value("CREATE SERVER single FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '$address', timeout '60s', commit_timeout '60s', row_locks 'local');
-    CREATE FOREIGN TABLE single (key text, value text) SERVER single") eq '' or die 'cannot create the second server';
+$postgres->value("CREATE SERVER second FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '$address', timeout '60s', commit_timeout '60s');
+    CREATE FOREIGN TABLE second (key text, value text) SERVER second") eq '' or die 'cannot create the second server';
 
 sub exists_now { return ($cluster->cairn(qw(--timeout 60s get), $_[0]))[0] eq '0' }
 
@@ -86,26 +86,23 @@ sub cancel {
 my $number = 0;
 sub marked { return "'hold-" . ++$number . ".'" }
 
-# The server `cairn` commits with a transaction, and `single` sends one write as it is.
-for my $table (qw(kv single)) {
-    my $session = $postgres->session;
-    hold();
-    my $answer = cancel($session, "INSERT INTO $table VALUES ('$table/unsent', 'x')", sub { $postgres->wait_blocked(@_) });
-    like($answer, qr/\AERROR:  57014.*user request/, "$table: a cancel before the commit is sent");
-    unlike($answer, qr/applied/, 'is a plain cancellation') if $table eq 'kv';
-
-    for my $form ('%s', 'BEGIN; %s; COMMIT') {
-        my $key = "$table/sent$number";
-        $answer = cancel($session, sprintf($form, "INSERT INTO $table VALUES ('$key', " . marked() . ')'),
-            sub { wait_until('the commit', \&is_held) });
-        like($answer, qr/57014.*user request\nDETAIL:  The write to key "$key" may have been applied/, "a cancel after it is sent says so ($form)");
-        ok(wait_until('the write', sub { exists_now($key) }), 'and it is applied');
-    }
-    ok(!exists_now("$table/unsent"), 'the unsent one is not');
-    $session->close;
-}
-
 my $session = $postgres->session;
+hold();
+my $answer = cancel($session, "INSERT INTO kv VALUES ('unsent', 'x')", sub { $postgres->wait_blocked(@_) });
+like($answer, qr/\AERROR:  57014.*user request/, 'a cancel before the commit is sent');
+unlike($answer, qr/applied/, 'is a plain cancellation');
+
+for my $form ('%s', 'BEGIN; %s; COMMIT') {
+    my $key = "sent$number";
+    $answer = cancel($session, sprintf($form, "INSERT INTO kv VALUES ('$key', " . marked() . ')'),
+        sub { wait_until('the commit', \&is_held) });
+    like($answer, qr/57014.*user request\nDETAIL:  The write to key "$key" may have been applied/, "a cancel after it is sent says so ($form)");
+    ok(wait_until('the write', sub { exists_now($key) }), 'and it is applied');
+}
+ok(!exists_now('unsent'), 'the unsent one is not');
+$session->close;
+
+$session = $postgres->session;
 like(cancel($session, "INSERT INTO kv VALUES ('a', 'x'), ('b', " . marked() . ')', sub { wait_until('the commit', \&is_held) }),
     qr/57014.*\nDETAIL:  The transaction was applied either completely or not at all/, 'so does a cancelled commit of two writes');
 $session->close;
@@ -130,7 +127,7 @@ ok(wait_until('a commit that is answered after two cancels', sub {
 }, 120)->[0] !~ /applied/, 'a repeated cancel does not hide the outcome');
 
 # A stall can use up the timeout before the commit is sent. That run does not count.
-my ($answer, $elapsed);
+my $elapsed;
 wait_until('a commit that is sent within its timeout', sub {
     $session = $postgres->session;
     my $start = time;
@@ -148,7 +145,7 @@ timing_ok($elapsed, '<', 3, 'in time');
 sub write_both {
     my @rows = map { "('$_$number', " . marked() . ')' } qw(p q r s);
     return "BEGIN; INSERT INTO kv VALUES $rows[0], $rows[1]; "
-        . "INSERT INTO single VALUES $rows[2], $rows[3]; COMMIT";
+        . "INSERT INTO second VALUES $rows[2], $rows[3]; COMMIT";
 }
 my $first_part = qr/DETAIL:  The first 2 of 4 writes may have been applied, and the others were not/;
 $session = $postgres->session;
@@ -156,7 +153,7 @@ like(cancel($session, write_both(), sub { wait_until('the commit', \&is_held) })
     qr/57014.*\n$first_part/, 'a cancel in the first part of a commit');
 $session->close;
 
-$postgres->value("ALTER SERVER $_ OPTIONS (SET commit_timeout '500ms')") for qw(cairn single);
+$postgres->value("ALTER SERVER $_ OPTIONS (SET commit_timeout '500ms')") for qw(cairn second);
 wait_until('a first part that is sent within its timeout', sub {
     $session = $postgres->session;
     $answer  = $session->ask(write_both());

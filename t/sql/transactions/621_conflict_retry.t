@@ -167,31 +167,37 @@ subtest 'the only write of a block is computed again' => sub {
 };
 
 subtest 'of many rows, only the changed ones are computed again' => sub {
-    is($postgres->value(sprintf <<'SQL', $cluster->endpoints, $cluster->endpoints), '', 'a table, and a way to write it without locks');
-CREATE SERVER unlocked FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '%s,%s', row_locks 'local');
+    is($postgres->value(<<'SQL'), '', 'a table');
 CREATE FOREIGN TABLE many (id int OPTIONS (key '1') NOT NULL, v int CHECK (v < 1000)) SERVER cairn OPTIONS (prefix 'many/', format 'json');
-CREATE FOREIGN TABLE beside (id int OPTIONS (key '1') NOT NULL, v int) SERVER unlocked OPTIONS (prefix 'many/', format 'json');
 SQL
+    # Sets v in the rows with these ids, or deletes them. It takes no row locks.
+    my $beside = sub {
+        my ($v, @ids) = @_;
+        my $writes = join '', map { defined $v ? qq(put many/$_ {"v":$v}\n) : "delete many/$_\n" } @ids;
+        my ($exit, undef, $error) = $cluster->cairn(qw(--timeout 60s txn), { input => $writes });
+        die $error if $exit ne '0';
+    };
+    my @all = 1 .. 1500;
     my $values = "SELECT string_agg(v || '*' || n, ' ' ORDER BY v) FROM (SELECT v, count(*) AS n FROM many GROUP BY v) g";
     my $fill = 'DELETE FROM many; INSERT INTO many SELECT g, 0 FROM generate_series(1, 1500) g';
     my $add = 'UPDATE many SET v = v + 1 WHERE v < 100';
-    for ([$add, 'UPDATE beside SET v = 10 WHERE id = 700', '', '1*1499 11*1'],
-         [$add, 'UPDATE beside SET v = 10 WHERE id % 3 = 0', '', '1*1000 11*500'],
-         [$add, 'UPDATE beside SET v = 10', '', '11*1500'],
-         ["$add AND id <= 20", 'UPDATE beside SET v = 10 WHERE id % 2 = 0', '', '0*740 1*10 10*740 11*10'],
-         ['DELETE FROM many WHERE id > 2 AND v < 100', 'UPDATE beside SET v = 10 WHERE id % 2 = 0', '', '0*1 10*1'],
-         [$add, 'UPDATE beside SET v = CASE id WHEN 999 THEN 100 ELSE 10 END', '40001', '10*1499 100*1'],
-         [$add, 'DELETE FROM beside WHERE id = 700', '40001', '0*1499'],
-         ['UPDATE many SET v = v + 1', 'UPDATE beside SET v = 999 WHERE id = 700', '23514', '0*1499 999*1']) {
-        my ($statement, $change, $error, $expected) = @$_;
+    for ([$add, 'one row', sub { $beside->(10, 700) }, '', '1*1499 11*1'],
+         [$add, 'a third', sub { $beside->(10, grep { $_ % 3 == 0 } @all) }, '', '1*1000 11*500'],
+         [$add, 'all rows', sub { $beside->(10, @all) }, '', '11*1500'],
+         ["$add AND id <= 20", 'half', sub { $beside->(10, grep { $_ % 2 == 0 } @all) }, '', '0*740 1*10 10*740 11*10'],
+         ['DELETE FROM many WHERE id > 2 AND v < 100', 'half', sub { $beside->(10, grep { $_ % 2 == 0 } @all) }, '', '0*1 10*1'],
+         [$add, 'a row that no longer matches', sub { $beside->(10, @all); $beside->(100, 999) }, '40001', '10*1499 100*1'],
+         [$add, 'a row that is gone', sub { $beside->(undef, 700) }, '40001', '0*1499'],
+         ['UPDATE many SET v = v + 1', 'a row at its limit', sub { $beside->(999, 700) }, '23514', '0*1499 999*1']) {
+        my ($statement, $name, $change, $error, $expected) = @$_;
         $one->ask("$fill; BEGIN; $statement");
-        $two->ask($change);
-        is($one->ask('COMMIT') =~ s/^ERROR:  (\w+).*/$1/sr, $error, "$statement, beside $change");
+        $change->();
+        is($one->ask('COMMIT') =~ s/^ERROR:  (\w+).*/$1/sr, $error, "$statement, beside a change of $name");
         is($two->ask($values), "$expected\n", 'leaves the right values');
     }
 
     $one->ask("$fill; BEGIN; $add");
-    $two->ask('UPDATE beside SET v = 10 WHERE id = 998');
+    $beside->(10, 998);
     $two->send('UPDATE many SET v = v + 10 WHERE id = 998');
     wait_until('a wait in the cluster', sub { $postgres->value("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'tuple'") });
     is($one->ask('COMMIT') . $two->receive . $two->ask($values), "1*1499 21*1\n", 'a changed row stays locked until COMMIT');
@@ -211,7 +217,7 @@ SQL
     $one->ask($fill);
     $cluster->cairn('import', '-', { input => join '', map { qq({"key":"$_","value":"{\\"v\\":5}","link":"00000000000000aa"}\n) } 'many/0', 'other' });
     $one->ask("BEGIN; $add");
-    $two->ask('UPDATE beside SET v = 10 WHERE id = 700');
+    $beside->(10, 700);
     is($one->ask('COMMIT') . $two->ask($values), "1*1499 6*1 11*1\n", 'one of the rows is a hard link');
     like(($cluster->cairn('get', 'other'))[1], qr/"v": ?6/, 'whose other name shows the change');
 };

@@ -1,8 +1,7 @@
 #!/usr/bin/perl
 # Shows that a COMMIT of several keys is atomic. Several sessions transfer money between accounts in
 # different partitions while each node in turn is killed. The test also covers a COMMIT that is
-# cancelled while no node answers, large transactions, and a cluster of the released build, which
-# has no transactions.
+# cancelled while no node answers, large transactions, and a COMMIT that fails between two servers.
 #
 # Tier: slow
 use strict;
@@ -12,7 +11,6 @@ use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Postgres;
 use Cairn::Seed;
 use Cairn::Timing qw(timing_ok);
-use Cairn::Upgrade qw(released_path);
 use Test::More;
 use Time::HiRes qw(time sleep);
 
@@ -103,14 +101,15 @@ subtest 'a cancel after the first of two servers has committed' => sub {
     my $slow    = Cairn::Cluster->new(standalone => 1, shims => 1);
     my $session = $postgres->session;
     my $pid     = $session->ask('SELECT pg_backend_pid()') + 0;
-    $session->ask(sprintf "CREATE SERVER slow FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '%s', row_locks 'local', commit_timeout '60s');"
+    $session->ask(sprintf "CREATE SERVER slow FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '%s', commit_timeout '60s');"
         . 'CREATE FOREIGN TABLE slow (key text, value text) SERVER slow', $slow->endpoints);
     my $cancel = sub {
         my ($key, $writes) = @_;
         $session->ask("BEGIN; INSERT INTO kv VALUES ('$key', ''); $writes");
-        $slow->shim(1, sync => 600e6);
+        $slow->shim(1, sync => 3e6);    # the check of the row locks must pass, and the commit must not
         $session->send('COMMIT');
         wait_until('the first commit', sub { $postgres->value("SELECT key FROM kv WHERE key = '$key'") eq $key });
+        $slow->pause(1);
         $postgres->wait_blocked($pid);
         # Once it sleeps, it has read the first server's reply. A cancel before that would be too late.
         wait_until('the backend to sleep', sub { open my $stat, '<', "/proc/$pid/stat" or die $!; <$stat> =~ /\) S / });
@@ -126,9 +125,23 @@ subtest 'a cancel after the first of two servers has committed' => sub {
     $slow->start(1);
     $slow->wait_ready;
 
-    # The UPDATE makes COMMIT send the whole load again.
-    like($cancel->('second', "INSERT INTO slow SELECT g, repeat('x', 1000000) FROM generate_series(1, 40) g; UPDATE slow SET value = '' WHERE key = '1'"),
+    # After the UPDATE, the load is sent only by COMMIT.
+    like($cancel->('second', "INSERT INTO slow VALUES ('1', 'x'); UPDATE slow SET value = '' WHERE key = '1'; "
+            . "INSERT INTO slow SELECT g, repeat('x', 1000000) FROM generate_series(2, 40) g"),
         qr/57014.*\nDETAIL:  1 of 41 $applied.*\nHINT:  The transaction was partially applied/, 'before the second commits');
+    $session->close;
+};
+
+# The hard links of a file have separate row locks, so the first server stands in for another writer.
+subtest 'a conflict on the second of two servers' => sub {
+    $cluster->cairn(qw(import -), { input => join '', map { qq({"key":"link$_","value":"1","link":"00000000000000aa"}\n) } 1, 2 });
+    my $session = $postgres->session;
+    $session->ask(sprintf "CREATE SERVER twin FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '%s'); "
+        . 'CREATE FOREIGN TABLE twin (key text, value text) SERVER twin; TABLE kv LIMIT 1', $cluster->endpoints);
+    like($session->ask("WITH first AS (UPDATE kv SET value = value::int + 1 WHERE key = 'link1') "
+            . "UPDATE twin SET value = value || 0 WHERE key = 'link2'"),
+        qr/NOTICE:.*not applied atomically.*ERROR:  40003: transaction was partially applied/s, 'is reported');
+    is($session->ask("SELECT value FROM kv WHERE key = 'link1'"), "2\n", 'and does not repeat the write to the first');
     $session->close;
 };
 
@@ -142,27 +155,5 @@ subtest 'many megabytes' => sub {
     is($session->ask("SELECT count(*) FROM kv WHERE key LIKE 'large/%'"), "400\n", 'is found before anything is written');
     $session->close;
 };
-$cluster->stop($_) for $cluster->nodes;
 
-subtest 'a cluster of the released build' => sub {
-    my $released = released_path('0.1.0-alpha', 'bin/cairnd');
-    plan skip_all => "$released isn't built (no history)" if !-x $released;
-    my $old = Cairn::Cluster->new(standalone => 1, start => 0, keeps_partitions => 'released nodes need 16');
-    $old->program(1, $released);
-    $old->start(1);
-    $old->wait_ready;
-    my $session = $postgres->session;
-    $session->ask(sprintf "CREATE SERVER old FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '%s'); CREATE FOREIGN TABLE o (key text, value text) SERVER old", $old->endpoints);
-    like($session->ask("INSERT INTO o VALUES ('a', '1'), ('b', '2')"), qr/^NOTICE.*server "old" is not applied atomically\nDETAIL:  Not all of the cluster's nodes/, 'COMMIT goes as it did');
-    is($session->ask('UPDATE o SET value = value || 0'), '', 'the notice comes once');
-    is($session->ask('SELECT value FROM o ORDER BY key'), "10\n20\n", 'all is written');
-
-    # With other text in `endpoints`, the first server's commit stands in for a concurrent writer.
-    $session->ask(sprintf "CREATE SERVER twin FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '%s,%1\$s'); "
-        . 'CREATE FOREIGN TABLE twin (key text, value text) SERVER twin', $old->endpoints);
-    like($session->ask("WITH first AS (UPDATE o SET value = value::int + 1 WHERE key = 'a') UPDATE twin SET value = value || 0"),
-        qr/ERROR:  40003: transaction was partially applied/, 'a conflict on the second server');
-    is($session->ask("SELECT value FROM o WHERE key = 'a'"), "11\n", 'does not repeat the write to the first');
-    $session->close;
-};
 done_testing;

@@ -10,7 +10,6 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster;
 use Cairn::Postgres;
-use Cairn::Upgrade qw(released_path);
 use Test::More;
 
 my $cluster  = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]);
@@ -232,19 +231,6 @@ subtest 'SERIALIZABLE' => sub {
     ours('PREPARE TRANSACTION is refused if reads would have to be checked', '30 0A000',
         "$serializable; SELECT sum(v) FROM t; UPDATE n SET v = 0", "PREPARE TRANSACTION 'p'");
 };
-
-SKIP: {
-    my $released = released_path('0.1.0', 'bin/cairnd');
-    skip '0.1.0 is not built, because the git history is missing', 3 if !-x $released;
-    my $old = Cairn::Cluster->new(standalone => 1, start => 0, args => [qw(--partitions 16)]);
-    $old->program(1, $released);
-    $old->start(1);
-    $old->wait_ready;
-    $sessions{A}->ask("ALTER SERVER cairn OPTIONS (SET endpoints '${\ $old->endpoints }')");
-    ours('0.1.0 cannot check a scan', '0A000 1|10 2|20', "$serializable; UPDATE t SET v = 0", 'COMMIT', $rows);
-    ours('but it checks keys', '1|20 2|20', "$serializable; UPDATE t SET v = (SELECT v FROM t WHERE id = 2) WHERE id = 1; COMMIT", $rows);
-    ours('and a transaction that writes nothing may scan', '30', "$serializable; SELECT sum(v) FROM t; COMMIT");
-}
 
 $_->close for values %sessions;
 done_testing;

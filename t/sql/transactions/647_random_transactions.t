@@ -4,8 +4,8 @@
 # statement sees a consistent state, and that the final state is the sum of the acknowledged commits.
 #
 # Each step moves an amount between two accounts or appends to a journal, so the order of the commits
-# does not matter. Some transactions use a second foreign server for the same cluster. They take
-# other row locks, and so cause conflicts at COMMIT as a writer outside PostgreSQL would.
+# does not matter. Some transfers use the command line, which takes no row locks. They cause
+# conflicts at COMMIT.
 #
 #   SEED=n          the seed for the transactions (default 1); their interleaving is up to the system
 #   TRANSACTIONS=n  per session (default 30)
@@ -18,6 +18,7 @@ use Cairn::Cluster;
 use Cairn::Postgres;
 use Cairn::Seed;
 use Cairn::Short qw(pick);
+use JSON::PP qw(encode_json);
 use POSIX ();
 use Test::More;
 
@@ -28,14 +29,11 @@ note "SEED=$seed";
 my $cluster   = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]);
 my $endpoints = $cluster->endpoints;
 my $postgres  = Cairn::Postgres->new(endpoints => $endpoints);
-my $alias     = $endpoints =~ s/127\.0\.0\.1/localhost/r;
 is($postgres->value(<<"SQL"), '', 'tables');
 CREATE EXTENSION postgres_fdw;
 CREATE SERVER loop FOREIGN DATA WRAPPER postgres_fdw OPTIONS (host '$ENV{PGHOST}', dbname 'postgres');
 CREATE USER MAPPING FOR PUBLIC SERVER loop OPTIONS (user 'postgres', password_required 'false');
-CREATE SERVER outside FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '$alias', row_locks 'local');
 CREATE FOREIGN TABLE account (id int OPTIONS (key '1') NOT NULL, v int) SERVER cairn OPTIONS (prefix 'account/', format 'json');
-CREATE FOREIGN TABLE outside (id int OPTIONS (key '1') NOT NULL, v int) SERVER outside OPTIONS (prefix 'account/', format 'json');
 CREATE FOREIGN TABLE journal (id int OPTIONS (key '1') NOT NULL) SERVER cairn OPTIONS (prefix 'journal/', format 'json');
 CREATE VIEW account_view AS SELECT * FROM account;
 CREATE TABLE local_account (id int PRIMARY KEY, v int);
@@ -77,7 +75,7 @@ sub random_step {
     my %steps = (
         table    => ["UPDATE account $set", @moved],
         view     => ["UPDATE account_view $set", @moved],
-        outside  => ["UPDATE outside $set", @moved],
+        outside  => ['outside', @moved],
         function => ["SELECT move($from, $to, $amount)", @moved],
         upsert   => ["INSERT INTO account AS a VALUES ($from, -$amount), ($to, $amount) ON CONFLICT (id) DO UPDATE SET v = a.v + excluded.v", @moved],
         logged   => ["WITH u AS (UPDATE account $set RETURNING id) SELECT logged($id) FROM u WHERE id = $to",
@@ -117,12 +115,27 @@ sub random_block {
     return @steps, [rand() < 0.9 ? 'COMMIT' : 'ROLLBACK'];
 }
 
+# Applies these effects with the command line. Returns like run_transaction.
+sub transfer_outside {
+    my %amounts = @_;
+    my %txn;
+    for my $row (sort keys %amounts) {
+        my $key = $row =~ tr{ }{/}r;
+        my $old = ($cluster->cairn(qw(--timeout 60s get), $key))[1];
+        push @{ $txn{if} },   { key => $key, value => $old };
+        push @{ $txn{then} }, { key => $key, value => $old =~ s/(-?\d+)/$1 + $amounts{$row}/er };
+    }
+    my ($exit, undef, $error) = $cluster->cairn(qw(--timeout 60s txn), { input => encode_json(\%txn) });
+    return $exit eq '0' ? ('committed outside', @_) : $exit eq '4' ? 'refused outside' : "unexpected exit $exit: $error";
+}
+
 # Runs a transaction. Returns how it ended, and the effects that this implies.
 #
-# In READ COMMITTED, a block's own write hides a later change of that row through the other server.
+# In READ COMMITTED, a block's own write hides a later change of that row from outside.
 # A sum is then not 0. That is acceptable only if the write never commits.
 sub run_transaction {
     my ($session, @steps) = @_;
+    return transfer_outside(@{ $steps[0] }[ 1 .. 4 ]) if $steps[0][0] eq 'outside';
     my $may_hide = $steps[0][0] =~ /READ COMMITTED/;
     my (@effects, @savepoints, @wrong_sums);    # the last two are positions in @effects
     for my $step (@steps) {
@@ -187,6 +200,7 @@ for my $pid (sort keys %reports) {
 note join ', ', map { "$ends{$_} $_" } sort keys %ends;
 is(join("\n", grep { /^unexpected/ } keys %ends), '', 'every statement saw a consistent state, or failed as it may');
 cmp_ok($ends{committed} // 0, '>=', $sessions * $transactions / 4, 'many transactions have committed');
+ok($ends{'committed outside'}, 'also from outside') if ($ends{'refused outside'} // 0) > 10;
 
 my %actual = map { split /\|/ } split /\n/, $postgres->value(join ';',
     (map { "SELECT '$_ ' || id, v FROM $_ WHERE v <> 0" } qw(account local_account)),
