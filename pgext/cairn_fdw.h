@@ -26,6 +26,7 @@
  *   view_option.c       how loosely a table matches the names of files and members
  *   past_point.c        the text of a point in the past
  *   catalog.c           recognizes Cairn tables; reads and sets options
+ *   extension.c         asks for ALTER EXTENSION … UPDATE
  *   owned.c             the options of owned tables; whether the database has joined
  *   key_set.c           the keys or ranges that clauses select
  *

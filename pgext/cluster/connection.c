@@ -12,7 +12,9 @@
  * transaction's end. */
 #include "pgext/cairn_fdw.h"
 #include "pgext/cluster/connection.h"
+#include "pgext/table/extension.h"
 #include "pgext/table/option.h"
+#include "pgext/row/dump_loss.h"
 #include "pgext/row/segment.h"
 #include "pgext/table/owned.h"
 
@@ -165,6 +167,9 @@ struct connection *connection_get_unjoined(Oid server_id, Oid user_id)
 {
     struct connection *connection = connection_of_role(server_id, user_id);
 
+    if (!connection->is_admitted && !dump_is_running()) {
+        extension_check_version();
+    }
     connection->user_id = user_id;
     if (connection->is_stale) {
         close_idle(connection);
@@ -196,6 +201,7 @@ static void admit(struct connection *connection)
         if (owned_directory(server_id) != NULL &&
             !(owned_has_joined(server_id, "") &&
               owned_has_joined(server_id, connection_cluster_id(connection)))) {
+            extension_check_version(); /* for pg_dump: the update may record the membership */
             owned_refuse_unjoined(server_id);
         }
         connection->is_admitted = true;

@@ -14,8 +14,6 @@
 
 #include "nodes/pg_list.h"
 
-/* Returns false under version 1.6 of the extension, whose library wrote no record. */
-extern bool join_record_is_required(void);
 extern bool join_record_has(const char *membership);
 /* Excludes other writers until the transaction ends. Readers need no lock. */
 extern void join_record_lock(void);

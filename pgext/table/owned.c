@@ -1,6 +1,7 @@
 /* owned.c: see owned.h. */
 #include "pgext/table/owned.h"
 #include "pgext/table/catalog.h"
+#include "pgext/table/extension.h"
 #include "pgext/table/join_record.h"
 
 #include "access/xlog.h"
@@ -26,6 +27,19 @@ const char *owned_directory(Oid server_id)
     const char *directory = value_of(GetForeignServer(server_id)->options, "owns");
 
     return directory[0] != '\0' && catalog_is_cairn_server(server_id) ? directory : NULL;
+}
+
+bool owned_has_any_server(void)
+{
+    ListCell *cell;
+
+    foreach(cell, catalog_list_servers())
+    {
+        if (owned_directory(lfirst_oid(cell)) != NULL) {
+            return true;
+        }
+    }
+    return false;
 }
 
 bool owned_is_table(Oid relid)
@@ -71,13 +85,14 @@ void owned_check_table(const ForeignTable *foreign, const char *name, const char
         fits &= strcmp(value_of(foreign->options, fixed->defname), defGetString(fixed)) == 0;
     }
     if (!fits) {
+        extension_check_version();
         ereport(
             ERROR,
             (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
              errmsg("foreign table \"%s\" lacks the options of an owned table", name),
-             errdetail("It was created or altered without the event triggers of cairn_fdw 1.6."),
-             errhint("Run ALTER EXTENSION cairn_fdw UPDATE, and enable its event triggers. Then "
-                     "drop the table, which deletes no rows, and create it again or run %s.",
+             errdetail("It was created or altered without the event triggers of cairn_fdw."),
+             errhint("Enable the extension's event triggers. Then drop the table, which deletes no "
+                     "rows, and create it again or run %s.",
                      owned_join_sql(foreign->serverid))));
     }
 }
@@ -98,12 +113,6 @@ void owned_validate_server(const List *options)
                  errhint("Specify a directory such as 'shop/', of at most %d bytes. It must "
                          "end with a slash, and no name in it may be empty or begin with a dot.",
                          DIRECTORY_BYTES_MAX)));
-    }
-    if (strcmp(value_of(options, "row_locks"), "local") == 0) {
-        ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-                        errmsg("a server with the option \"owns\" cannot have row_locks 'local'"),
-                        errdetail("Its migrations must lock out the other databases."),
-                        errhint("Leave out the option \"row_locks\".")));
     }
 }
 
@@ -128,11 +137,9 @@ bool owned_claims_membership(Oid server_id, const char *cluster)
     return strncmp(claim_of(server_id), own, strlen(own)) == 0;
 }
 
-/* The version is read before the record, because an update may commit between the two reads. */
 bool owned_has_joined(Oid server_id, const char *cluster)
 {
-    return owned_claims_membership(server_id, cluster) &&
-           (!join_record_is_required() || join_record_has(claim_of(server_id)));
+    return owned_claims_membership(server_id, cluster) && join_record_has(claim_of(server_id));
 }
 
 void owned_record_membership(Oid server_id)

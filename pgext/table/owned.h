@@ -10,7 +10,7 @@
  *     in the database's record (join_record.h). connection_get checks both, once for a connection,
  *     and only joining itself gets a connection in any other way.
  * I2: table_describe refuses a table of such a server that lacks the fixed options. One of them,
- *     `owned`, makes other servers and older extensions refuse the table, as when it is restored.
+ *     `owned`, makes other servers refuse the table, as when it is restored.
  * I3: A copy differs from the published definition only by being outdated (schema/owned_ddl.c).
  * I4: A copy without a published definition is unusable (publish/table_copy.c). */
 #ifndef PGEXT_OWNED_H
@@ -22,6 +22,8 @@
 
 /* Returns the directory in the database's encoding, or NULL if the server owns none. */
 extern const char *owned_directory(Oid server_id);
+/* Returns true if a server of this database owns a directory. It scans the catalog. */
+extern bool owned_has_any_server(void);
 /* Accepts any relation, and InvalidOid. */
 extern bool owned_is_table(Oid relid);
 /* Returns the fixed options of the table with this name, as DefElem *. */

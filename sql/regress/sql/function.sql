@@ -19,7 +19,7 @@ SET ROLE nobody_special;
 SELECT cairn_status();
 RESET ROLE;
 DROP ROLE nobody_special;
--- An extension of the released version works, and can be updated.
+-- An extension of the previous release works, and can be updated.
 CREATE EXTENSION postgres_fdw;
 CREATE SERVER other FOREIGN DATA WRAPPER postgres_fdw;
 SELECT cairn_status('other');
@@ -27,7 +27,7 @@ DROP EXTENSION postgres_fdw CASCADE;
 DROP FOREIGN TABLE kv;
 CREATE DATABASE older;
 \c older
-CREATE EXTENSION cairn_fdw VERSION '1.0';
+CREATE EXTENSION cairn_fdw VERSION '1.8';
 \getenv endpoints CAIRN_ENDPOINTS
 CREATE SERVER cairn FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints :'endpoints');
 CREATE FOREIGN TABLE kv (key text COLLATE "C", value text) SERVER cairn OPTIONS (prefix 'fn/');

@@ -18,10 +18,12 @@ my $refusal = qr/55000.*values of a dropped column.*unrecorded_drops/s;
 next_name();
 must_a('DROP EXTENSION cairn_fdw CASCADE', "CREATE EXTENSION cairn_fdw VERSION '1.4'",
     "CREATE SERVER cairn FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '${\ $cluster->endpoints}', timeout '30s')",
-    creation('n int, is_admin boolean'), 'INSERT INTO @ VALUES (1, 5, true)', 'ALTER TABLE @ DROP is_admin',
-    'ALTER TABLE @ OPTIONS (DROP dropped_fields)',    # as 0.3.0 has left it
+    'ALTER EVENT TRIGGER cairn_fdw_ddl_end DISABLE',    # so that the tables are as 0.3.0 has left them
+    creation('n int, is_admin boolean'), 'ALTER TABLE @ DROP is_admin',
     creation('n int, m int') =~ s/@/recorded/gr, 'ALTER TABLE recorded DROP m',
+    "ALTER TABLE recorded OPTIONS (ADD dropped_fields '{m}')",
     'ALTER EXTENSION cairn_fdw UPDATE', "SELECT cairn_publish('\@')");
+$cluster->cairn('put', named('d/@/1'), '{"n":5,"is_admin":true}');
 is(ask_a("SELECT ftrelid::regclass FROM pg_foreign_table WHERE 'unrecorded_drops=true' = ANY (ftoptions)"),
     named('@'), 'the update marks only the table that needs it');
 

@@ -8,7 +8,6 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster qw(run_command);
 use Cairn::Postgres;
-use Cairn::Upgrade qw(release_of releases);
 use File::Temp qw(tempdir);
 use Test::More;
 
@@ -267,16 +266,6 @@ subtest 'an importer with rights only on the rows' => sub {
     like(messages('BEGIN', "CREATE USER MAPPING FOR CURRENT_USER SERVER cairn OPTIONS (token '$token')", 'CREATE SCHEMA r',
         'IMPORT FOREIGN SCHEMA "shop/o" FROM SERVER cairn INTO r'),
         qr{NOTICE.*"shop/.sql-tables/": permission denied(?!.*ERROR)}s, 'is told that the table is guessed');
-};
-
-subtest 'older versions of the extension' => sub {
-    for my $version ('1.1', map { release_of($_)->{extension} } releases()) {    # no release had 1.1
-        is(far_sql('DROP EXTENSION cairn_fdw CASCADE', "CREATE EXTENSION cairn_fdw VERSION '$version'",
-            "CREATE SERVER cairn FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '${\ $cluster->endpoints}')",
-            table('t', 'v int'), 'ALTER TABLE t ADD a int NOT NULL DEFAULT 1', 'TABLE t LIMIT 1',
-            'ALTER EXTENSION cairn_fdw UPDATE', 'ALTER TABLE t ADD b int DEFAULT 2', 'TABLE t LIMIT 1'),
-            "1|10|1\n1|10|1|2", "$version works, and can be updated");
-    }
 };
 
 done_testing;

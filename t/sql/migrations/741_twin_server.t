@@ -102,9 +102,9 @@ subtest 'the update from 1.6' => sub {
         . "WHERE foreign_server_name = 'app' AND option_name = 'joined'");
     must_in_shop($twin, "CREATE EXTENSION cairn_fdw VERSION '1.6'", owning_server($live, 'app'),
         "ALTER SERVER app OPTIONS (joined '$claim')", owning_server($live, 'unused'));
-    is(in_shop($twin, "SELECT cairn_nextval('app/n', 1, 'app')"), 1, 'before it, the option is enough');
+    like(in_shop($twin, "SELECT cairn_nextval('app/n', 1, 'app')"), qr/must be updated/, 'is asked for');
     must_in_shop($twin, 'ALTER EXTENSION cairn_fdw UPDATE');
-    is(in_shop($twin, "SELECT cairn_nextval('app/n', 1, 'app')"), 2, 'the update keeps a member');
+    is(in_shop($twin, "SELECT cairn_nextval('app/n', 1, 'app')"), 1, 'the update keeps a member');
     like(in_shop($twin, "SELECT cairn_nextval('unused/n', 1, 'unused')"), $UNJOINED, 'and makes no new one');
 };
 
