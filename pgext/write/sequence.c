@@ -302,25 +302,6 @@ static bool may_advance(Oid relid)
     return pg_class_aclmask(relid, GetUserId(), needed, ACLMASK_ALL) == needed;
 }
 
-bool sequence_is_behind(Oid relid, const char *column, int64 value)
-{
-    const struct table *table = NULL;
-    const char *key = key_of(relid, column, &table);
-    struct connection *connection;
-    struct sequence sequence;
-    uint64 version;
-
-    if (key == NULL || value <= 1 || !may_advance(relid)) {
-        return false;
-    }
-    connection = connection_get(table->server_id, GetUserId());
-    if (!connection->options.updatable) {
-        return false;
-    }
-    sequence_init(&sequence, connection, key);
-    return read_number(&sequence, &version) < value - 1;
-}
-
 static void forget_column(void *column)
 {
     dlist_delete(&((struct serial_column *)column)->link);
@@ -484,7 +465,7 @@ static int64 take_number(const struct sequence *sequence, struct serial_column *
 /* Makes lastval() return the number. PostgreSQL remembers the sequence of the session's last nextval,
  * and the session's last value of each sequence. So the extension has a local sequence for this
  * purpose. It is unlogged, so this writes no WAL, and it is changed with its owner's rights, so a
- * REVOKE cannot make inserts fail. Before version 1.5, the extension lacks it. */
+ * REVOKE cannot make inserts fail. */
 static void set_lastval(Oid function, int64 number)
 {
     HeapTuple tuple = SearchSysCache2(RELNAMENSP, CStringGetDatum("cairn_lastval"),

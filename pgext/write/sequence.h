@@ -16,9 +16,6 @@ extern void sequence_advance(void);
 
 /* Returns true for a serial column of an owned table. It accepts any relation and name. */
 extern bool sequence_is_serial(Oid relid, const char *column);
-/* Returns true for such a column if the role may advance its sequence, and the next number is less
- * than `value`. It asks the cluster. */
-extern bool sequence_is_behind(Oid relid, const char *column, int64 value);
 /* Returns the value of a text constant, and NULL for any other node. */
 extern char *sequence_literal(const Const *node);
 /* The SQL function cairn_advance. */

@@ -9,12 +9,16 @@
  *
  * Those functions resolve the names when they run, because the names can be computed, and a plan can
  * be older than the table. For any other column they do what PostgreSQL does. A bare call of
- * pg_get_serial_sequence still returns NULL, because ORMs inspect tables with it. That call, and
- * any other setval whose sequence may be NULL, go to the functions of sequence_null.c.
+ * pg_get_serial_sequence still returns NULL, because ORMs inspect tables with it.
  *
- * Version 1.6 of the extension lacks all four. There, only a setval with literal names is
- * replaced. */
+ * That NULL can reach setval through a variable, and does not say which column was meant. So any
+ * other setval whose sequence may be NULL becomes cairn_checked_setval, which fails for NULL.
+ *
+ * Nothing is replaced in a database that has no server with the option `owns`. PostgreSQL discards
+ * all plans when a server is created or altered. */
 #include "pgext/write/sequence_call.h"
+#include "pgext/table/extension.h"
+#include "pgext/table/owned.h"
 #include "pgext/write/sequence.h"
 
 #include "access/htup_details.h"
@@ -32,12 +36,15 @@
 #include "utils/syscache.h"
 #include "utils/varlena.h"
 
+PG_FUNCTION_INFO_V1(cairn_fdw_checked_setval);
+PG_FUNCTION_INFO_V1(cairn_fdw_serial_lookup);
 PG_FUNCTION_INFO_V1(cairn_fdw_serial_sequence);
 PG_FUNCTION_INFO_V1(cairn_fdw_serial_setval);
 
-/* --- Execution. Both functions begin with the arguments of pg_get_serial_sequence. */
+/* --- Execution */
 
-/* Returns the table if the arguments name a serial column of an owned one, or else InvalidOid. */
+/* Returns the table if the first two arguments name a serial column of an owned one, or else
+ * InvalidOid. */
 static Oid find_owned(FunctionCallInfo fcinfo)
 {
     Oid relid = DatumGetObjectId(DirectFunctionCall1(text_regclass, PG_GETARG_DATUM(0)));
@@ -75,6 +82,30 @@ Datum cairn_fdw_serial_setval(PG_FUNCTION_ARGS)
     }
     return DirectFunctionCall3(setval3_oid, DirectFunctionCall1(text_regclass, name),
                                PG_GETARG_DATUM(2), PG_GETARG_DATUM(3));
+}
+
+Datum cairn_fdw_checked_setval(PG_FUNCTION_ARGS)
+{
+    if (PG_ARGISNULL(1) || PG_ARGISNULL(2)) {
+        PG_RETURN_NULL();
+    }
+    if (PG_ARGISNULL(0)) {
+        ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+                        errmsg("setval cannot set a sequence whose name is NULL"),
+                        errdetail("pg_get_serial_sequence returns NULL for a serial column of an "
+                                  "owned table, whose sequence is in the cluster."),
+                        errhint("Call setval(pg_get_serial_sequence(...), ...) in one expression, "
+                                "or cairn_advance(). If the sequence only has to follow the "
+                                "inserted ids, skip NULL names.")));
+    }
+    return setval3_oid(fcinfo);
+}
+
+/* No plan calls it, but the script of version 1.7 needs the symbol, and dumps can have privileges
+ * on the function. */
+Datum cairn_fdw_serial_lookup(PG_FUNCTION_ARGS)
+{
+    return pg_get_serial_sequence(fcinfo);
 }
 
 /* --- Planning */
@@ -134,6 +165,7 @@ static bool replace(FuncExpr *call, const char *name)
     return true;
 }
 
+/* A role that may not execute cairn_serial_setval gets cairn_advance, if the names are literals. */
 static void redirect_setval(FuncExpr *call, void *table, void *column)
 {
     if (!replace(call, "cairn_serial_setval")) {
@@ -162,15 +194,18 @@ static void redirect(FuncExpr *call)
     const FuncExpr *cast = linitial(call->args);
     FuncExpr *inner = is_call(cast, F_REGCLASS) ? linitial(cast->args) : NULL;
     bool is_direct = inner != NULL && is_call(inner, F_PG_GET_SERIAL_SEQUENCE);
+    bool is_setval = call->funcid != F_CURRVAL && call->funcid != F_NEXTVAL;
     bool may_be_null = !IsA(cast, Const) || ((const Const *)cast)->constisnull;
 
-    if (call->funcid == F_CURRVAL || call->funcid == F_NEXTVAL) {
-        if (is_direct) {
-            (void)replace(inner, "cairn_serial_sequence");
-        }
+    if (!(is_direct || (is_setval && may_be_null)) || !owned_has_any_server()) {
+        return;
+    }
+    extension_check_version();
+    if (!is_setval) {
+        (void)replace(inner, "cairn_serial_sequence");
     } else if (is_direct) {
         redirect_setval(call, linitial(inner->args), lsecond(inner->args));
-    } else if (may_be_null && replace(call, "cairn_checked_setval")) {
+    } else if (replace(call, "cairn_checked_setval")) {
         call->args = list_make3(linitial(call->args), lsecond(call->args), is_called_of(call));
     }
 }
@@ -183,8 +218,6 @@ bool sequence_call_redirect(Node *node, void *arg)
     if (is_call(node, F_SETVAL_REGCLASS_INT8) || is_call(node, F_SETVAL_REGCLASS_INT8_BOOL) ||
         is_call(node, F_CURRVAL) || is_call(node, F_NEXTVAL)) {
         redirect((FuncExpr *)node);
-    } else if (is_call(node, F_PG_GET_SERIAL_SEQUENCE)) {
-        (void)replace((FuncExpr *)node, "cairn_serial_lookup");
     }
     return IsA(node, Query) ? query_tree_walker((Query *)node, sequence_call_redirect, arg, 0)
                             : expression_tree_walker(node, sequence_call_redirect, arg);

@@ -41,7 +41,7 @@ subtest 'overlapping members' => sub {
     is(sql(create('o', q{"a.b" int OPTIONS (field 'b'), a jsonb}), q{INSERT INTO o VALUES (1, 3, '{"b": 9}')}, 'TABLE o'),
         '1|3|{"b": 9}', 'another member separates them');
 
-    # Earlier releases could create such a table.
+    # Stored definitions can have such columns.
     must(create('early', '"a.b" int, other jsonb'), 'DROP FOREIGN TABLE early');
     cairn('put', 'shop/.sql-tables/early', cairn(qw(get shop/.sql-tables/early)) =~ s/"other"/"a"/r);
     must("SELECT cairn_join('app')");
@@ -81,9 +81,7 @@ subtest 'calls around pg_get_serial_sequence' => sub {
 };
 
 subtest 'setval of a name in a variable' => sub {
-    my $refused = qr/0A000: setval .*column "id" of owned table "t".*HINT: .*cairn_advance/s;
-    my $warned  = qr/\A(?!.*ERROR).*WARNING: +01000: setval did nothing/s;
-    my $errors  = sub { ($postgres->run(join ";\n", $LOAD, @_))[2] };
+    my $refused = qr/0A000: setval cannot set a sequence whose name is NULL.*HINT: .*cairn_advance/s;
     my $loop    = sub {
         "DO \$\$DECLARE r record; BEGIN FOR r IN SELECT name, pg_get_serial_sequence(name, col) AS s FROM names LOOP $_[0]; END LOOP; END\$\$";
     };
@@ -91,23 +89,17 @@ subtest 'setval of a name in a variable' => sub {
     like(sql($LOAD, $_), $refused, "refused: $_")
         for $loop->('PERFORM setval(r.s, 900)'), $dynamic->('max(id) + 900, false'),
         "DO \$\$DECLARE s regclass := $OF_T; n int; BEGIN n := setval(s, 900); END\$\$",
-        "SELECT setval(s, 900) FROM (SELECT $OF_T AS s) q";
+        "SELECT setval(s, 900) FROM (SELECT $OF_T AS s) q", 'SELECT setval(NULL, 1)';
 
-    must(create('empty', 'n int'), "INSERT INTO names VALUES ('empty', 'id')");
-    like($errors->('BEGIN', map({ "INSERT INTO $_ VALUES (100)" } qw(t native)), $dynamic->('coalesce(max(id), 0) + 1, false'), 'COMMIT'),
-        $warned, 'a script that follows the rows goes on');
-    is(sql($NEXT, "SELECT nextval('native_id_seq')"), "101\n101", 'and leaves both sequences right');
+    must($LOAD, map({ "INSERT INTO $_ VALUES (100)" } qw(t native)),
+        $loop->("CONTINUE WHEN r.s IS NULL; EXECUTE format('SELECT setval(%L, max(id)) FROM %I', r.s, r.name)"));
+    is(sql($NEXT, "SELECT nextval('native_id_seq')"), "101\n101", 'a script that skips NULL leaves both sequences right');
 
-    my $null = 'SELECT setval(NULL, 900)';
-    like($errors->("SELECT $OF_T", $null), $warned, 'a name from an earlier transaction');
-    like($errors->('BEGIN', "SELECT $OF_T", $_, $null), $warned, "only a warning after $_")
-        for map({ "SELECT pg_get_serial_sequence('$_', 'n')" } qw(t native)), 'SET ROLE guest', 'DROP FOREIGN TABLE t';
-    for my $arguments ('s, 7', 's, 7, false', 's, NULL', 's, 7, NULL', 's, 0', 'NULL, 7') {
+    for my $arguments ('s, 7', 's, 7, false', 's, NULL', 's, 7, NULL', 's, 0') {
         my $calls = "SELECT setval($arguments), nextval(s) > 7 FROM pg_get_serial_sequence('native', 'id') s";
         my @first = ('BEGIN', "SELECT setval('native_id_seq', 1)");
         is(sql($LOAD, @first, $_, $calls), sql(@first, $_, $calls), "as in PostgreSQL: $arguments; $_") for 'RESET ROLE', 'SET ROLE guest';
     }
-    is($errors->("SELECT pg_get_serial_sequence('native', 'n')", $null), '', 'native tables get no warning');
     like(sql($LOAD, 'BEGIN', 'REVOKE ALL ON FUNCTION setval(regclass, bigint) FROM PUBLIC', 'GRANT ALL ON native_id_seq TO guest',
         'SET ROLE guest', "SELECT setval($_, 5)"), qr/42501/, "a revoked setval stays revoked: $_")
         for "'native_id_seq'::text", "pg_get_serial_sequence('native', 'id')";
@@ -118,17 +110,20 @@ subtest 'a missing type' => sub {
         "SELECT cairn_join('app')"), qr/42704: .*mood.*HINT: +Create the type/s, 'cairn_join gives a hint');
 };
 
-subtest 'extension 1.6' => sub {
-    must('CREATE DATABASE old');
-    local $ENV{PGDATABASE} = 'old';
-    my $impostor = "CREATE FUNCTION cairn_serial_sequence(text, text) RETURNS text LANGUAGE sql AS 'SELECT ''absent'''";
-    is(sql($LOAD, $impostor, 'CREATE TABLE native (id serial)', "SELECT nextval(pg_get_serial_sequence('native', 'id'))"),
-        1, 'without the extension');
-    must("CREATE EXTENSION cairn_fdw VERSION '1.6'", server('old/'), create('t', 'n int'));
-    is(sql($LOAD, "SELECT setval($OF_T, 5)", $NEXT), "5\n6", 'setval with literal names');
-    is(sql($LOAD, "SELECT currval($OF_T) IS NULL"), 't', "a user's function of the same name is not called");
-    must('DROP FUNCTION cairn_serial_sequence', 'ALTER EXTENSION cairn_fdw UPDATE');
-    like(sql($LOAD, "SELECT currval($OF_T)"), qr/0A000/, 'after the update');
+subtest 'another database' => sub {
+    must('CREATE DATABASE other');
+    local $ENV{PGDATABASE} = 'other';
+    my $native = "SELECT nextval(pg_get_serial_sequence('native', 'id'))";
+    is(sql($LOAD, 'CREATE TABLE native (id serial)', $native), 1, 'without the extension');
+    must("CREATE EXTENSION cairn_fdw VERSION '1.6'");
+    is(sql($LOAD, 'SELECT setval(NULL, 1) IS NULL'), 't', 'without an owned directory, setval takes NULL');
+    like(sql($LOAD, 'PREPARE p AS SELECT setval(NULL, 1)', 'EXECUTE p', server('other/'), 'EXECUTE p'),
+        qr/55000: .*must be updated/, 'with one, an old catalog needs its update, even for an earlier plan');
+    must('ALTER EXTENSION cairn_fdw UPDATE', create('t', 'n int'), 'CREATE SCHEMA own',
+        "CREATE FUNCTION own.cairn_serial_sequence(text, text) RETURNS text LANGUAGE sql AS 'SELECT ''absent'''");
+    is(sql($LOAD, $native), 2, "a user's function of the same name is not called");
+    is(sql($LOAD, 'BEGIN', 'REVOKE ALL ON FUNCTION cairn_serial_setval FROM PUBLIC', 'GRANT ALL ON t TO guest', 'SET ROLE guest',
+        "SELECT setval($OF_T, 5)", $NEXT), "5\n6", 'setval with literal names needs no right to the internal functions');
 };
 
 subtest 'a flat member with a dot' => sub {
