@@ -18,8 +18,6 @@
 #include "pgext/row/segment.h"
 #include "pgext/table/owned.h"
 
-#include "client/scan/scan_members.h"
-#include "client/scan/scan_numbers.h"
 #include "client/snapshot/client_tentative.h"
 
 #include "access/xact.h"
@@ -184,7 +182,7 @@ char *connection_cluster_id(struct connection *connection)
 {
     char id[CAIRN_GENERATION_CLUSTER_BYTES];
 
-    (void)connection_has_row_locks(connection, connection->options.timeout_ms); /* gets the map */
+    connection_await_topology(connection, connection->options.timeout_ms);
     cairn_generation_cluster(connection->handle, id);
     CHECK(id[0] != '\0');
     return pstrdup(id);
@@ -592,32 +590,6 @@ int connection_call_many(struct connection *connection, struct cairn_request *re
     return status;
 }
 
-int connection_put_large(struct connection *connection, const struct cairn_request *request,
-                         struct cairn_result *result)
-{
-    struct cairn_request put = *request;
-    struct cairn_content *content = NULL;
-    int status;
-
-    put.key = put.value = NULL; /* the content has them */
-    put.key_size = put.value_size = 0;
-    library_enter(connection);
-    status =
-        cairn_content_open(connection->handle, request->key, request->key_size, NULL, &content);
-    if (status == 0) {
-        status = cairn_content_write(content, 0, request->value, request->value_size);
-    }
-    if (status == 0) {
-        status = cairn_content_store(content, &put, result);
-    } else {
-        /* Nobody has seen any of it: a cancel leaves no doubt about that. */
-        result->status = status == CAIRN_CANCELLED ? CAIRN_ABORTED : status;
-    }
-    cairn_content_close(content);
-    library_leave(connection);
-    return status;
-}
-
 int connection_transact(struct connection *connection, const struct cairn_transaction *transaction,
                         const struct range_conditions *ranges, struct cairn_outcome *outcome)
 {
@@ -701,7 +673,7 @@ void connection_load_abandon(struct connection *connection, struct cairn_load *l
     }
 }
 
-bool connection_has_row_locks(struct connection *connection, int timeout_ms)
+void connection_await_topology(struct connection *connection, int timeout_ms)
 {
     int status;
 
@@ -709,10 +681,9 @@ bool connection_has_row_locks(struct connection *connection, int timeout_ms)
     status = cairn_row_locks_probe(connection->handle, timeout_ms);
     library_leave(connection);
     connection->round_trips--;
-    if (status != 0 && status != CAIRN_UNSUPPORTED) {
+    if (status != 0) {
         connection_raise(connection, status, NULL);
     }
-    return status == 0;
 }
 
 int connection_generation_read(struct connection *connection, const struct cairn_request *get,
@@ -796,14 +767,19 @@ int connection_range_read(struct connection *connection, const struct cairn_scan
     return status;
 }
 
-int connection_snapshot_open(struct connection *connection, struct cairn_snapshot **out)
+struct cairn_snapshot *connection_snapshot_open(struct connection *connection)
 {
+    struct cairn_snapshot *snapshot = NULL;
     int status;
 
     library_enter(connection);
-    status = cairn_snapshot_open(connection->handle, (uint32_t)connection->options.timeout_ms, out);
+    status = cairn_snapshot_open(connection->handle, (uint32_t)connection->options.timeout_ms,
+                                 &snapshot);
     library_leave(connection);
-    return status;
+    if (status != 0) {
+        connection_raise(connection, status, NULL);
+    }
+    return snapshot;
 }
 
 struct cairn_snapshot *connection_tentative_open(struct connection *connection)
@@ -815,7 +791,7 @@ struct cairn_snapshot *connection_tentative_open(struct connection *connection)
     status = cairn_snapshot_tentative(connection->handle, &tentative);
     library_leave(connection);
     connection->round_trips--; /* it sends no request */
-    if (status != 0 && status != CAIRN_UNSUPPORTED) {
+    if (status != 0) {
         connection_raise(connection, status, NULL);
     }
     return tentative;
@@ -868,30 +844,6 @@ struct cairn_scan *connection_scan_open(struct connection *connection,
                                         const struct cairn_scan_options *options)
 {
     return connection_scan_query(connection, options, NULL);
-}
-
-static bool has_feature(struct connection *connection, int (*check)(struct cairn *cairn))
-{
-    int status;
-
-    library_enter(connection);
-    status = check(connection->handle);
-    library_leave(connection);
-    connection->round_trips--; /* it sends no request */
-    if (status != 0 && status != CAIRN_UNSUPPORTED) {
-        connection_raise(connection, status, NULL);
-    }
-    return status == 0;
-}
-
-bool connection_scans_numbers(struct connection *connection)
-{
-    return has_feature(connection, cairn_scan_numbers_check);
-}
-
-bool connection_judges_case(struct connection *connection)
-{
-    return has_feature(connection, cairn_scan_case_check);
 }
 
 struct cairn_scan *connection_scan_query(struct connection *connection,

@@ -61,7 +61,6 @@ struct connection {
     struct write_buffer *buffer;     /* NULL if this transaction has written nothing */
     struct cairn_snapshot *snapshot; /* the transaction's read snapshot, or NULL */
     struct serial_reads *reads;      /* what a SERIALIZABLE transaction has read, or NULL */
-    TimestampTz old_until; /* until then, assume that the cluster has no snapshots (reading.c) */
     uint64 round_trips;    /* number of blocking calls, for EXPLAIN */
     uint64 writes;         /* keys written by this session, which row estimates may not include */
 };
@@ -69,10 +68,11 @@ struct connection {
 /* Call when a foreign server or a user mapping changes. Its connections close once they are idle. */
 extern void connection_invalidate(int cache_id, uint32 hash_value);
 /* Returns the role's connection to the server. The answer stays the same while that connection is
- * in use, even if a user mapping changes. Raises 55000 if the server owns a directory that this
- * database has not joined (table/owned.h). */
+ * in use, even if a user mapping changes. Raises 55000 if the extension needs an update
+ * (table/extension.h), or if the server owns a directory that this database has not joined
+ * (table/owned.h). */
 extern struct connection *connection_get(Oid server_id, Oid user_id);
-/* The same without that check. Only joining may use it. */
+/* The same without the second check. Only joining may use it. */
 extern struct connection *connection_get_unjoined(Oid server_id, Oid user_id);
 /* Returns the cluster's id as text, palloc'd. It waits only if no node has answered yet. */
 extern char *connection_cluster_id(struct connection *connection);
@@ -103,9 +103,6 @@ extern int connection_call(struct connection *connection, struct cairn_request *
                            struct cairn_result *result);
 extern int connection_call_many(struct connection *connection, struct cairn_request *requests,
                                 size_t count, struct cairn_result *results, bool quiet);
-/* Puts a value that is too large for one request. Returns the status and never raises an error. */
-extern int connection_put_large(struct connection *connection, const struct cairn_request *request,
-                                struct cairn_result *result);
 /* These two return the status and never raise an error. `until` is the deadline for learning the
  * transaction's outcome. */
 extern int connection_transact(struct connection *connection,
@@ -136,8 +133,9 @@ extern void connection_generation_create(struct connection *connection, const ch
                                          const char *prefix, uint32 hash);
 extern int connection_generation_raise(struct connection *connection, const char *key,
                                        const char *prefix, uint32 hash);
-/* Returns whether all nodes support row locks. Raises an error if the cluster cannot be reached. */
-extern bool connection_has_row_locks(struct connection *connection, int timeout_ms);
+/* Waits until the handle knows the cluster's partitions, as the calls on row locks require. Raises
+ * an error if the cluster cannot be reached. */
+extern void connection_await_topology(struct connection *connection, int timeout_ms);
 /* Returns the status, and raises only the errors of interrupts. It counts no round trip. */
 extern int connection_row_call_wait(struct connection *connection, struct cairn_row_call *call,
                                     struct cairn_row_answer *answer);
@@ -147,9 +145,9 @@ extern void connection_row_vouch(struct connection *connection, uint64 owner);
 extern int connection_range_read(struct connection *connection,
                                  const struct cairn_scan_options *options,
                                  struct cairn_range **out);
-/* Opens a read snapshot of all keys. Returns the status and never raises an error. */
-extern int connection_snapshot_open(struct connection *connection, struct cairn_snapshot **out);
-/* Opens a tentative snapshot. Returns NULL if the cluster has none, and raises other errors. */
+/* These two open a read snapshot of all keys, and a tentative one. They raise an error if that
+ * fails. */
+extern struct cairn_snapshot *connection_snapshot_open(struct connection *connection);
 extern struct cairn_snapshot *connection_tentative_open(struct connection *connection);
 /* Returns whether the reads from a tentative snapshot are valid. */
 extern bool connection_validate(struct connection *connection, struct cairn_snapshot *tentative);
@@ -159,10 +157,6 @@ extern void connection_snapshot_close(struct connection *connection,
 extern void connection_load_abandon(struct connection *connection, struct cairn_load *load);
 extern struct cairn_scan *connection_scan_open(struct connection *connection,
                                                const struct cairn_scan_options *options);
-/* Returns whether the cluster can scan numbered keys (client/scan/scan_numbers.h). */
-extern bool connection_scans_numbers(struct connection *connection);
-/* Returns whether all nodes notice a member in another case (client/scan/scan_members.h). */
-extern bool connection_judges_case(struct connection *connection);
 /* `query` may be NULL. */
 extern struct cairn_scan *connection_scan_query(struct connection *connection,
                                                 const struct cairn_scan_options *options,

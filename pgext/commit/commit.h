@@ -4,7 +4,7 @@
  *   commit_step.c   chooses each step from the outcome of the last
  *   commit_txn.c    sends a server's writes as one Cairn transaction
  *   commit_locks.c  makes that transaction respect the row locks of others
- *   commit_send.c   sends writes individually: a single key, or to nodes without transactions
+ *   commit_check.c  finds conflicts without writing, before the first of several servers commits
  *   commit_report.c raises the error for an outcome
  *   commit_order.c  puts the commit after everything that can fail locally
  *
@@ -37,7 +37,7 @@ struct commit_result {
 /* The progress of one commit, across all foreign servers. */
 struct commit {
     struct commit_result result;
-    size_t applied, unknown, total; /* numbers of writes; only individual ones count as unknown */
+    size_t applied, total; /* numbers of writes */
     uint64 missed; /* writes made without a read (fdw_direct.c) that found no row */
     List *writers; /* struct connection *: those whose writes are not applied yet, in order */
     bool has_locks;
@@ -48,9 +48,7 @@ struct commit {
     struct connection *connection;
     size_t count, locks; /* numbers of writes, and of rows that must be unchanged */
     struct range_conditions ranges;
-    List *unsent; /* if the writes go in parts: struct write_key *; `count` are the current part */
     int relocks_left;
-    bool is_individual;          /* the writes are not sent as a transaction */
     TimestampTz send_until;      /* the timeout of the transaction; 0 until it is sent */
     char id[CAIRN_TXN_ID_BYTES]; /* of that transaction; "" if it was never sent */
     char cluster_id[CAIRN_GENERATION_CLUSTER_BYTES]; /* of the cluster that knows that id */
@@ -108,12 +106,10 @@ extern size_t commit_count_locks(const struct connection *connection);
 /* Sends the current server's writes, locks and ranges as one transaction. Returns true if it was
  * committed. */
 extern bool commit_transact(struct commit *commit, bool is_resend);
-/* Makes commit_transact send the current server's writes in parts, and selects the first. */
-extern void commit_begin_parts(struct commit *commit);
-/* Call when a transaction has been committed. Returns true if it has selected a further part. */
-extern bool commit_next_part(struct commit *commit);
 /* Asks for that transaction's outcome, and returns true if it was committed. */
 extern bool commit_ask(struct commit *commit);
+/* Checks, without writing, that the current server's writes fit in one transaction. */
+extern void commit_check_size(struct commit *commit);
 /* Checks, without writing, the cluster's row locks and `locks` locked rows. */
 extern void commit_check_locks(struct commit *commit, size_t locks);
 /* The same for commit->ranges. */
@@ -121,8 +117,6 @@ extern void commit_check_ranges(struct commit *commit);
 
 /* --- commit_locks.c */
 
-/* Returns true if a write needs lock checks, and must therefore be sent as a transaction. */
-extern bool commit_has_lock_checks(struct connection *connection);
 /* Returns the checks that prove the transaction's locks and, if `has_writes`, that its writes meet
  * no others. Sets *count to their number. The array has room for `room` more. */
 extern struct cairn_check *commit_lock_checks(struct connection *connection, bool has_writes,
@@ -131,7 +125,7 @@ extern struct cairn_check *commit_lock_checks(struct connection *connection, boo
 extern bool commit_lock_writes(struct connection *connection, bool includes_new_keys,
                                struct commit *commit);
 
-/* --- commit_send.c */
+/* --- commit_check.c */
 
 /* Locks the current server's written rows, and checks the conditions of its writes and row locks
  * without writing anything. */
@@ -140,7 +134,5 @@ extern void check_conditions(struct commit *commit);
  * row. No write is sent for such a key, so nothing else would notice that duplicate. It is a
  * callback for connection_each, with the commit as `arg`. */
 extern void check_vanished_inserts(struct connection *connection, void *arg);
-/* Returns true if all of the current server's writes were applied. */
-extern bool send_writes(struct commit *commit);
 
 #endif

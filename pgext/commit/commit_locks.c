@@ -22,24 +22,6 @@
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 
-static bool is_enabled(struct connection *connection)
-{
-    return cluster_lock_is_enabled(connection, connection->options.commit_timeout_ms);
-}
-
-/* With row_locks 'local', the checks carry only the declaration. That needs feature level 15. */
-static bool covers_writes(struct connection *connection)
-{
-    return connection_has_row_locks(connection, connection->options.commit_timeout_ms) &&
-           (!connection->options.has_local_locks ||
-            cairn_generation_is_supported(connection->handle));
-}
-
-bool commit_has_lock_checks(struct connection *connection)
-{
-    return cluster_lock_checks(connection, NULL) > 0 || covers_writes(connection);
-}
-
 /* Appends a check for each written partition that has none, and returns the new count. The first
  * check of each partition gets the declaration. */
 static size_t cover_writes(struct connection *connection, struct cairn_check *checks, size_t count,
@@ -48,7 +30,6 @@ static size_t cover_writes(struct connection *connection, struct cairn_check *ch
     Bitmapset *covered = NULL;
     size_t limit, left, size;
     uint64 *declaration = unique_declaration(connection, GetMemoryChunkContext(checks), &size);
-    uint64 token = connection->options.has_local_locks ? CAIRN_DECLARATION_ONLY : 0;
 
     table_copy_check_commit(connection, NULL); /* a unique index may be new since the last send */
     declaration = table_copy_declare(connection, declaration, &size);
@@ -73,7 +54,7 @@ static size_t cover_writes(struct connection *connection, struct cairn_check *ch
             checks[count++] = (struct cairn_check){ .key = key->bytes,
                                                     .key_size = key->size,
                                                     .condition = CAIRN_IF_LOCKED,
-                                                    .version = token,
+                                                    .version = 0,
                                                     .value = declaration,
                                                     .value_size = size };
         }
@@ -88,7 +69,8 @@ struct cairn_check *commit_lock_checks(struct connection *connection, bool has_w
     size_t partition_count = 0;
     struct cairn_check *checks;
 
-    if (has_writes && covers_writes(connection)) {
+    if (has_writes) {
+        connection_await_topology(connection, connection->options.commit_timeout_ms);
         cairn_row_partition(connection->handle, "/", 1, &partition_count);
         partition_count--; /* index 0 is the control group */
     }
@@ -120,9 +102,7 @@ bool commit_lock_writes(struct connection *connection, bool includes_new_keys,
     TimestampTz start = GetCurrentTimestamp();
     bool has_acquired;
 
-    if (!is_enabled(connection)) {
-        return false;
-    }
+    connection_await_topology(connection, connection->options.commit_timeout_ms);
     has_acquired = cluster_lock_acquire_deferred(); /* in the order of the statements */
     for (const struct write_key *key = write_buffer_first(connection->buffer); key != NULL;
          key = key->next[0]) {

@@ -13,7 +13,7 @@
  *
  * I1: After step 3, a cancel or a timeout does not abort the transaction.
  * I2: After step 3, any error has SQLSTATE 40003, so that no client repeats the transaction.
- * I3: A cancel between the parts of a split commit keeps its SQLSTATE, and says what was applied. */
+ * I3: A cancel between the commits of two servers keeps its SQLSTATE, and says what was applied. */
 #include "pgext/cairn_fdw.h"
 #include "pgext/commit/commit_order.h"
 

@@ -9,6 +9,7 @@
 #include "pgext/commit/commit.h"
 #include "pgext/row/row.h"
 #include "pgext/row/segment.h"
+#include "pgext/txn/load.h"
 #include "pgext/txn/serial.h"
 #include "pgext/unique/unique_error.h"
 
@@ -97,30 +98,23 @@ static char *describe_progress(const struct commit *commit)
                            "out which, %s.",
                            ask);
 
-    if (commit->is_individual && commit->total > 1) {
-        return psprintf("%s; %zu more may have been applied.", applied, commit->unknown);
-    }
     if (!is_unknown) {
         return commit->applied > 0 ? psprintf("%s.", applied) : NULL;
     }
     if (commit->applied > 0) {
-        return psprintf(
-            "%s. Those to server \"%s\" may have been applied too%s. To find out, %s.", applied,
-            commit->connection->server_name,
-            commit->unsent != NIL ? psprintf(", but only the next %zu", commit->count) : "", ask);
+        return psprintf("%s. Those to server \"%s\" may have been applied too. To find out, %s.",
+                        applied, commit->connection->server_name, ask);
     }
     if (commit_is_part_unknown(commit)) {
         return psprintf("The first %zu of %zu writes may have been applied, and the others were "
                         "not. To find out, %s.",
                         commit->count, commit->total, ask);
     }
-    if (commit->is_individual || (commit->total == 1 && write_buffer_count(buffer) == 1)) {
-        const struct write_key *key =
-            commit->is_individual ? commit->result.key : write_buffer_top(buffer)->key;
-        char *one = psprintf("The write to key %s may have been applied.",
-                             key_quote(key->bytes, key->size));
+    if (commit->total == 1 && write_buffer_count(buffer) == 1) {
+        const struct write_key *key = write_buffer_top(buffer)->key;
 
-        return commit->is_individual ? one : psprintf("%s %s", one, whole);
+        return psprintf("The write to key %s may have been applied. %s",
+                        key_quote(key->bytes, key->size), whole);
     }
     return whole;
 }
@@ -159,9 +153,11 @@ void commit_report(const struct commit *commit, bool is_partial)
                  errmsg("could not serialize access due to concurrent update"),
                  errdetail("%s", conflict), errhint("The transaction might succeed if retried.")));
     }
-    if (commit->ranges.count > 0 &&
-        (result->outcome == COMMIT_TOO_LARGE || result->outcome == COMMIT_UNSUPPORTED)) {
+    if (result->outcome == COMMIT_TOO_LARGE && commit->ranges.count > 0) {
         serial_refuse_ranges(commit->connection, result->status);
+    }
+    if (result->outcome == COMMIT_TOO_LARGE) {
+        load_refuse_size(commit->connection);
     }
     connection_raise(commit->connection, result->status, progress);
 }

@@ -19,7 +19,7 @@
  *   migrating                release all locks and run again, if    wait for the publisher
  *                            the statement has locks and can
  *   has links                resend a bulk load as one request
- *   too large, unsupported   send the writes in parts               the outcome's error
+ *   too large                54000
  *   failed                   the outcome's error
  *
  * After a remedy or a pause of 20 ms, the writes are sent again. Only an autocommit statement in
@@ -36,8 +36,8 @@
  *      changed.
  *   4. Another owner has locked a written key: lock held.
  *
- * The reason is not in the log or the session table, and no guarantee depends on it. Nodes of 0.3.0
- * name none, and a resent request may get none. The outcome is then "lock check failed". */
+ * The reason is not in the log or the session table, and no guarantee depends on it. A resent
+ * request may get none. The outcome is then "lock check failed". */
 #include "pgext/commit/commit_step.h"
 
 unsigned commit_note_step(unsigned tried, enum commit_step step)
@@ -104,7 +104,7 @@ static enum commit_step guess(const struct commit_state *state)
 
 enum commit_step commit_next_step(enum commit_outcome outcome, const struct commit_state *state)
 {
-    bool must_ask = outcome == COMMIT_UNKNOWN && state->can_ask && is_untried(state, STEP_ASK);
+    bool must_ask = outcome == COMMIT_UNKNOWN && is_untried(state, STEP_ASK);
 
     if (state->is_cancelled && outcome != COMMIT_COMMITTED && !must_ask) {
         return STEP_FAIL; /* I4 */
@@ -142,8 +142,6 @@ enum commit_step commit_next_step(enum commit_outcome outcome, const struct comm
                    ? STEP_RERUN_UNLOCKED
                    : remedy_or_pause(state, STEP_AWAIT_MIGRATION);
     case COMMIT_TOO_LARGE:
-    case COMMIT_UNSUPPORTED:
-        return state->can_split && is_untried(state, STEP_SPLIT) ? STEP_SPLIT : fail(state);
     case COMMIT_DUPLICATE:
     case COMMIT_FAILED:
     case COMMIT_OUTCOME_COUNT:

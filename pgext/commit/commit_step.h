@@ -37,7 +37,6 @@ enum commit_outcome {
     COMMIT_MIGRATING,          /* another transaction is publishing a written table */
     COMMIT_HAS_LINKS,          /* a bulk load has met a hard link, which needs a single request */
     COMMIT_TOO_LARGE,          /* for one transaction */
-    COMMIT_UNSUPPORTED,        /* the cluster has no transactions */
     COMMIT_FAILED,             /* any other error */
     COMMIT_OUTCOME_COUNT,
 };
@@ -46,7 +45,6 @@ enum commit_step {
     STEP_SEND,   /* send the current server's writes */
     STEP_RESEND, /* the same, within the time that the first try has left */
     STEP_ASK,    /* ask the cluster for the outcome */
-    STEP_SPLIT,  /* send the writes in parts */
 
     /* Remedies. One that changes nothing leaves the outcome as it is. */
     STEP_LOCK_WRITES,      /* wait for the locks of all written rows */
@@ -66,13 +64,11 @@ enum commit_step {
 };
 
 struct commit_state {
-    bool is_partial;   /* other parts of the commit have been applied, or may have been */
+    bool is_partial;   /* one of several servers has applied its writes, or may have */
     bool is_cancelled; /* an interrupt's error is pending */
     bool is_late;      /* commit_timeout has passed, not counting waits for locks */
     bool is_load;      /* the writes are sent as a bulk load */
     bool has_locks;    /* the transaction has locks in the cluster */
-    bool can_ask;      /* the request was a transaction, which has an id */
-    bool can_split;    /* the request had writes, but no ranges and no large value */
     bool can_relock;   /* all locks are on unique values, so no result has depended on them */
     bool can_rerun;    /* the statement is the whole transaction, and its result is held back */
     unsigned tried;    /* see commit_note_step; 0 at first */

@@ -3,21 +3,14 @@
  * Querying the outcome of an undecided transaction aborts it. So a client that cancels gets an
  * accurate result: either nothing was applied, or everything was and the cancel came too late.
  *
- * Writes that are too large for one transaction are sent in *parts*, each a transaction of its own.
- * The commit's loop treats a part as it does a further server. No part leaves a duplicate under a
- * unique index: it proves the locks on the values, and a row gives its value up before another
- * takes it. A part has up to 32 MiB, and also declares the indexes. Before the first part, the
- * wrapper looks up all written values again, to find the rows that pass a value to another row.
- * Those are sent first. If such a row also takes a value, the commit is refused.
- *
  * The requests are built from the write buffer for each try, in a memory context that lasts for the
  * call. */
 #include "pgext/commit/commit.h"
 #include "client/txn/txn_refusal.h"
 #include "pgext/commit/commit_order.h"
+#include "pgext/lock/cluster_lock.h"
 #include "pgext/txn/key_note.h"
 #include "pgext/txn/load.h"
-#include "pgext/unique/unique_check.h"
 #include "pgext/txn/move.h"
 
 #include "utils/memutils.h"
@@ -26,8 +19,9 @@
 enum {
     CANCELLED_WAIT_MS = 1000, /* how long to wait for the outcome after a cancel */
     TIMEOUT_BYTES = 8 << 20,  /* commit_timeout is granted once per this many bytes */
-    PART_WRITES = 32768,
-    PART_BYTES = 32 << 20,
+    /* A transaction below both of these is certain to be within the cluster's limits. */
+    SAFE_BYTES = 128 << 20,
+    SAFE_ITEMS = 200 * 1000,
 };
 
 /* --- Requests */
@@ -72,7 +66,7 @@ static void list_writes(struct connection *connection, struct cairn_transaction 
     }
     transaction->writes = writes;
     move_list(connection, transaction, context);
-    key_note_list(connection, transaction, false, context);
+    key_note_list(connection, transaction, context);
 }
 
 static void list_checks(struct connection *connection, struct cairn_transaction *transaction,
@@ -94,67 +88,6 @@ static void list_checks(struct connection *connection, struct cairn_transaction 
         }
     }
     transaction->checks = checks;
-}
-
-/* Lists the writes of the current part. Of the lock checks, it keeps those on unique values and the
- * first of each partition, which has the declaration and identifies the transaction. */
-static void list_part(const struct commit *commit, struct cairn_transaction *transaction,
-                      MemoryContext context)
-{
-    MemoryContext old = MemoryContextSwitchTo(context);
-    struct cairn_request *writes = palloc(sizeof *writes * commit->count);
-    struct cairn_check *checks = (struct cairn_check *)transaction->checks;
-    size_t kept = 0;
-
-    for (size_t i = 0; i < commit->count; i++) {
-        writes[i] = commit_request(commit->connection, list_nth(commit->unsent, (int)i));
-    }
-    for (size_t i = 0; i < transaction->check_count; i++) {
-        if (checks[i].value != NULL ||
-            unique_owns_lock(commit->connection, checks[i].key, checks[i].key_size)) {
-            checks[kept++] = checks[i];
-        }
-    }
-    transaction->writes = writes;
-    transaction->write_count = commit->count;
-    transaction->check_count = kept;
-    MemoryContextSwitchTo(old);
-}
-
-bool commit_next_part(struct commit *commit)
-{
-    size_t bytes = 0;
-
-    if (commit->unsent == NIL) {
-        return false;
-    }
-    commit->unsent = list_delete_first_n(commit->unsent, (int)commit->count);
-    commit->count = 0;
-    while (commit->count < Min(list_length(commit->unsent), PART_WRITES) && bytes < PART_BYTES) {
-        const struct write_key *key = list_nth(commit->unsent, (int)commit->count++);
-
-        bytes += key->size + key->newest->value_size;
-    }
-    commit->tried = 0;
-    return commit->count > 0;
-}
-
-void commit_begin_parts(struct commit *commit)
-{
-    List *first = unique_split_first(commit->connection);
-    int at = 0;
-
-    commit->unsent = list_copy(first);
-    for (struct write_key *key = write_buffer_first(commit->connection->buffer); key != NULL;
-         key = key->next[0]) {
-        if (at < list_length(first) && list_nth(first, at) == key) {
-            at++;
-        } else if (commit_sends(key)) {
-            commit->unsent = lappend(commit->unsent, key);
-        }
-    }
-    commit->count = commit->locks = 0; /* check_conditions has checked the locked rows */
-    commit_next_part(commit);
 }
 
 /* A lone write that has not read its row (fdw_direct.c) must learn whether the row existed. Returns
@@ -240,8 +173,6 @@ static struct commit_result result_of(struct connection *connection,
         result.outcome = COMMIT_HAS_LINKS;
     } else if (status == CAIRN_LIMIT) {
         result.outcome = COMMIT_TOO_LARGE;
-    } else if (status == CAIRN_UNSUPPORTED) {
-        result.outcome = COMMIT_UNSUPPORTED;
     }
     result.status = status;
     return result;
@@ -272,14 +203,11 @@ bool commit_transact(struct commit *commit, bool is_resend)
     struct connection *connection = commit->connection;
     struct cairn_transaction transaction = { 0 };
     struct cairn_outcome outcome;
-    bool is_load = commit->unsent == NIL && load_is_used(connection->buffer), is_blind;
+    bool is_load = load_is_used(connection->buffer), is_blind;
     int status;
 
     list_checks(connection, &transaction, true, commit->locks, context);
-    if (commit->unsent != NIL) {
-        list_part(commit, &transaction, context);
-        key_note_list(connection, &transaction, true, context);
-    } else if (!is_load) {
+    if (!is_load) {
         list_writes(connection, &transaction, commit->count, context);
     }
     is_blind = commit->locks + commit->ranges.count == 0 && require_row(&transaction);
@@ -349,6 +277,23 @@ static void check(struct commit *commit, struct cairn_transaction *transaction,
     commit->result =
         result_of(connection, transaction, false,
                   status == CAIRN_UNKNOWN_OUTCOME ? CAIRN_TIMEOUT : status, outcome.failed);
+}
+
+void commit_check_size(struct commit *commit)
+{
+    struct connection *connection = commit->connection;
+    struct cairn_transaction transaction = { 0 };
+    int status;
+
+    if (write_buffer_bytes(connection->buffer) < SAFE_BYTES &&
+        commit->count + commit->locks + cluster_lock_count() < SAFE_ITEMS) {
+        return;
+    }
+    list_checks(connection, &transaction, true, commit->locks, CurrentMemoryContext);
+    status = load_rehearse(connection, transaction.checks, transaction.check_count);
+    if (status == CAIRN_LIMIT) {
+        commit->result = (struct commit_result){ .outcome = COMMIT_TOO_LARGE, .status = status };
+    }
 }
 
 void commit_check_locks(struct commit *commit, size_t locks)

@@ -6,9 +6,9 @@
  * "Committed in PostgreSQL" so implies "committed in Cairn". commit_order.c has what is done for the
  * reverse.
  *
- * A server's writes are one transaction of the cluster (commit_txn.c): all or none. Three kinds of
- * commit are sent in parts, with a NOTICE once per session: one that writes to several servers, one
- * that is too large, and one for nodes without transactions (commit_send.c).
+ * A server's writes are one transaction of the cluster (commit_txn.c): all or none. They are
+ * refused if they are too large for that. A commit to several servers is one transaction for each,
+ * and gives a NOTICE once per session.
  *
  * commit_run has the only loop that retries any of this. commit_step.c chooses its steps. */
 #include "pgext/commit/commit.h"
@@ -31,12 +31,7 @@
 enum {
     RELOCKS_MAX = 5, /* how often lost locks on unique values are replaced */
     PAUSE_US = 20 * 1000,
-    ATOMIC_BYTES_MAX = 256 << 20, /* the default of write_bytes_max */
 };
-
-/* Why a commit is no transaction; each is told once per session. */
-enum piecemeal { PIECEMEAL_SERVERS, PIECEMEAL_OLD, PIECEMEAL_LARGE, PIECEMEAL_COUNT };
-static bool is_told[PIECEMEAL_COUNT];
 
 static void subtransaction_abort(struct connection *connection, void *arg)
 {
@@ -118,22 +113,17 @@ static void longest_timeout(struct connection *connection, void *arg)
     }
 }
 
-static void tell_piecemeal(const struct connection *connection, enum piecemeal why)
+static void report_several_servers(const struct connection *connection)
 {
-    static const char *const reasons[] = {
-        [PIECEMEAL_SERVERS] = "The transaction writes to several servers.",
-        [PIECEMEAL_OLD] = "Not all of the cluster's nodes run a version that has transactions.",
-        [PIECEMEAL_LARGE] = "The transaction exceeds the cluster's size limit.",
-    };
+    static bool is_reported;
 
-    if (!is_told[why]) {
-        is_told[why] = true;
+    if (!is_reported) {
+        is_reported = true;
         ereport(NOTICE, (errmsg("transaction over several keys of server \"%s\" is not applied "
                                 "atomically",
                                 connection->server_name),
-                         errdetail("%s Conflicts are checked first, and then the writes are "
-                                   "applied in parts.",
-                                   reasons[why])));
+                         errdetail("The transaction writes to several servers. Conflicts are "
+                                   "checked first, and then the writes are applied in parts.")));
     }
 }
 
@@ -146,7 +136,6 @@ static void turn_to(struct commit *commit, struct connection *connection)
     commit->count = count_keys(connection);
     commit->locks = is_first ? commit_count_locks(connection) : 0;
     commit->ranges = is_first ? serial_ranges(connection) : (struct range_conditions){ 0 };
-    commit->is_individual = false;
     commit->send_until = 0;
     commit->tried = 0;
 }
@@ -165,12 +154,6 @@ static void prepare_moves(struct connection *connection, void *arg)
     }
 }
 
-static bool is_beyond_transactions(const struct commit *commit)
-{
-    return commit->result.outcome == COMMIT_TOO_LARGE ||
-           commit->result.outcome == COMMIT_UNSUPPORTED;
-}
-
 /* Checks what would otherwise be found only after another connection has committed. */
 static void check_server(struct connection *connection, void *arg)
 {
@@ -182,16 +165,19 @@ static void check_server(struct connection *connection, void *arg)
     }
     turn_to(commit, connection);
     if (commit->count > 0) {
-        tell_piecemeal(connection, PIECEMEAL_SERVERS);
+        report_several_servers(connection);
     } else if (commit->locks > 0) {
         commit_check_locks(commit, commit->locks);
     }
-    if (commit->count > 0 || is_beyond_transactions(commit)) {
+    if (commit->count > 0 || commit->result.outcome == COMMIT_TOO_LARGE) {
         commit->result = (struct commit_result){ .outcome = COMMIT_READY };
         check_conditions(commit);
     }
     if (commit->ranges.count > 0 && commit_is_ready(commit)) {
         commit_check_ranges(commit);
+    }
+    if (commit->count > 0 && connection != linitial(commit->writers) && commit_is_ready(commit)) {
+        commit_check_size(commit);
     }
 }
 
@@ -232,53 +218,7 @@ static void begin(struct commit *commit, struct commit_attempts *attempts)
     }
 }
 
-/* --- The steps. Those that send return true if the server has applied all its writes. */
-
-static bool send_all(struct commit *commit)
-{
-    bool is_lone_write = commit->count == 1 && commit->unsent == NIL &&
-                         commit->locks + commit->ranges.count == 0 &&
-                         !commit_has_lock_checks(commit->connection);
-
-    return is_lone_write ? send_writes(commit) : commit_transact(commit, false);
-}
-
-/* A user accepts a commit in parts by raising write_bytes_max. A smaller commit can have too many
- * rows, and must then fail. */
-static void refuse_small_split(const struct commit *commit)
-{
-    if (commit->applied == 0 &&
-        write_buffer_bytes(commit->connection->buffer) <= ATOMIC_BYTES_MAX) {
-        ereport(ERROR,
-                (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-                 errmsg("transaction writes or locks too many rows of server \"%s\"",
-                        commit->connection->server_name),
-                 errdetail("Nothing was applied. A commit has at most 320 MiB. With fewer than 16 "
-                           "partitions, it must have fewer than 400,000 rows in each."),
-                 errhint("Split the work into several transactions.")));
-    }
-}
-
-static bool send_parts(struct commit *commit)
-{
-    bool has_transactions = commit->result.outcome == COMMIT_TOO_LARGE;
-
-    if (has_transactions) {
-        refuse_small_split(commit);
-    }
-    move_refuse_piecemeal(commit->connection);
-    tell_piecemeal(commit->connection, has_transactions ? PIECEMEAL_LARGE : PIECEMEAL_OLD);
-    commit->result = (struct commit_result){ .outcome = COMMIT_READY };
-    commit->relocks_left = 0;
-    if (commit->applied == 0) { /* check_server has checked a later server */
-        check_conditions(commit);
-    }
-    if (commit_is_ready(commit) && has_transactions) {
-        commit_begin_parts(commit);
-        return commit_transact(commit, false);
-    }
-    return commit_is_ready(commit) && send_writes(commit);
-}
+/* --- The steps */
 
 static bool follow_tables(struct commit *commit, bool waits)
 {
@@ -361,24 +301,18 @@ static enum commit_step choose_step(const struct commit *commit,
 {
     const struct connection *connection = commit->connection;
     struct commit_state state = {
-        .is_partial = (commit->total > 1 && commit->applied + commit->unknown > 0) ||
-                      commit_is_part_unknown(commit),
+        .is_partial = commit->applied > 0 || commit_is_part_unknown(commit),
         .is_cancelled = connection != NULL && connection->pending != NULL,
         .is_late = GetCurrentTimestamp() >= attempts->deadline,
         .has_locks = cluster_lock_count() > 0,
-        .can_ask = !commit->is_individual,
         .can_relock = commit->relocks_left > 0,
         .can_rerun = attempts->can_rerun,
         .tried = commit->tried,
     };
 
-    /* These two visit every write. */
+    /* This visits every write. */
     if (connection != NULL && commit->result.outcome == COMMIT_LOCK_CHECK_FAILED) {
         state.is_load = load_is_used(connection->buffer);
-    }
-    if (connection != NULL && commit->send_until != 0 && is_beyond_transactions(commit)) {
-        state.can_split = commit->unsent == NIL && commit->ranges.count == 0 &&
-                          !commit_has_large_value(connection->buffer);
     }
     return commit_next_step(commit->result.outcome, &state);
 }
@@ -402,16 +336,11 @@ bool commit_run(struct commit_attempts *attempts)
         commit.tried = commit_note_step(commit.tried, step);
         switch (step) {
         case STEP_SEND:
-            is_applied = send_all(&commit);
-            break;
         case STEP_RESEND:
-            is_applied = commit_transact(&commit, true);
+            is_applied = commit_transact(&commit, step == STEP_RESEND);
             break;
         case STEP_ASK:
             is_applied = commit_ask(&commit);
-            break;
-        case STEP_SPLIT:
-            is_applied = send_parts(&commit);
             break;
         case STEP_LOCK_WRITES:
         case STEP_READ_INDEXES:
@@ -449,12 +378,8 @@ bool commit_run(struct commit_attempts *attempts)
         }
         if (is_applied) {
             commit_order_note_applied(commit.applied, commit.total);
-            if (commit_next_part(&commit)) {
-                commit.result = (struct commit_result){ .outcome = COMMIT_READY };
-            } else {
-                commit.writers = list_delete_first(commit.writers);
-                next_server(&commit);
-            }
+            commit.writers = list_delete_first(commit.writers);
+            next_server(&commit);
         }
     }
 }

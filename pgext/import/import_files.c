@@ -11,7 +11,7 @@
  *     each of their files, or of evenly spaced ones if that would fetch too much.
  *
  * IMPORT FOREIGN SCHEMA adds file tables beside the table with a row per file. That one keeps the
- * directory's name, because scripts written for earlier releases query it. */
+ * directory's name, because users' scripts query it by that name. */
 #include "pgext/import/import_files.h"
 #include "pgext/row/document.h"
 #include "pgext/files/header_name.h"

@@ -91,11 +91,10 @@ bool index_cache_is_uncommitted(const struct connection *connection, uint64 id)
     return index != NULL && index_txn_is_foreign(index);
 }
 
-bool index_cache_is_of_key(const struct connection *connection, const struct cairn_index *index)
+bool index_cache_is_of_key(const struct cairn_index *index)
 {
     return index_name_is_of_key(index->name) && !index->is_unique &&
-           index->fields[0].source == CAIRN_FROM_KEY &&
-           cairn_generation_allows_key_indexes(connection->handle);
+           index->fields[0].source == CAIRN_FROM_KEY;
 }
 
 const struct cairn_index_extra *index_cache_extra(const struct connection *connection, uint64 id)
@@ -105,8 +104,6 @@ const struct cairn_index_extra *index_cache_extra(const struct connection *conne
     return cache->list != NULL ? cairn_index_extra_of(cache->list, id) : NULL;
 }
 
-/* With local locks no node refuses a commit that has overlooked an index, so a failed read must
- * not leave a list that lacks a table. */
 static int read_list(struct connection *connection, bool is_stale, bool is_partial)
 {
     struct cache *cache = cache_of(connection);
@@ -114,8 +111,7 @@ static int read_list(struct connection *connection, bool is_stale, bool is_parti
         .is_stale = is_stale,
         .known = index_cache_stored(connection)->version,
         .prefixes = cache->prefixes,
-        .prefix_count =
-            is_partial && !connection->options.has_local_locks ? cache->prefix_count : 0,
+        .prefix_count = is_partial ? cache->prefix_count : 0,
     };
     struct cairn_index_list *list = NULL;
     int status = connection_index_list(connection, &listing, is_stale ? TIMEOUT_MS : 0, &list);

@@ -48,8 +48,7 @@ extern const struct cairn_index_extra *index_cache_extra(const struct connection
 /* Returns true if that list has the index as an uncommitted one of another transaction. */
 extern bool index_cache_is_uncommitted(const struct connection *connection, uint64 id);
 /* Returns true for a key index (index_ddl/index_key.h). */
-extern bool index_cache_is_of_key(const struct connection *connection,
-                                  const struct cairn_index *index);
+extern bool index_cache_is_of_key(const struct cairn_index *index);
 /* Returns the stored list as the transaction sees it (index_txn_view). */
 extern const struct cairn_index_list *index_cache_peek(const struct connection *connection);
 /* Returns a copy of one definition, with the table's columns. */

@@ -11,8 +11,6 @@
 #include "access/xact.h"
 #include "common/pg_prng.h"
 
-#define WITHOUT_LOCK INDEX_NAME_UNCOMMITTED "local "
-
 static List *changes; /* in TopTransactionContext */
 static uint64 generation = 1;
 static bool has_met_foreign;
@@ -72,11 +70,10 @@ void index_txn_forget(int level)
 
 /* --- Provisional names */
 
-char *index_txn_provisional_name(const struct connection *connection, const char *name)
+char *index_txn_provisional_name(const char *name)
 {
-    char *result = psprintf(
-        "%s%08x) %s", connection->options.has_local_locks ? WITHOUT_LOCK : INDEX_NAME_UNCOMMITTED,
-        pg_prng_uint32(&pg_global_prng_state), name);
+    char *result =
+        psprintf(INDEX_NAME_UNCOMMITTED "%08x) %s", pg_prng_uint32(&pg_global_prng_state), name);
 
     result[pg_mbcliplen(result, (int)strlen(result), NAMEDATALEN - 1)] = '\0';
     return result;
@@ -85,11 +82,6 @@ char *index_txn_provisional_name(const struct connection *connection, const char
 bool index_txn_is_foreign(const struct cairn_index *index)
 {
     return index_name_is_uncommitted(index->name) && index_txn_find(index->id) == NULL;
-}
-
-bool index_txn_is_locked(const struct cairn_index *index)
-{
-    return strncmp(index->name, WITHOUT_LOCK, strlen(WITHOUT_LOCK)) != 0;
 }
 
 /* --- The view */

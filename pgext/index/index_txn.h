@@ -39,11 +39,9 @@ extern void index_txn_pass_up(void);
 extern void index_txn_forget(int level);
 
 /* Returns a provisional name for a new index. */
-extern char *index_txn_provisional_name(const struct connection *connection, const char *name);
+extern char *index_txn_provisional_name(const char *name);
 /* Returns true if the index, an item of a stored list, is provisional and another transaction's. */
 extern bool index_txn_is_foreign(const struct cairn_index *index);
-/* Returns true if the creator of such an index has taken its lock in the cluster. */
-extern bool index_txn_is_locked(const struct cairn_index *index);
 
 /* Returns `stored` without the indexes that the transaction has dropped, and with its own names. An
  * uncommitted index of another transaction has the name that it is to get, perhaps cut short, and is

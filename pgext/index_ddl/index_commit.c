@@ -8,12 +8,7 @@
  *
  * A crash between the commit of the rows and that of the indexes leaves the old indexes with the
  * new rows. Those can include duplicates under a unique index that the transaction has dropped. The
- * client has not been told of a success, and PostgreSQL has not recorded the migration.
- *
- * Below feature level 15, the nodes cannot rename. COMMIT removes the dropped indexes, and replaces
- * each new one by a copy under its real name. The provisional index guards the values until all
- * writers enforce the copy, so the rows are not checked again. The nodes build the copy in the
- * background, and scan meanwhile. */
+ * client has not been told of a success, and PostgreSQL has not recorded the migration. */
 #include "pgext/index_ddl/index_commit.h"
 #include "pgext/index/index_cache.h"
 #include "pgext/index/index_txn.h"
@@ -126,13 +121,12 @@ static void sweep(struct connection *connection, void *arg)
     const struct cairn_index_list *list;
     int status = 0;
 
-    if (connection->handle == NULL || connection->depth > 0 || !connection->options.updatable ||
-        connection->options.has_local_locks) {
+    if (connection->handle == NULL || connection->depth > 0 || !connection->options.updatable) {
         return;
     }
     list = index_cache_stored(connection);
     for (size_t i = 0; i < list->count && status != CAIRN_TIMEOUT; i++) {
-        if (index_txn_is_foreign(&list->items[i]) && index_txn_is_locked(&list->items[i])) {
+        if (index_txn_is_foreign(&list->items[i])) {
             status = connection_index_sweep(connection, &list->items[i], SWEEP_TIMEOUT_MS);
         }
     }

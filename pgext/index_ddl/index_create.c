@@ -315,7 +315,7 @@ static const char *choose_name(struct connection *connection, const struct table
 
     for (size_t i = 0; i < list->count; i++) {
         if (list->items[i].is_valid && index_create_is_alike(&list->items[i], index) &&
-            !index_cache_is_of_key(connection, &list->items[i])) {
+            !index_cache_is_of_key(&list->items[i])) {
             ereport(NOTICE, (errmsg("index \"%s\" already has these columns, skipping",
                                     list->items[i].name)));
             return NULL;
@@ -450,7 +450,7 @@ bool index_create(const struct table *table, const IndexStmt *statement)
         return false;
     }
     check_definition(connection, table, statement);
-    index.name = index_txn_provisional_name(connection, name);
+    index.name = index_txn_provisional_name(name);
     status = index_create_store(connection, &index, &extra, name);
     if (status != 0) {
         connection_raise(connection, status, NULL);

@@ -1,7 +1,4 @@
-/* index_key.c: see index_key.h.
- *
- * Below feature level 17, no index counts as a key index. Older nodes would let only its creator
- * drop it, would not remove it to make room, and would prefer it to better indexes. */
+/* index_key.c: see index_key.h. */
 #include "pgext/index_ddl/index_key.h"
 #include "pgext/index/index_cache.h"
 #include "pgext/index/index_txn.h"
@@ -11,7 +8,6 @@
 #include "pgext/query/node_condition.h"
 #include "pgext/row/segment.h"
 
-#include "client/index/generations.h"
 #include "query/index_name.h"
 
 #include "catalog/pg_type.h"
@@ -47,8 +43,8 @@ static void add_fields(const struct table *table, struct cairn_index *index)
             (OidIsValid(column->collation) && !get_collation_isdeterministic(column->collation))) {
             return;
         }
-        /* This means nothing for a part of the key. But without a difference, the wrapper of 0.5.0
-         * would skip a CREATE INDEX on the key, and then fail to drop that index by its name. */
+        /* This means nothing for a part of the key. But stored key indexes have it, and a restore
+         * compares the definitions of two indexes with the same name. */
         field.required = true;
         index->fields[index->field_count++] = field;
     }
@@ -77,7 +73,7 @@ static const char *try_create(struct connection *connection, const struct table 
 {
     char shape[KEY_SHAPE_SIZE];
     struct cairn_index index = {
-        .name = index_txn_provisional_name(connection, INDEX_NAME_OF_KEY), /* is never cut short */
+        .name = index_txn_provisional_name(INDEX_NAME_OF_KEY), /* is never cut short */
         .owner = "",
         .prefix = table->prefix,
         .prefix_size = table->prefix_size,
@@ -85,9 +81,6 @@ static const char *try_create(struct connection *connection, const struct table 
     };
     int status;
 
-    if (!cairn_generation_allows_key_indexes(connection->handle)) {
-        return "The cluster is below feature level 17.";
-    }
     if (GetDatabaseEncoding() != PG_UTF8 || !table_key_shape(table, shape)) {
         return "Only a database with the encoding UTF8 can use Cairn's indexes.";
     }
@@ -128,7 +121,7 @@ const struct cairn_index *index_key_find(const struct connection *connection,
     const struct cairn_index_list *list = index_cache_peek(connection);
 
     for (size_t i = 0; i < list->count; i++) {
-        if (index_cache_is_of_key(connection, &list->items[i]) &&
+        if (index_cache_is_of_key(&list->items[i]) &&
             index_tables_match(&(struct table_place){ .prefix = table->prefix }, &list->items[i])) {
             return &list->items[i];
         }

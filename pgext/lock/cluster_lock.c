@@ -172,11 +172,6 @@ static void forget(struct held_lock *own)
 
 /* --- Requests */
 
-bool cluster_lock_is_enabled(struct connection *connection, int timeout_ms)
-{
-    return !connection->options.has_local_locks && connection_has_row_locks(connection, timeout_ms);
-}
-
 static void start_call(struct held_lock *own, const struct cairn_row_request *request)
 {
     struct connection *connection = own->connection;
@@ -235,8 +230,7 @@ static bool finish_request(struct held_lock *own, struct cairn_row_answer *answe
                          status != CAIRN_UNAVAILABLE
                              ? NULL
                              : "The row's primary did not answer the request for its lock. This "
-                               "server must reach every node, unless the server option "
-                               "\"row_locks\" is 'local'.");
+                               "server must reach every node.");
     }
     own->token = answer->token;
     held.granted = own->token != 0 ? own : NULL;
@@ -378,7 +372,7 @@ enum key_lock_result cluster_lock_acquire(const struct key_lock *lock, LockWaitP
     struct held_lock *own = find_answered(lock);
     bool is_held = own != NULL && covers(own, lock);
 
-    if (lock->timing == KEY_LOCK_DEFERRED && !is_held && !connection->options.has_local_locks) {
+    if (lock->timing == KEY_LOCK_DEFERRED && !is_held) {
         defer(lock);
     }
     if (lock->timing == KEY_LOCK_DEFERRED || lock->timing == KEY_LOCK_AT_COMMIT) {
@@ -388,11 +382,10 @@ enum key_lock_result cluster_lock_acquire(const struct key_lock *lock, LockWaitP
         own->uses++;
         return KEY_LOCK_KEPT;
     }
-    if (!lock->is_definition &&
-        (!cluster_lock_is_enabled(connection, connection->options.timeout_ms) ||
-         is_over_limit(lock))) {
+    if (is_over_limit(lock)) {
         return KEY_LOCK_WAS_FREE;
     }
+    connection_await_topology(connection, connection->options.timeout_ms);
     own = add(lock); /* I1 */
     if (lock->has_waited && lock->beside_request != NULL) {
         CHECK(lock->timing == KEY_LOCK_AT_ONCE && policy == LockWaitBlock);
@@ -543,10 +536,7 @@ bool cluster_lock_acquire_deferred(void)
         struct held_lock *own = find_deferred();
 
         CHECK_FOR_INTERRUPTS();
-        if (!cluster_lock_is_enabled(own->connection, own->connection->options.timeout_ms)) {
-            end_deferral(own);
-            continue;
-        }
+        connection_await_topology(own->connection, own->connection->options.timeout_ms);
         own = try_batch(own, size);
         size = own == NULL ? Min(size * 2, BATCH_MAX) : BATCH_MIN;
         if (own != NULL) {

@@ -1,6 +1,6 @@
 /* cluster_lock.h: the transaction's row locks in the cluster, which exclude other PostgreSQL
  * servers. key_lock.c acquires them after the local locks, and commit_locks.c proves that they are
- * still held. With row_locks 'local', or nodes older than 0.3.0, there are none.
+ * still held.
  *
  * An UPDATE by key sends the lock request and the read together. The grant has a *token* and the
  * key's version. If the read saw another version, the wrapper reads again. The release after COMMIT
@@ -22,11 +22,9 @@
 
 #include "pgext/lock/key_lock.h"
 
-/* Raises an error if the cluster cannot be reached. */
-extern bool cluster_lock_is_enabled(struct connection *connection, int timeout_ms);
 /* Returns KEY_LOCK_KEPT, KEY_LOCK_BUSY unless the policy is LockWaitBlock, or KEY_LOCK_WAS_FREE if
- * the server has no such locks or the timing postpones the request. Raises 55P03 at lock_timeout
- * and 40P01 for a deadlock. */
+ * the request is left to the commit or deferred. Raises 55P03 at lock_timeout and 40P01 for a
+ * deadlock. */
 extern enum key_lock_result cluster_lock_acquire(const struct key_lock *lock,
                                                  LockWaitPolicy policy);
 /* Completes a KEY_LOCK_PIPELINED request. Returns false if the lock is busy; release it then. */

@@ -10,9 +10,6 @@
  *   - the *sweep*, which tries the lock at the end of any transaction that has read a list with
  *     one.
  *
- * A server with `row_locks 'local'` has the lock only in PostgreSQL. Its provisional names say so,
- * and the sweep leaves them to the other two.
- *
  * The lock only avoids needless failures. The list decides: a node discards an index only while it
  * has its provisional name, and refuses the edits of COMMIT as a whole if an index is gone. So a
  * lost lock can fail a transaction, but never removes a committed index. */

@@ -30,8 +30,8 @@ struct key_lock {
     enum key_lock_timing timing;
     uint64 rows_written; /* by the statement so far; many make it a bulk write */
     bool is_new_key;     /* of an INSERT that changes no existing row */
-    /* It is on a published definition, which row_locks 'local' does not cover. With LCS_FORUPDATE,
-     * the transaction is a migration, and others become the victims of its deadlocks. */
+    /* It is on a published definition. With LCS_FORUPDATE, the transaction is a migration, and
+     * others become the victims of its deadlocks. */
     bool is_definition;
     /* NULL, or a function that takes one round trip, and no lock. After a wait for another session
      * of this server, it runs while the request for the cluster's lock is under way. */

@@ -458,12 +458,6 @@ const char *publish_owned(Oid relid)
     const char *value = published_to_cluster(definition_write(relation));
 
     relation_close(relation, NoLock);
-    if (!cairn_generation_allows_owned(connection_get(table->server_id, GetUserId())->handle)) {
-        ereport(ERROR,
-                (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-                 errmsg("owned tables need a cluster at feature level 16"),
-                 errhint("Finish the upgrade of all nodes to 0.5.0, and start a new session.")));
-    }
     store(table, published_key(table->prefix, table->name), value, false);
     return published_stamp(table->name, published_hash(value, strlen(value)));
 }

@@ -338,8 +338,7 @@ static bool ask_after_publisher(struct published *published, bool waits, struct 
     uint64 earlier;
 
     if (locks &&
-        ((!waits && lock.connection->options.has_local_locks) ||
-         cluster_lock_acquire(&lock, waits ? LockWaitBlock : LockWaitSkip) == KEY_LOCK_BUSY)) {
+        cluster_lock_acquire(&lock, waits ? LockWaitBlock : LockWaitSkip) == KEY_LOCK_BUSY) {
         return false;
     }
     do { /* I3 */
@@ -424,7 +423,7 @@ void published_list(struct published *published, const char *prefix)
 
     if (published->generation == 0 && !published->has_listed && published->value != NULL &&
         published->is_settled && published_has_stamp(published) &&
-        !published_is_altered(published) && cairn_generation_is_supported(connection->handle)) {
+        !published_is_altered(published)) {
         published->has_listed = true;
         connection_generation_create(connection, published->key, prefix, published->hash);
     }
@@ -452,9 +451,6 @@ int published_fence(struct connection *connection, const char *key, const char *
     MemoryContextCallback *at_end;
     int status;
 
-    if (!cairn_generation_is_supported(connection->handle)) {
-        return 0;
-    }
     at_end = MemoryContextAlloc(TopTransactionContext, sizeof *at_end);
     *at_end = (MemoryContextCallback){ .func = release_generations, .arg = connection };
     MemoryContextRegisterResetCallback(TopTransactionContext, at_end);

@@ -98,8 +98,7 @@ extern void published_refuse_absent(const char *name, const char *key) pg_attrib
 extern void published_list(struct published *published, const char *prefix);
 extern bool published_is_locked(struct connection *connection, const char *key);
 /* Holds back the writers of all copies until the transaction ends. Afterwards, those whose
- * definition does not have `hash` read it again. Returns the status, and 0 below feature
- * level 15. */
+ * definition does not have `hash` read it again. Returns the status. */
 extern int published_fence(struct connection *connection, const char *key, const char *prefix,
                            uint32 hash);
 

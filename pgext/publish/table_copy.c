@@ -9,9 +9,9 @@
  * A reader never waits. If the definition's lock is busy, the old definition is still the committed
  * one, and the reader's snapshot is older than the migration. It asks again in its next statement.
  *
- * Each session also reads a definition at its first use, and then at most every 10 seconds. That is
- * the only check below feature level 15. It also notices a key that was changed without raising the
- * generation, as by a program of 0.3.0. */
+ * Each session also reads a definition at its first use, and then at most every 10 seconds. That
+ * notices a key that was changed without raising the generation, as by a writer that has died
+ * between the two steps. */
 #include "pgext/publish/table_copy.h"
 #include "pgext/cluster/as_of.h"
 #include "pgext/index/index_cache.h"
@@ -36,9 +36,6 @@
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/syscache.h"
-
-/* Nodes of 0.3.0 accept a declaration of this size, and ignore its tables. */
-enum { OLD_DECLARATION_BYTES_MAX = 257 * 8 };
 
 struct copy_scan {
     struct published *published;
@@ -638,9 +635,7 @@ uint64 *table_copy_declare(struct connection *connection, uint64 *declaration, s
     size_t bytes = pack_tables(connection, NULL), words = *size / sizeof *declaration;
     size_t total = *size + sizeof *declaration + bytes;
 
-    /* The handle may not have heard of feature level 15 yet. */
-    if (bytes == 0 ||
-        (total > OLD_DECLARATION_BYTES_MAX && !cairn_generation_is_supported(connection->handle))) {
+    if (bytes == 0) {
         return declaration;
     }
     declaration = repalloc(declaration, total);

@@ -199,8 +199,8 @@ static bool may_refuse(const struct column *column)
     return column->declared >= FirstGenbkiObjectId;
 }
 
-/* Whether a field that is only decoded should have this form. Older nodes would ignore a query with
- * a padded or rounded field, and a rounded one leaves valid rows undecided. */
+/* Whether a field that is only decoded should have this form. Except in a decimal, a scale pads
+ * or rounds the value, and a rounded field leaves valid rows undecided. */
 static bool is_plain(const struct column *column, const struct cairn_field *field)
 {
     return !may_refuse(column) && (field->type == CAIRN_FIELD_DECIMAL || field->scale == 0);

@@ -529,8 +529,8 @@ static bool value_is_literal(Oid declared, Datum value)
     return is_json_of_kind(type, value, "null") || (type == JSONOID && has_outer_space(value));
 }
 
-/* The type json accepts \u0000 and unpaired surrogates, but 0.3.0 cannot read them in the JSON form
- * of a structure. */
+/* The type json accepts \u0000 and unpaired surrogates, but jsonb does not. In the JSON form of a
+ * structure, they would make the whole row unreadable as jsonb. */
 static bool has_unreadable_escape(const char *json)
 {
     const char *problem;

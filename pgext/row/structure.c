@@ -4,8 +4,9 @@
  * PostgreSQL's functions treat all parts alike. jsonb_populate_record normalizes json and drops the
  * sign of -0. json_populate_record changes escapes, and refuses 1e2 for an integer.
  *
- * I1: It accepts whatever jsonb_populate_record does, because 0.3.0 used that. The results differ
- *     only in json and floating-point parts, which are read from their exact text, and by I2.
+ * I1: It accepts whatever jsonb_populate_record does, because stored rows may rely on that. The
+ *     results differ only in json and floating-point parts, which are read from their exact text,
+ *     and by I2.
  * I2: In a view, attributes match members in another case as columns do (document.c, I4). */
 #include "pgext/row/structure.h"
 #include "pgext/row/file_value.h"

@@ -322,11 +322,6 @@ static void make_set(struct scan_state *state)
 
     key_set_make_sized(state->table, state->table_rows, may_number, state->arguments,
                        state->argument_count, &state->set);
-    if (state->set.numbers.count > 0 && state->connection != NULL &&
-        !connection_scans_numbers(state->connection)) {
-        key_set_make_sized(state->table, state->table_rows, false, state->arguments,
-                           state->argument_count, &state->set);
-    }
 }
 
 /* Arguments, then keys or range, all in the run's memory. */
@@ -558,11 +553,7 @@ void scan_start(ForeignScanState *node)
 
     scan_evaluate(node);
     node_query_restart(state->node_query);
-    if (state->node_query != NULL && state->table->is_view) {
-        state->node_query->needs_members = !connection_judges_case(state->connection);
-    }
-    /* Without a snapshot, a row could pass from one part of a list to another unseen. */
-    if (state->node_query != NULL && !state->connection->options.isolation_downgrade) {
+    if (state->node_query != NULL) {
         state->node_query->list_values_max = state->table_rows / ROWS_PER_LIST_VALUE;
     }
     state->is_started = true;
@@ -948,26 +939,19 @@ struct read_row *scan_save_row(struct scan_state *state, const struct stored_row
     return saved;
 }
 
-/* How many rows there are, and the sizes of their values together. False: a node of an older build has counted, and doesn't
- * know the sizes. */
-static bool add_rows(ForeignScanState *node, uint64 *rows, uint64 *bytes)
+/* Counts the rows, and adds up the sizes of their values. */
+static void add_rows(ForeignScanState *node, uint64 *rows, uint64 *bytes)
 {
     struct scan_state *state = node->fdw_state;
-    bool needs_sizes = list_member_int(state->totals, TOTAL_SIZES) ||
-                       list_member_int(state->totals, TOTAL_SIZES_NUMERIC);
     struct stored_row row;
     uint64 counted;
 
     *rows = *bytes = 0;
     while (scan_next(node, &row, &counted)) {
-        if (counted > 0 && needs_sizes && state->counted_bytes == CAIRN_SIZE_UNKNOWN) {
-            return false;
-        }
         *rows += counted > 0 ? counted : 1;
         *bytes += counted > 0 ? state->counted_bytes : row.size;
         state->counted = 0;
     }
-    return true;
 }
 
 static Datum total_datum(enum total total, uint64 rows, uint64 bytes)
@@ -988,12 +972,7 @@ static TupleTableSlot *count_rows(ForeignScanState *node)
     if (state->has_returned_totals) {
         return slot;
     }
-    if (!add_rows(node, &rows, &bytes)) {
-        state->shape[0] = '\0';
-        scan_stop(state);
-        scan_start(node);
-        add_rows(node, &rows, &bytes);
-    }
+    add_rows(node, &rows, &bytes);
     state->has_returned_totals = true;
     for (int i = 0; i < slot->tts_tupleDescriptor->natts; i++) {
         enum total total = list_nth_int(state->totals, i);

@@ -216,9 +216,6 @@ static void build(struct node_query *query)
                                    : item(query, NODE_SORTS) != NIL && add_top(query, translation));
     query->reduction.field_count = translation->field_count;
     query->clauses_end = translation_mark(translation);
-    for (int i = 0; i < translation->field_count && query->needs_members; i++) {
-        translation->fields[i].required |= translation->fields[i].source == CAIRN_FROM_MEMBER;
-    }
 }
 
 /* Returns false if the nodes are to get no query. */

@@ -29,8 +29,6 @@ struct node_query {
      * depend on the rest of the plan. */
     MemoryContext context;
     bool depends, is_built, has_filter, has_reduction;
-    /* Older nodes overlook a member in another case, so they must send each row that lacks one. */
-    bool needs_members;
     int list_values_max;             /* of a list that is worth dividing */
     struct list_parts parts;         /* their count is 0 unless a list is divided */
     struct translation *translation; /* holds the steps of both queries */

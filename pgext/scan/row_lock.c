@@ -46,8 +46,6 @@
 #include "optimizer/optimizer.h"
 #include "utils/memutils.h"
 
-#include "client/index/generations.h"
-
 /* Up to this size, the value of a single row is fetched together with its version. */
 enum { EAGER_VALUE_BYTES = 16 << 10 };
 /* After a changed row, so many of the next rows are read again even if their locks are not kept. */
@@ -479,11 +477,10 @@ static void find_moves(struct read_row **rows, int count)
             lost[lost_count++] = rows[i];
         }
     }
-    if (lost_count == 0 || !cairn_generation_is_supported(scan->connection->handle)) {
+    if (lost_count == 0) {
         return;
     }
-    key_note_find(scan->connection, reading_snapshot(scan->reading),
-                  reading_began_at(scan->reading), traces, lost_count);
+    key_note_find(scan->connection, reading_snapshot(scan->reading), 0, traces, lost_count);
     scan->round_trips++;
     for (int i = 0; i < lost_count; i++) {
         if (traces[i].fate != KEY_STAYED) {

@@ -199,10 +199,8 @@ bool small_read_open(struct scan_state *state)
         return false;
     }
     state->tentative = connection_tentative_open(state->connection);
-    if (state->tentative != NULL) {
-        cairn_snapshot_seek_exact(state->tentative);
-    }
-    return state->tentative != NULL;
+    cairn_snapshot_seek_exact(state->tentative);
+    return true;
 }
 
 bool small_read_validate(struct scan_state *state, bool is_complete)

@@ -1,7 +1,7 @@
 /* unconfirmed.c: see unconfirmed.h.
  *
  * One row is enough. A statement that can run others calls a user's function, and so reads from a
- * snapshot, unless the server has isolation 'downgrade'. */
+ * snapshot. */
 #include "pgext/scan/unconfirmed.h"
 
 #include "utils/memutils.h"

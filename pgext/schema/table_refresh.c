@@ -328,7 +328,7 @@ static const struct definition *get_definition(struct published *published,
     struct connection *connection = published->id.connection;
     const struct definition *definition = find_definition(connection, table, published_name(table));
 
-    if (definition == NULL) { /* 0.4.0 advised deleting the old key after a rename */
+    if (definition == NULL) { /* in data of 0.4.0, a rename may have left no old key */
         definition = find_definition(connection, table, table->name);
     }
     for (int i = 0; i < RENAMES_MAX && definition != NULL && definition->renamed_to != NULL; i++) {

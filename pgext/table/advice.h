@@ -11,4 +11,6 @@
 #define ADVICE_TO_REPLACE(steps)                                                                   \
     ADVICE_STOP_WRITERS "Then " steps ". Defaults, constraints and indexes must be created again."
 
+#define ADVICE_WRITE_IN_PARTS "Load or change the rows in parts, and commit each part separately."
+
 #endif

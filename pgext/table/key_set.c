@@ -26,8 +26,8 @@
  * An integer range with two bounds is a Multi Get for up to 128 values. For up to 2,048 it is a
  * scan of numbered keys, and beyond that a plain scan. That limit is 8,192 if the table is
  * *crowded*: it has over ten times as many rows as the upper bound, so a scan would mostly find
- * longer numbers. Numbered keys are not used in an OR, with a better index, in SERIALIZABLE or
- * below feature level 15. A crowded table then has a Multi Get for up to 1,024.
+ * longer numbers. Numbered keys are not used in an OR, with a better index, or in SERIALIZABLE. A
+ * crowded table then has a Multi Get for up to 1,024.
  *
  * I1: Every key that can match is in the set. The set may contain others. The planner decides for
  *     which clauses it is exact (pushdown.c, I1).

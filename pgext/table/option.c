@@ -54,11 +54,9 @@ static const struct option_name option_names[] = {
     { "timeout", ForeignServerRelationId },
     { "command_timeout", ForeignServerRelationId },
     { "commit_timeout", ForeignServerRelationId },
-    { "row_locks", ForeignServerRelationId },
     { "fetch_size", ForeignServerRelationId },
     { "updatable", ForeignServerRelationId },
     { "keep_connections", ForeignServerRelationId },
-    { "isolation", ForeignServerRelationId },
     { "write_bytes_max", ForeignServerRelationId },
     { "on_invalid", ForeignServerRelationId },
     { "on_read_only", ForeignServerRelationId },
@@ -106,6 +104,17 @@ static const struct option_name option_names[] = {
     { "force_not_null", AttributeRelationId },
 };
 
+/* Server options that have no effect. They are valid because catalogs and dumps have them. */
+static const struct {
+    const char *name;
+    const char *value;    /* the one that describes what the wrapper does */
+    const char *behavior; /* the same as a sentence */
+} ignored_options[] = {
+    { "isolation", "strict", "Reads always have the transaction's isolation level." },
+    { "row_locks", "cluster",
+      "Rows are always locked in the cluster, so this PostgreSQL server must reach every node." },
+};
+
 static const struct {
     const char *name;
     enum column_role role;
@@ -123,6 +132,7 @@ static const struct {
 
 PG_FUNCTION_INFO_V1(cairn_fdw_validator);
 
+static bool accept_ignored(DefElem *option);
 static void validate_value(DefElem *option);
 static void warn_of_value(DefElem *option);
 static void refuse_name(const char *name, Oid catalog) pg_attribute_noreturn();
@@ -130,7 +140,6 @@ static int parse_timeout(const char *name, const char *value);
 static int parse_bounded(const char *name, const char *value, int max);
 static int64 parse_bytes(const char *name, const char *value);
 static double parse_rows(const char *value);
-static bool parse_isolation(const char *value);
 static enum on_invalid parse_on_invalid(const char *value);
 static bool parse_on_read_only(const char *value);
 static enum table_format parse_format(const char *value);
@@ -153,6 +162,9 @@ Datum cairn_fdw_validator(PG_FUNCTION_ARGS)
         DefElem *option = lfirst_node(DefElem, cell);
         bool is_known = false;
 
+        if (catalog == ForeignServerRelationId && accept_ignored(option)) {
+            continue;
+        }
         for (size_t i = 0; i < lengthof(option_names); i++) {
             is_known |= option_names[i].catalog == catalog &&
                         strcmp(option_names[i].name, option->defname) == 0;
@@ -169,6 +181,25 @@ Datum cairn_fdw_validator(PG_FUNCTION_ARGS)
         owned_validate_server(options);
     }
     PG_RETURN_VOID();
+}
+
+/* Returns true for one of ignored_options, and warns if its value asks for other behavior. */
+static bool accept_ignored(DefElem *option)
+{
+    const char *name = option->defname, *value = defGetString(option);
+
+    for (size_t i = 0; i < lengthof(ignored_options); i++) {
+        if (strcmp(ignored_options[i].name, name) != 0) {
+            continue;
+        }
+        if (strcmp(ignored_options[i].value, value) != 0) {
+            ereport(WARNING, (errmsg("option \"%s\" is obsolete and is ignored", name),
+                              errdetail("%s", ignored_options[i].behavior),
+                              errhint("Remove it with ALTER SERVER ... OPTIONS (DROP %s).", name)));
+        }
+        return true;
+    }
+    return false;
 }
 
 static void refuse_name(const char *name, Oid catalog)
@@ -265,12 +296,6 @@ static void validate_value(DefElem *option)
     } else if (strcmp(name, "timeout") == 0 || strcmp(name, "command_timeout") == 0 ||
                strcmp(name, "commit_timeout") == 0) {
         parse_timeout(name, value);
-    } else if (strcmp(name, "row_locks") == 0) {
-        if (strcmp(value, "cluster") != 0 && strcmp(value, "local") != 0) {
-            ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-                            errmsg("invalid value for option \"row_locks\": \"%s\"", value),
-                            errhint("Valid values are \"cluster\" and \"local\".")));
-        }
     } else if (strcmp(name, "fetch_size") == 0) {
         parse_bounded(name, value, FETCH_SIZE_MAX);
     } else if (strcmp(name, "write_bytes_max") == 0) {
@@ -284,8 +309,6 @@ static void validate_value(DefElem *option)
         (void)option_dropped_fields(list_make1(option));
     } else if (strcmp(name, "time_zone") == 0) {
         (void)date_style_parse(option, &(struct date_style){ 0 });
-    } else if (strcmp(name, "isolation") == 0) {
-        parse_isolation(value);
     } else if (strcmp(name, "on_invalid") == 0) {
         parse_on_invalid(value);
     } else if (strcmp(name, "on_read_only") == 0) {
@@ -312,7 +335,7 @@ static void validate_value(DefElem *option)
     }
 }
 
-/* PostgreSQL's own spellings, such as '1e3' and '500us', come first: releases accept them. */
+/* PostgreSQL's own spellings, such as '1e3' and '500us', come first: catalogs may have them. */
 static int parse_timeout(const char *name, const char *value)
 {
     const char *warning;
@@ -398,16 +421,6 @@ static List *parse_patterns(const char *value)
         }
     }
     return patterns;
-}
-
-static bool parse_isolation(const char *value)
-{
-    if (strcmp(value, "strict") != 0 && strcmp(value, "downgrade") != 0) {
-        ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-                        errmsg("invalid value for option \"isolation\": \"%s\"", value),
-                        errhint("Valid values are \"strict\" and \"downgrade\".")));
-    }
-    return value[0] == 'd';
 }
 
 static enum on_invalid parse_on_invalid(const char *value)
@@ -500,16 +513,12 @@ void server_options_get(Oid server_id, struct server_options *out)
             out->timeout_ms = parse_timeout(name, defGetString(option));
         } else if (strcmp(name, "commit_timeout") == 0) {
             out->commit_timeout_ms = parse_timeout(name, defGetString(option));
-        } else if (strcmp(name, "row_locks") == 0) {
-            out->has_local_locks = strcmp(defGetString(option), "local") == 0;
         } else if (strcmp(name, "fetch_size") == 0) {
             out->fetch_size = parse_bounded(name, defGetString(option), FETCH_SIZE_MAX);
         } else if (strcmp(name, "updatable") == 0) {
             out->updatable = defGetBoolean(option);
         } else if (strcmp(name, "keep_connections") == 0) {
             out->keep_connections = defGetBoolean(option);
-        } else if (strcmp(name, "isolation") == 0) {
-            out->isolation_downgrade = parse_isolation(defGetString(option));
         } else if (strcmp(name, "on_invalid") == 0) {
             out->on_invalid = parse_on_invalid(defGetString(option));
         } else if (strcmp(name, "on_read_only") == 0) {

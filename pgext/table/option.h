@@ -22,11 +22,9 @@ struct server_options {
     struct cairn_tls tls; /* tls.ca is NULL for unencrypted connections */
     struct cairn_identity identity;
     int timeout_ms, commit_timeout_ms;
-    bool has_local_locks; /* row_locks 'local' */
     int fetch_size;
     bool updatable;
     bool keep_connections;
-    bool isolation_downgrade;
     enum on_invalid on_invalid;
     bool ignores_read_only;
     int64 write_bytes_max;

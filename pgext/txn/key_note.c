@@ -9,7 +9,6 @@
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 
-#include "client/index/generations.h"
 #include "client/txn/key_notes.h"
 
 enum { BATCH_KEYS = 1024 };
@@ -69,7 +68,7 @@ static List *note_ranges(struct connection *connection, List *arrivals)
     return notes;
 }
 
-static List *note_moves(struct connection *connection, bool is_part)
+static List *note_moves(struct connection *connection)
 {
     List *arrivals = NIL, *notes = NIL;
     ListCell *cell;
@@ -80,7 +79,7 @@ static List *note_moves(struct connection *connection, bool is_part)
             arrivals = lappend(arrivals, key->newest);
         }
     }
-    if (is_part || list_length(arrivals) > KEY_NOTES_MAX) {
+    if (list_length(arrivals) > KEY_NOTES_MAX) {
         return note_ranges(connection, arrivals);
     }
     foreach (cell, arrivals) {
@@ -92,19 +91,18 @@ static List *note_moves(struct connection *connection, bool is_part)
 }
 
 void key_note_list(struct connection *connection, struct cairn_transaction *transaction,
-                   bool is_part, MemoryContext context)
+                   MemoryContext context)
 {
     struct cairn_move *moves;
     MemoryContext old;
     ListCell *cell;
     List *notes;
 
-    if (!write_buffer_has_moves(connection->buffer) ||
-        !cairn_generation_is_supported(connection->handle)) {
+    if (!write_buffer_has_moves(connection->buffer)) {
         return;
     }
     old = MemoryContextSwitchTo(context);
-    notes = note_moves(connection, is_part);
+    notes = note_moves(connection);
     moves = palloc(sizeof *moves * (transaction->move_count + list_length(notes)));
     for (size_t i = 0; i < transaction->move_count; i++) {
         moves[i] = transaction->moves[i];
@@ -208,7 +206,7 @@ bool key_note_any(struct connection *connection, const struct cairn_snapshot *sn
     MemoryContext context =
         AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw key notes", ALLOCSET_DEFAULT_SIZES);
     MemoryContext old = MemoryContextSwitchTo(context);
-    int total = cairn_generation_is_supported(connection->handle) ? list_length(keys) : 0;
+    int total = list_length(keys);
     bool has_moved = false;
 
     for (int first = 0; first < total && !has_moved; first += BATCH_KEYS) {

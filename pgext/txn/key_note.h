@@ -4,12 +4,12 @@
  *   B: UPDATE t SET n = 6                   has read t/9, waits for its lock, and finds it gone
  *
  * B must fail if the row has a new key, and skip the row if it was deleted. It skips a row only if
- * the *key notes* prove that it is deleted or unwanted. They need feature level 15.
+ * the *key notes* prove that it is deleted or unwanted.
  *
  * Every SQL transaction that takes a row from its key leaves a note in that key's partition. A
  * transaction with over 1,024 such rows leaves one *range note* for each table and partition
- * instead. It says that any row between two keys may have moved. Each part of a commit that is not
- * atomic leaves range notes too. Deletes and other writes leave nothing. History ignores key notes.
+ * instead. It says that any row between two keys may have moved. Deletes and other writes leave
+ * nothing. History ignores key notes.
  *
  * A statement asks only about rows that have changed or are gone:
  *
@@ -22,9 +22,9 @@
  *
  * A range note makes it fail, and so does a new key that the user may not read.
  *
- * Two readers have no snapshot, and take the time from PostgreSQL's clock. One is a statement with
- * `isolation 'downgrade'`. The other is a commit that recomputes rows which it had not locked. It
- * allows for a clock error of ten seconds, and runs the statement again if it finds a note.
+ * A commit that recomputes rows which it had not locked has no snapshot, and takes the time from
+ * PostgreSQL's clock. It allows for a clock error of ten seconds, and runs the statement again if
+ * it finds a note.
  *
  * Mounts and undo leave only forwarding notes. A statement follows those by the row's file id, if
  * the row is gone and has no key note. */
@@ -37,10 +37,9 @@
 /* A transaction with more moves is a *bulk move*. It leaves notes for ranges instead of rows. */
 enum { KEY_NOTES_MAX = 1024 };
 
-/* Appends the notes for all buffered moves to transaction->moves. If the transaction is only a part
- * of the commit, it counts as a bulk move. */
+/* Appends the notes for all buffered moves to transaction->moves. */
 extern void key_note_list(struct connection *connection, struct cairn_transaction *transaction,
-                          bool is_part, MemoryContext context);
+                          MemoryContext context);
 
 enum key_fate {
     KEY_STAYED, /* the row is at its key, or was deleted there */
@@ -56,14 +55,13 @@ struct key_trace {
 };
 
 /* Sets the fate of each row, and advances those that have moved by one move. New keys belong to the
- * current memory context. It needs feature level 15. */
+ * current memory context. */
 extern void key_note_follow(struct connection *connection, struct key_trace *traces, int count);
 /* The same for rows of `snapshot`, whose traces need only a key. If that is NULL, the rows were read
  * after `began_at` by this server's clock. */
 extern void key_note_find(struct connection *connection, const struct cairn_snapshot *snapshot,
                           TimestampTz began_at, struct key_trace *traces, int count);
-/* Returns true if such a row may have left one of `keys` (struct write_key *). Below feature level
- * 15, it returns false. */
+/* Returns true if such a row may have left one of `keys` (struct write_key *). */
 extern bool key_note_any(struct connection *connection, const struct cairn_snapshot *snapshot,
                          TimestampTz began_at, const List *keys);
 

@@ -15,7 +15,9 @@
 #include "pgext/txn/load.h"
 #include "pgext/txn/commit_request.h"
 #include "pgext/cluster/connection.h"
+#include "pgext/table/advice.h"
 #include "pgext/txn/key_note.h"
+#include "pgext/txn/move.h"
 #include "pgext/txn/write_buffer.h"
 
 #include "client/txn/key_notes.h"
@@ -117,7 +119,7 @@ static void catch_up(struct connection *connection, struct load *load)
     }
 }
 
-void load_follow(struct connection *connection, struct write *write, const char *value)
+static void follow(struct connection *connection, struct write *write, const char *value)
 {
     struct load *load = *write_buffer_load(connection->buffer);
     struct cairn_request request;
@@ -140,6 +142,28 @@ void load_follow(struct connection *connection, struct write *write, const char 
     send_write(connection, load, write, &request);
 }
 
+void load_follow(struct connection *connection, struct write *write, const char *value)
+{
+    struct load *load;
+
+    follow(connection, write, value);
+    load = *write_buffer_load(connection->buffer);
+    if (load != NULL && load->status == CAIRN_LIMIT) {
+        load->status = 0; /* after a rollback to a savepoint, the remaining writes may fit */
+        load_refuse_size(connection);
+    }
+}
+
+void load_refuse_size(const struct connection *connection)
+{
+    ereport(ERROR,
+            (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+             errmsg("transaction is too large for server \"%s\"", connection->server_name),
+             errdetail("Nothing was applied. A commit has at most 320 MiB. With fewer than 16 "
+                       "partitions, it must write or lock fewer than 400,000 rows in each."),
+             errhint(ADVICE_WRITE_IN_PARTS)));
+}
+
 void load_spoil(struct load *load)
 {
     if (load != NULL) {
@@ -148,6 +172,13 @@ void load_spoil(struct load *load)
 }
 
 /* --- The commit */
+
+/* Only load_rehearse meets such a key. The value's chunks are not part of the transaction. */
+static bool involves_large_value(const struct write_key *key)
+{
+    return write_is_large(key->newest) || write_is_carried(key->newest) ||
+           move_is_left_by_large(key);
+}
 
 /* Sends the final write of every key, in key order. Returns false if the nodes refuse one. */
 static bool rebuild(struct connection *connection, struct load *load)
@@ -158,7 +189,7 @@ static bool rebuild(struct connection *connection, struct load *load)
 
     for (struct write_key *key = write_buffer_first(connection->buffer);
          key != NULL && load->handle != NULL; key = key->next[0]) {
-        if (commit_sends(key)) {
+        if (commit_sends(key) && !involves_large_value(key)) {
             struct cairn_request request = commit_request(connection, key);
 
             send_write(connection, load, key->newest, &request);
@@ -189,6 +220,22 @@ void load_send_ahead(struct connection *connection)
     }
 }
 
+int load_rehearse(struct connection *connection, const struct cairn_check *checks,
+                  size_t check_count)
+{
+    struct load **place = write_buffer_load(connection->buffer), *load;
+    int status;
+
+    load_abandon(connection, place);
+    load = begin(connection);
+    status = rebuild(connection, load) ? 0 : load->status;
+    for (size_t i = 0; i < check_count && status == 0; i++) {
+        status = connection_load_add(connection, load->handle, NULL, &checks[i]);
+    }
+    abandon_stream(connection, load, 0);
+    return status;
+}
+
 static int commit(struct connection *connection, struct load *load,
                   const struct cairn_check *checks, size_t check_count,
                   const struct range_conditions *ranges, int timeout_ms,
@@ -207,7 +254,7 @@ static int commit(struct connection *connection, struct load *load,
             return status;
         }
     }
-    key_note_list(connection, &notes, false, CurrentMemoryContext);
+    key_note_list(connection, &notes, CurrentMemoryContext);
     for (size_t i = 0; i < notes.move_count; i++) {
         int status = cairn_load_move(handle, &notes.moves[i]);
 
@@ -229,7 +276,7 @@ int load_commit(struct connection *connection, const struct cairn_check *checks,
     int status = CAIRN_ABORTED;
 
     *outcome = (struct cairn_outcome){ 0 };
-    if (load != NULL && (load->status == CAIRN_LIMIT || load->status == CAIRN_UNSUPPORTED)) {
+    if (load != NULL && load->status == CAIRN_LIMIT) {
         return load->status;
     }
     if (load != NULL && load->handle != NULL && !load->is_spoiled) {

@@ -22,7 +22,6 @@
  *     are set explicitly. Otherwise two files would share them. */
 #include "pgext/txn/move.h"
 #include "client/files/record_move.h"
-#include "client/index/generations.h"
 #include "pgext/cluster/connection.h"
 #include "pgext/row/segment.h"
 #include "pgext/txn/key_note.h"
@@ -253,7 +252,7 @@ const struct write_key *move_prepare(struct connection *connection, uint64 *actu
 {
     struct write_key *first;
     uint64 count = 0;
-    bool has_notes, is_bulk;
+    bool is_bulk;
 
     if (connection->buffer == NULL || !write_buffer_has_moves(connection->buffer)) {
         return NULL;
@@ -267,14 +266,13 @@ const struct write_key *move_prepare(struct connection *connection, uint64 *actu
         }
     }
     look_up(connection);
-    has_notes = cairn_generation_is_supported(connection->handle);
     is_bulk = count > KEY_NOTES_MAX || load_is_used(connection->buffer);
     for (struct write_key *key = first; key != NULL; key = key->next[0]) {
         if (is_arrival(key) && !arrive(connection, key)) {
             *actual = key->newest->origin->move->stored.version;
             return key->newest->origin;
         }
-        if (is_arrival(key) && has_notes && !is_bulk) {
+        if (is_arrival(key) && !is_bulk) {
             prepare_notes(key);
         }
         if (key->move != NULL && key->newest->kind == WRITE_PUT) {
@@ -351,20 +349,4 @@ void move_list(struct connection *connection, struct cairn_transaction *transact
 bool move_is_left_by_large(const struct write_key *key)
 {
     return key->move != NULL && key->move->is_left_by_large;
-}
-
-void move_refuse_piecemeal(const struct connection *connection)
-{
-    for (struct write_key *key = write_buffer_first(connection->buffer); key != NULL;
-         key = key->next[0]) {
-        if (key->move != NULL && (key->move->is_left_by_large || key->move->is_left_by_link)) {
-            refuse(key, "The key has a large value or is a hard link, and the transaction is too "
-                        "large to be applied atomically.");
-        }
-        /* A separate delete of the old key would remove the attributes that the flags refer to. */
-        if (key->move != NULL && (key->move->attributes.flags & ~CAIRN_FLAG_DIRECTORY) != 0) {
-            refuse(key, "The key may have extended attributes, and the transaction is too large to "
-                        "be applied atomically.");
-        }
-    }
 }

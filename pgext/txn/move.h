@@ -16,8 +16,5 @@ extern void move_list(struct connection *connection, struct cairn_transaction *t
 /* Returns true if a large value moves away from this key. The key's delete must then directly
  * follow the put that takes over the value. */
 extern bool move_is_left_by_large(const struct write_key *key);
-/* Call before a non-atomic commit. Raises feature_not_supported (0A000) if a large value or a hard
- * link moves, because applying half of that would damage the file. */
-extern void move_refuse_piecemeal(const struct connection *connection);
 
 #endif

@@ -34,11 +34,6 @@
 #include "utils/resowner.h"
 #include "utils/snapmgr.h"
 #include "utils/syscache.h"
-#include "utils/timestamp.h"
-
-/* A cluster without snapshots is probed again after this time, because it may have been
- * upgraded. */
-enum { OLD_CLUSTER_MS = 10 * 1000 };
 
 /* A PostgreSQL snapshot and its read snapshots. It is in TopMemoryContext, because an aborted
  * statement can be freed after its transaction. */
@@ -66,7 +61,6 @@ struct reading {
     const PlanState *sole_plan; /* of a query under whose snapshot nothing else reads; or NULL */
     bool fetches_all;
     bool is_forbidden; /* see reading_forbid */
-    TimestampTz began_at;
     MemoryContextCallback callback;
 };
 
@@ -228,7 +222,6 @@ struct reading *reading_join(struct connection *connection, EState *estate, bool
         reading = MemoryContextAllocZero(estate->es_query_cxt, sizeof *reading);
         reading->estate = estate;
         reading->connection = connection;
-        reading->began_at = connection->options.isolation_downgrade ? GetCurrentTimestamp() : 0;
         reading->callback = (MemoryContextCallback){ .func = end, .arg = reading };
         connection->scans++;
         dlist_push_head(&readings, &reading->node);
@@ -237,34 +230,6 @@ struct reading *reading_join(struct connection *connection, EState *estate, bool
     reading->is_single = is_single && reading->scans == 0;
     reading->scans++;
     return reading;
-}
-
-static void refuse_level(const struct connection *connection, const char *detail, const char *hint)
-{
-    ereport(ERROR,
-            (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-             errmsg("cannot read from server \"%s\" at isolation level %s", connection->server_name,
-                    IsolationIsSerializable() ? "SERIALIZABLE" : "REPEATABLE READ"),
-             errdetail("%s", detail), errhint("%s", hint)));
-}
-
-/* Takes a snapshot. Returns NULL if the cluster does not support snapshots. */
-static struct cairn_snapshot *take(struct connection *connection)
-{
-    struct cairn_snapshot *snapshot = NULL;
-    int status;
-
-    if (connection->old_until != 0 && GetCurrentTimestamp() < connection->old_until) {
-        return NULL;
-    }
-    status = connection_snapshot_open(connection, &snapshot);
-    connection->old_until = status == CAIRN_UNSUPPORTED
-                                ? TimestampTzPlusMilliseconds(GetCurrentTimestamp(), OLD_CLUSTER_MS)
-                                : 0;
-    if (status != 0 && status != CAIRN_UNSUPPORTED) {
-        connection_raise(connection, status, NULL);
-    }
-    return snapshot;
 }
 
 /* Sets reading->snapshot to that of the statement's PostgreSQL snapshot, if it needs one. */
@@ -285,7 +250,7 @@ static void share(struct reading *reading)
     }
     remote = pair_remote(reading->pair, reading->connection);
     if (remote->snapshot == NULL) {
-        remote->snapshot = take(reading->connection);
+        remote->snapshot = connection_snapshot_open(reading->connection);
     }
     reading->snapshot = remote->snapshot;
 }
@@ -295,18 +260,9 @@ const struct cairn_snapshot *reading_snapshot(struct reading *reading)
     struct connection *connection = reading->connection;
 
     CHECK(!reading->is_forbidden);
-    if (connection->options.isolation_downgrade) {
-        return NULL;
-    }
     if (IsolationUsesXactSnapshot()) {
         if (connection->snapshot == NULL) {
-            connection->snapshot = take(connection);
-        }
-        if (connection->snapshot == NULL) {
-            refuse_level(connection,
-                         "Not all of the cluster's nodes run a version that has snapshots.",
-                         "Use READ COMMITTED, or set the server's option isolation to 'downgrade' "
-                         "to read the newest rows at any level.");
+            connection->snapshot = connection_snapshot_open(connection);
         }
         return connection->snapshot;
     }
@@ -316,24 +272,15 @@ const struct cairn_snapshot *reading_snapshot(struct reading *reading)
     return reading->snapshot;
 }
 
-TimestampTz reading_began_at(const struct reading *reading)
-{
-    return reading->began_at;
-}
-
 bool reading_sees_latest(const struct reading *reading)
 {
-    if (reading->connection->options.isolation_downgrade) {
-        return true;
-    }
     return !IsolationUsesXactSnapshot() && reading->snapshot == NULL &&
            pair_find(reading->estate->es_snapshot) == NULL;
 }
 
 const PlanState *reading_plan(const struct reading *reading, int scans)
 {
-    return reading->scans == scans && !reading->is_single &&
-                   !reading->connection->options.isolation_downgrade && reading_sees_latest(reading)
+    return reading->scans == scans && !reading->is_single && reading_sees_latest(reading)
                ? reading->sole_plan
                : NULL;
 }

@@ -2,9 +2,7 @@
  *
  * A read snapshot shows all keys of the cluster as of one point in time. fdw_scan.c calls
  * reading_join when a scan begins, and reading_snapshot before it reads. All scans that run under
- * one PostgreSQL snapshot on one connection share the read snapshot, and must not close it. If the
- * cluster has no snapshots, READ COMMITTED reads the latest data and the higher levels raise an
- * error.
+ * one PostgreSQL snapshot on one connection share the read snapshot, and must not close it.
  *
  * A parallel worker has its own connection, so it can share neither the snapshot nor the write
  * buffer. */
@@ -23,11 +21,8 @@ struct reading;
 extern struct reading *reading_join(struct connection *connection, EState *estate, bool is_single);
 /* Raises feature_not_supported (0A000) in a parallel worker that must not read the table. */
 extern void reading_check_parallel(const struct table *table);
-/* Returns the snapshot to read from, or NULL to read the latest data. Raises feature_not_supported
- * (0A000) if the cluster cannot provide the isolation level. */
+/* Returns the snapshot to read from, or NULL if the statement's single read needs none. */
 extern const struct cairn_snapshot *reading_snapshot(struct reading *reading);
-/* Returns when the statement began, if it has isolation 'downgrade'; otherwise 0. */
-extern TimestampTz reading_began_at(const struct reading *reading);
 /* Returns true if the next read will see every write that has been committed by now, because no
  * snapshot has been taken for it yet. */
 extern bool reading_sees_latest(const struct reading *reading);

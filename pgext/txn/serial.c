@@ -95,10 +95,9 @@ static void free_conditions(void *arg)
 }
 
 /* A function can make the transaction READ ONLY in a subtransaction, or after it has written. */
-static bool is_recorded(const struct connection *connection)
+static bool is_recorded(void)
 {
-    return IsolationIsSerializable() && !connection->options.isolation_downgrade &&
-           (!XactReadOnly || IsSubTransaction() || has_written());
+    return IsolationIsSerializable() && (!XactReadOnly || IsSubTransaction() || has_written());
 }
 
 static struct serial_reads *reads_of(struct connection *connection)
@@ -143,7 +142,7 @@ void serial_note_key(struct connection *connection, const struct cairn_request *
     struct serial_reads *reads;
     struct serial_key *entry;
 
-    if (!is_recorded(connection) || (result->status != 0 && result->status != CAIRN_NOT_FOUND)) {
+    if (!is_recorded() || (result->status != 0 && result->status != CAIRN_NOT_FOUND)) {
         return;
     }
     reads = reads_of(connection);
@@ -161,7 +160,7 @@ struct serial_range *serial_note_range(struct connection *connection, const stru
     struct serial_range *noted;
     MemoryContext old;
 
-    if (!is_recorded(connection)) {
+    if (!is_recorded()) {
         return NULL;
     }
     reads = reads_of(connection);
@@ -324,22 +323,16 @@ bool serial_must_check(const struct connection *connection)
 
 void serial_refuse_ranges(struct connection *connection, int status)
 {
-    bool is_old = status == CAIRN_UNSUPPORTED;
-
-    if (connection->pending != NULL || (!is_old && status != CAIRN_LIMIT)) {
+    if (connection->pending != NULL || status != CAIRN_LIMIT) {
         connection_raise(connection, status, NULL);
     }
     ereport(ERROR,
-            (errcode(is_old ? ERRCODE_FEATURE_NOT_SUPPORTED : ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+            (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
              errmsg("cannot commit a SERIALIZABLE transaction that has scanned server \"%s\"",
                     connection->server_name),
-             is_old ? errdetail("Checking a range of keys requires that all nodes run Cairn 0.2.0 "
-                                "or later. Nothing was applied.")
-                    : errdetail("The transaction is too large to be checked: %s. Nothing was "
-                                "applied.",
-                                cairn_last_error(connection->handle)),
-             errhint("Select the rows by key%s, or use REPEATABLE READ.",
-                     is_old ? "" : ", scan fewer rows")));
+             errdetail("The transaction is too large to be checked: %s. Nothing was applied.",
+                       cairn_last_error(connection->handle)),
+             errhint("Select the rows by key, scan fewer rows, or use REPEATABLE READ.")));
 }
 
 /* A range condition covers a hard link, but not the inode that holds its value. A condition on the

@@ -16,6 +16,7 @@
 #include "pgext/txn/write_buffer.h"
 #include "pgext/cluster/connection.h"
 #include "pgext/table/key_set.h"
+#include "pgext/table/advice.h"
 #include "pgext/txn/load.h"
 #include "pgext/row/segment.h"
 
@@ -296,13 +297,12 @@ static void check_room(const struct connection *connection, const struct write *
 {
     if (connection->buffer->bytes + write_cost(write) >
         (uint64)connection->options.write_bytes_max) {
-        ereport(ERROR,
-                (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-                 errmsg("transaction exceeds the write size limit of server \"%s\"",
-                        connection->server_name),
-                 errdetail("The option write_bytes_max is " INT64_FORMAT " bytes.",
-                           connection->options.write_bytes_max),
-                 errhint("Commit more often, or raise the server's option write_bytes_max.")));
+        ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+                        errmsg("transaction exceeds the write size limit of server \"%s\"",
+                               connection->server_name),
+                        errdetail("The option write_bytes_max is " INT64_FORMAT " bytes.",
+                                  connection->options.write_bytes_max),
+                        errhint(ADVICE_WRITE_IN_PARTS)));
     }
 }
 

@@ -623,9 +623,6 @@ void unique_check_statement(struct connection *connection)
 void unique_check_commit(struct connection *connection, void *arg)
 {
     if (connection->buffer != NULL && write_buffer_count(connection->buffer) > 0) {
-        if (connection->options.has_local_locks) { /* no node will refuse an outdated list */
-            index_cache_check(connection, write_buffer_top(connection->buffer)->relid);
-        }
         follow_cache(connection);
         check_all(connection, 0, NULL);
     }
@@ -673,101 +670,10 @@ bool unique_follow_definitions(struct connection *connection, char **conflict)
     return true;
 }
 
-/* --- Split commits */
-
-/* Adds the keys whose stored rows have the values of these writes, and are written too. */
-static void find_givers(struct unique_constraint *constraint, const List *writes, List **givers,
-                        List **takers)
-{
-    struct connection *connection = constraint->locks.connection;
-    MemoryContext batch = AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw unique values",
-                                                ALLOCSET_DEFAULT_SIZES);
-    MemoryContext old = MemoryContextSwitchTo(batch);
-    const struct unique_value **values = palloc(sizeof(void *) * BATCH_VALUES);
-    struct write_key **keys = palloc(sizeof(void *) * BATCH_VALUES);
-    struct unique_holders *holders = palloc(sizeof *holders * BATCH_VALUES);
-    int count = 0;
-    ListCell *cell;
-
-    foreach (cell, writes) {
-        keys[count] = ((const struct write *)lfirst(cell))->key;
-        values[count] = unique_write_value(constraint, lfirst(cell));
-        count += values[count] != NULL;
-    }
-    unique_scan_values(connection, constraint->index, values, count, holders);
-    MemoryContextSwitchTo(old);
-    for (int i = 0; i < count; i++) {
-        foreach (cell, holders[i].keys) {
-            const text *holder = lfirst(cell);
-            struct write_key *own = write_buffer_find(connection->buffer, VARDATA(holder),
-                                                      (int)VARSIZE(holder) - VARHDRSZ);
-
-            if (own != NULL && own != keys[i] && own->newest != NULL) {
-                *givers = lappend(*givers, own);
-                *takers = lappend(*takers, keys[i]);
-            }
-        }
-    }
-    MemoryContextDelete(batch);
-}
-
-static int compare_write_keys(const ListCell *left, const ListCell *right)
-{
-    const struct write_key *a = lfirst(left), *b = lfirst(right);
-
-    return key_compare(a->bytes, a->size, b->bytes, b->size);
-}
-
-/* Returns the sorted givers without repeats. Raises an error if one is also a taker. */
-static List *order_givers(List *givers, List *takers)
-{
-    List *first = NIL;
-    int at = 0;
-    ListCell *cell;
-
-    list_sort(givers, compare_write_keys);
-    list_sort(takers, compare_write_keys);
-    foreach (cell, givers) {
-        while (at < list_length(takers) &&
-               compare_write_keys(list_nth_cell(takers, at), cell) < 0) {
-            at++;
-        }
-        if (at < list_length(takers) && list_nth(takers, at) == lfirst(cell)) {
-            ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-                            errmsg("transaction is too large to exchange unique values among rows"),
-                            errdetail("It cannot be applied atomically, and a part of it would "
-                                      "leave duplicates. Nothing was applied."),
-                            errhint("Split it into smaller transactions.")));
-        }
-        first = first == NIL || llast(first) != lfirst(cell) ? lappend(first, lfirst(cell)) : first;
-    }
-    return first;
-}
-
-List *unique_split_first(struct connection *connection)
-{
-    List *givers = NIL, *takers = NIL, *writes = NIL;
-    ListCell *cell;
-
-    foreach (cell, constraints_of(connection)) {
-        struct unique_constraint *constraint = lfirst(cell);
-
-        for (struct write_key *key = write_buffer_first(connection->buffer);
-             key != NULL && !constraint->is_dropped; key = key->next[0]) {
-            writes = key->newest != NULL ? lappend(writes, key->newest) : writes;
-            if (list_length(writes) == BATCH_VALUES || key->next[0] == NULL) {
-                CHECK_FOR_INTERRUPTS();
-                find_givers(constraint, writes, &givers, &takers);
-                writes = list_truncate(writes, 0);
-            }
-        }
-    }
-    return order_givers(givers, takers);
-}
-
 /* --- Lost locks */
 
-bool unique_owns_lock(const struct connection *connection, const char *key, size_t size)
+/* Returns true for the key of a lock on a unique index, or on one of its values. */
+static bool owns_lock(const struct connection *connection, const char *key, size_t size)
 {
     ListCell *cell;
 
@@ -791,7 +697,7 @@ bool unique_has_all_locks(struct connection *connection)
     checks = MemoryContextAllocHuge(CurrentMemoryContext, sizeof *checks * count);
     cluster_lock_checks(connection, checks);
     for (size_t i = 0; i < count && is_ours; i++) {
-        is_ours = unique_owns_lock(connection, checks[i].key, checks[i].key_size);
+        is_ours = owns_lock(connection, checks[i].key, checks[i].key_size);
     }
     pfree(checks);
     return is_ours;

@@ -44,12 +44,6 @@ extern uint64 *unique_declaration(const struct connection *connection, MemoryCon
 /* Fetches the definitions, and checks the writes against new ones. Returns false if it finds
  * none. Sets *conflict instead of raising 23505 for a row that ON CONFLICT might have skipped. */
 extern bool unique_follow_definitions(struct connection *connection, char **conflict);
-/* Call before a commit that is sent in parts. Returns the keys that give up a value which another row
- * takes, as `struct write_key *` in key order. They must be applied before all others, so that no
- * part leaves a duplicate. Raises program_limit_exceeded (54000) if one also takes such a value. */
-extern List *unique_split_first(struct connection *connection);
-/* Returns true for the key of a lock on a unique index, or on one of its values. */
-extern bool unique_owns_lock(const struct connection *connection, const char *key, size_t size);
 /* Returns true if the transaction has locks in the cluster, and all are on unique values. If one of
  * those is lost, unique_check_again can replace them, because no result has depended on them. */
 extern bool unique_has_all_locks(struct connection *connection);

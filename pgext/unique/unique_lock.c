@@ -56,18 +56,10 @@ static LockClauseStrength whole_strength(const struct unique_locks *locks)
 
 void unique_lock_expect(struct unique_locks *locks, int64 more)
 {
-    struct connection *connection = locks->connection;
     int64 total = locks->count + more;
     struct key_lock whole = lock_of(locks, NULL);
     LockClauseStrength held = cluster_lock_strength(&whole);
 
-    if (!cluster_lock_is_enabled(connection, connection->options.timeout_ms)) {
-        ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-                        errmsg("unique index \"%s\" needs row locks in the cluster",
-                               locks->index->definition.name),
-                        errhint("Drop the option \"row_locks\" of server \"%s\".",
-                                connection->server_name)));
-    }
     /* After a refusal, single rows ask again only once in a while. */
     if (held != LCS_FORUPDATE &&
         (total - 1) / VALUES_BEFORE_WHOLE > (Max(locks->count, 1) - 1) / VALUES_BEFORE_WHOLE) {

@@ -21,7 +21,7 @@
  *
  * A busy row must stay unchanged only for one read, one small write and the prepare of its
  * partition. The order of the partitions is lost if the commit meets another transaction's locks or
- * writes a hard link, and on nodes of 0.1.0. */
+ * writes a hard link. */
 #include "pgext/write/modify_state.h"
 #include "pgext/write/recompute.h"
 #include "pgext/plan/effects.h"

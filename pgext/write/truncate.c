@@ -36,7 +36,6 @@
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
-#include "utils/timestamp.h"
 
 enum {
     RESCANS_MAX = 3,         /* other clients may keep adding rows */
@@ -53,7 +52,7 @@ struct truncation {
     bool *wanted; /* no column */
     struct oddities oddities;
     struct key_set set;
-    struct cairn_snapshot *snapshot; /* during a scan; NULL if there is none */
+    struct cairn_snapshot *snapshot; /* during a scan */
     List *found;                     /* the write keys that the last scan has added */
     MemoryContext memory;            /* holds all of this */
     MemoryContext context;           /* reset for each key */
@@ -117,9 +116,7 @@ static void delete_stored(struct truncation *truncation, const struct key_range 
                                           .to = range->to.data,
                                           .to_size = range->to.len,
                                           .page_entries = FETCH_SIZE_MAX,
-                                          .consistency = truncation->snapshot != NULL
-                                                             ? CAIRN_SNAPSHOT
-                                                             : CAIRN_LINEARIZABLE,
+                                          .consistency = CAIRN_SNAPSHOT,
                                           .snapshot = truncation->snapshot,
                                           .meta_only = !truncation->table->skips_values };
     struct cairn_scan *volatile scan = connection_scan_open(connection, &options);
@@ -160,32 +157,23 @@ static void delete_stored(struct truncation *truncation, const struct key_range 
 static bool scan_table(struct truncation *truncation, bool traces)
 {
     struct connection *connection = truncation->connection;
-    TimestampTz began_at = GetCurrentTimestamp();
     volatile bool has_more = false;
 
     truncation->found = NIL;
-    if (!connection->options.isolation_downgrade && !connection->options.has_local_locks) {
-        int status = connection_snapshot_open(connection, &truncation->snapshot);
-
-        if (status != 0 && status != CAIRN_UNSUPPORTED) {
-            connection_raise(connection, status, NULL);
-        }
-    }
+    truncation->snapshot = connection_snapshot_open(connection);
     PG_TRY();
     {
         delete_stored(truncation, &truncation->set.ranges[0]);
         has_more = truncation->found != NIL;
         if (traces) {
             cluster_lock_acquire_deferred();
-            has_more = key_note_any(connection, truncation->snapshot, began_at, truncation->found);
+            has_more = key_note_any(connection, truncation->snapshot, 0, truncation->found);
         }
     }
     PG_FINALLY();
     {
-        if (truncation->snapshot != NULL) {
-            connection_snapshot_close(connection, truncation->snapshot);
-            truncation->snapshot = NULL;
-        }
+        connection_snapshot_close(connection, truncation->snapshot);
+        truncation->snapshot = NULL;
     }
     PG_END_TRY();
     return has_more;
@@ -208,7 +196,7 @@ static void drop_conditions(struct truncation *truncation)
 /* Locks the rows of the first scan, scans until I1 holds, and frees the truncation. */
 static void finish(struct truncation *truncation)
 {
-    bool has_more = truncation->found != NIL && !truncation->connection->options.has_local_locks;
+    bool has_more = truncation->found != NIL;
 
     if (truncation->request.condition == CAIRN_IF_VERSION) {
         drop_conditions(truncation);
@@ -277,7 +265,6 @@ static void truncate_table(Relation relation, bool commits_next)
 {
     struct truncation *truncation = truncation_new(relation);
     struct table *table = truncation->table;
-    bool may_defer = commits_next && !truncation->connection->options.has_local_locks;
 
     if (!table->updatable) {
         ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -294,9 +281,9 @@ static void truncate_table(Relation relation, bool commits_next)
     truncate_lock_rows();
     cluster_lock_acquire_deferred(); /* the holders of an earlier table's rows may add rows here */
     delete_own(truncation, &truncation->set.ranges[0]);
-    truncation->request.condition = may_defer ? CAIRN_IF_VERSION : CAIRN_ALWAYS;
+    truncation->request.condition = commits_next ? CAIRN_IF_VERSION : CAIRN_ALWAYS;
     scan_table(truncation, false);
-    if (may_defer && list_length(truncation->found) > LOCKED_ROWS_MAX) {
+    if (commits_next && list_length(truncation->found) > LOCKED_ROWS_MAX) {
         unlocked = truncation;
     } else {
         finish(truncation);

@@ -122,7 +122,7 @@ for my $partitions (1, 4) {
         if ($partitions == 1) {
             my (undef, undef, $error) = $postgres->run(
                 "INSERT INTO kv SELECT 'n/' || i, '' FROM generate_series(1, 400001) i", timeout => 240);
-            like($error, qr/^ERROR:  54000: .*too many rows/, 'SQL does not commit so many in parts');
+            like($error, qr/^ERROR:  54000: transaction is too large/, 'SQL refuses so many');
             is(must($cluster, qw(ls --limit 1 n/)), '', 'and writes none');
         }
         must($cluster, 'backup', "$scratch/$partitions");

@@ -6,11 +6,10 @@ CREATE SERVER bad FOREIGN DATA WRAPPER cairn_fdw OPTIONS (timeout '0');
 CREATE SERVER bad FOREIGN DATA WRAPPER cairn_fdw OPTIONS (commit_timeout '2h');
 CREATE SERVER bad FOREIGN DATA WRAPPER cairn_fdw OPTIONS (fetch_size '0');
 CREATE SERVER bad FOREIGN DATA WRAPPER cairn_fdw OPTIONS (fetch_size 'many');
-CREATE SERVER bad FOREIGN DATA WRAPPER cairn_fdw OPTIONS (isolation 'none');
 CREATE SERVER bad FOREIGN DATA WRAPPER cairn_fdw OPTIONS (updatable 'perhaps');
 CREATE SERVER bad FOREIGN DATA WRAPPER cairn_fdw OPTIONS (write_bytes_max '1');
 CREATE SERVER good FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '127.0.0.1:1,localhost:2', timeout '300ms', command_timeout '2s',
-    commit_timeout '1min', fetch_size '100', isolation 'downgrade', updatable 'off', keep_connections 'off', write_bytes_max '1MB');
+    commit_timeout '1min', fetch_size '100', updatable 'off', keep_connections 'off', write_bytes_max '1MB');
 CREATE USER MAPPING FOR CURRENT_USER SERVER cairn OPTIONS (user 'x');
 CREATE FOREIGN TABLE bad (key text) SERVER cairn OPTIONS (prefx 'a/');
 CREATE FOREIGN TABLE bad (key text) SERVER cairn OPTIONS (format 'xml');

@@ -142,12 +142,10 @@ COMMIT;
 FETCH 10 FROM held;
 CLOSE held;
 DELETE FROM kv WHERE key = 'held';
--- Isolation levels where they promise less (t/626_snapshot.t has the others), read-only transactions, two-phase commit, parallel plans.
-ALTER SERVER cairn OPTIONS (ADD isolation 'downgrade');
+-- REPEATABLE READ (626_snapshot.t has more), read-only transactions, two-phase commit, parallel plans.
 BEGIN ISOLATION LEVEL REPEATABLE READ;
 SELECT count(*) > 0 FROM kv;
 ROLLBACK;
-ALTER SERVER cairn OPTIONS (DROP isolation);
 BEGIN READ ONLY;
 SELECT count(*) > 0 FROM kv;
 DELETE FROM kv;

@@ -43,11 +43,10 @@ static const struct rule rules[] = {
     { "a duplicate is final", COMMIT_DUPLICATE, { .can_rerun = true }, STEP_FAIL },
     { "so is any other error", COMMIT_FAILED, { .can_rerun = true }, STEP_FAIL },
 
-    { "an unknown outcome is asked for", COMMIT_UNKNOWN, { .can_ask = true }, STEP_ASK },
-    { "also after a cancel", COMMIT_UNKNOWN, { .can_ask = true, .is_cancelled = true }, STEP_ASK },
+    { "an unknown outcome is asked for", COMMIT_UNKNOWN, { 0 }, STEP_ASK },
+    { "also after a cancel", COMMIT_UNKNOWN, { .is_cancelled = true }, STEP_ASK },
     { "and reported if there is no answer",
-      COMMIT_UNKNOWN, { .can_ask = true, .can_rerun = true, .tried = TRIED(STEP_ASK) }, STEP_FAIL },
-    { "an individual write has no id", COMMIT_UNKNOWN, { .can_rerun = true }, STEP_FAIL },
+      COMMIT_UNKNOWN, { .can_rerun = true, .tried = TRIED(STEP_ASK) }, STEP_FAIL },
     { "what has not arrived is sent again", COMMIT_UNDELIVERED, { 0 }, STEP_RESEND },
     { "unless the client has cancelled", COMMIT_UNDELIVERED, { .is_cancelled = true }, STEP_FAIL },
 
@@ -56,7 +55,7 @@ static const struct rule rules[] = {
       COMMIT_LOCK_LOST, { .can_rerun = true }, STEP_RERUN_UNLOCKED },
     { "locks on unique values are replaced",
       COMMIT_LOCK_LOST, { .can_relock = true, .can_rerun = true }, STEP_RELOCK_VALUES },
-    { "but not between two parts",
+    { "but not between two servers",
       COMMIT_LOCK_LOST, { .can_relock = true, .is_partial = true }, STEP_FAIL_PARTIAL },
     { "a held lock is waited for", COMMIT_LOCK_HELD, { .is_load = true }, STEP_LOCK_WRITES },
     { "also one that cannot be requested",
@@ -80,10 +79,7 @@ static const struct rule rules[] = {
       COMMIT_LOCK_CHECK_FAILED, { .can_rerun = true, .tried = TRIED_REMEDIES }, STEP_RERUN_UNLOCKED },
 
     { "a load with hard links is sent again", COMMIT_HAS_LINKS, { 0 }, STEP_SEND },
-    { "a large commit is split", COMMIT_TOO_LARGE, { .can_split = true }, STEP_SPLIT },
-    { "only once", COMMIT_TOO_LARGE, { .can_split = true, .tried = TRIED(STEP_SPLIT) }, STEP_FAIL },
-    { "so is one for an old cluster", COMMIT_UNSUPPORTED, { .can_split = true }, STEP_SPLIT },
-    { "ranges need one transaction", COMMIT_TOO_LARGE, { 0 }, STEP_FAIL },
+    { "a commit that is too large fails", COMMIT_TOO_LARGE, { .can_rerun = true }, STEP_FAIL },
 };
 /* clang-format on */
 
@@ -105,7 +101,7 @@ static void expect(struct commit_state *state, enum commit_outcome outcome, enum
 
 static void test_each_lost_answer_is_asked_for(void **unused)
 {
-    struct commit_state state = { .can_ask = true };
+    struct commit_state state = { 0 };
     expect(&state, COMMIT_READY, STEP_SEND);
     expect(&state, COMMIT_UNKNOWN, STEP_ASK);
     expect(&state, COMMIT_UNDELIVERED, STEP_RESEND);
@@ -114,7 +110,7 @@ static void test_each_lost_answer_is_asked_for(void **unused)
 }
 
 /* The nodes name no reason. The commit meets a lock, two new indexes, and then loses a lock. */
-static void test_commit_on_released_nodes(void **unused)
+static void test_refusals_without_a_reason(void **unused)
 {
     struct commit_state state = { .can_relock = true };
     expect(&state, COMMIT_LOCK_CHECK_FAILED, STEP_LOCK_WRITES);
@@ -134,8 +130,8 @@ static void check_invariants(enum commit_outcome outcome, const struct commit_st
     bool is_failure = step == STEP_FAIL || step == STEP_FAIL_PARTIAL;
     bool is_rerun = step == STEP_RERUN || step == STEP_RERUN_UNLOCKED;
     bool starts_over = is_rerun || step == STEP_RECOMPUTE;
-    bool is_once = step == STEP_ASK || step == STEP_SPLIT || step == STEP_RECOMPUTE ||
-                   step == STEP_AWAIT_MIGRATION || (TRIED(step) & TRIED_REMEDIES) != 0;
+    bool is_once = step == STEP_ASK || step == STEP_RECOMPUTE || step == STEP_AWAIT_MIGRATION ||
+                   (TRIED(step) & TRIED_REMEDIES) != 0;
 
     assert_int_equal(step == STEP_FINISH, outcome == COMMIT_COMMITTED);
     assert_true(!is_rerun || state->can_rerun);
@@ -159,17 +155,15 @@ static void check_invariants(enum commit_outcome outcome, const struct commit_st
 
 static void test_invariants(void **unused)
 {
-    for (unsigned flags = 0; flags < 1U << 9; flags++) {
+    for (unsigned flags = 0; flags < 1U << 7; flags++) {
         for (unsigned tried = 0; tried < TRIED(STEP_FINISH); tried++) {
             struct commit_state state = { .is_partial = flags & 1,
                                           .is_cancelled = flags & 2,
                                           .is_late = flags & 4,
                                           .is_load = flags & 8,
-                                          .can_ask = flags & 16,
-                                          .can_split = flags & 32,
-                                          .can_relock = flags & 64,
-                                          .can_rerun = flags & 128,
-                                          .has_locks = flags & 256,
+                                          .can_relock = flags & 16,
+                                          .can_rerun = flags & 32,
+                                          .has_locks = flags & 64,
                                           .tried = tried };
             for (int outcome = 0; outcome < COMMIT_OUTCOME_COUNT; outcome++) {
                 check_invariants(outcome, &state);
@@ -183,7 +177,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_rules),
         cmocka_unit_test(test_each_lost_answer_is_asked_for),
-        cmocka_unit_test(test_commit_on_released_nodes),
+        cmocka_unit_test(test_refusals_without_a_reason),
         cmocka_unit_test(test_invariants),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,18 +1,14 @@
-/* commit_send.c: sends writes as individual requests. This is used for a commit with only one
- * write, and for a cluster that has no transactions.
+/* commit_check.c: checks the conditions of writes and row locks by looking their keys up.
  *
- * With several writes, all conditions are checked first, so that conflicts and duplicates are found
- * before anything is written. Then each write is sent with its own condition. A concurrent change
- * between the two steps, or a cluster failure, can leave the commit partly applied. That is
- * reported as SQLSTATE 40003.
+ * A commit to several servers is one transaction for each. All conditions are checked first, so
+ * that conflicts and duplicates are found before anything is written. A concurrent change after
+ * that check, or a cluster failure, can still leave the commit partly applied. That is reported as
+ * SQLSTATE 40003.
  *
- * fdw_commit.c calls check_conditions for the first step and send_writes for the second. Both work
- * in chunks, which are batches of up to 8,192 requests. A chunk has its own memory context, which
- * also frees the client library's results when an error is raised. */
+ * The lookups are sent in chunks, which are batches of up to 8,192 requests. A chunk has its own
+ * memory context, which also frees the client library's results when an error is raised. */
 #include "pgext/commit/commit.h"
-#include "pgext/commit/commit_order.h"
 #include "pgext/cluster/connection.h"
-#include "pgext/lock/cluster_lock.h"
 #include "pgext/txn/load.h"
 #include "pgext/publish/table_copy.h"
 #include "pgext/unique/unique_check.h"
@@ -20,7 +16,7 @@
 
 #include "utils/memutils.h"
 
-enum { CHUNK_WRITES = 8192, CHUNK_BYTES = 8 << 20 };
+enum { CHUNK_WRITES = 8192 };
 
 /* A batch of requests in progress. Its results hold memory of the client library, which the memory
  * context's callback frees. */
@@ -28,8 +24,7 @@ struct chunk {
     struct cairn_request *requests;
     struct cairn_result *results;
     struct write_key **keys;
-    size_t count, bytes;
-    MemoryContext values; /* values read back from the temporary file */
+    size_t count;
     MemoryContextCallback callback;
 };
 
@@ -41,13 +36,6 @@ static void chunk_clear(void *arg)
         cairn_result_free(&chunk->results[i]);
     }
     chunk->count = 0;
-    chunk->bytes = 0;
-}
-
-static void chunk_next(struct chunk *chunk)
-{
-    chunk_clear(chunk);
-    MemoryContextReset(chunk->values);
 }
 
 /* Allocates a chunk in a new memory context, with room for no more than `writes` requests. Most
@@ -66,21 +54,9 @@ static struct chunk *chunk_new(size_t writes, MemoryContext *context)
     chunk->results = palloc0(sizeof *chunk->results * capacity);
     chunk->keys = palloc0(sizeof *chunk->keys * capacity);
     chunk->callback = (MemoryContextCallback){ .func = chunk_clear, .arg = chunk };
-    chunk->values = AllocSetContextCreate(*context, "cairn_fdw values", ALLOCSET_DEFAULT_SIZES);
     MemoryContextRegisterResetCallback(*context, &chunk->callback);
     MemoryContextSwitchTo(old);
     return chunk;
-}
-
-static void chunk_add(struct connection *connection, struct chunk *chunk, struct write_key *key)
-{
-    struct cairn_request *request = &chunk->requests[chunk->count];
-    MemoryContext old = MemoryContextSwitchTo(chunk->values);
-
-    chunk->keys[chunk->count++] = key;
-    *request = commit_request(connection, key);
-    chunk->bytes += request->key_size + request->value_size;
-    MemoryContextSwitchTo(old);
 }
 
 static void add_lookup(const struct connection *connection, struct chunk *chunk,
@@ -107,7 +83,7 @@ static void check_chunk(struct connection *connection, struct chunk *chunk, stru
             commit->result = commit_write_refused(chunk->keys[i], actual);
         }
     }
-    chunk_next(chunk);
+    chunk_clear(chunk);
 }
 
 static void check_locks(struct connection *connection, size_t count, struct commit *commit)
@@ -148,11 +124,9 @@ void check_conditions(struct commit *commit)
     MemoryContext context;
     struct chunk *chunk;
 
-    /* A node would refuse the writes too, but perhaps only after a part has been applied. */
+    /* A node would refuse the writes too, but perhaps only after another server has committed. */
     table_copy_follow(connection, false, true);
-    if (cluster_lock_is_enabled(connection, connection->options.commit_timeout_ms)) {
-        unique_follow_definitions(connection, &commit->result.detail);
-    }
+    unique_follow_definitions(connection, &commit->result.detail);
     if (commit->result.detail != NULL) {
         commit->result.outcome = COMMIT_UPSERT_OUTDATED;
         return;
@@ -203,94 +177,4 @@ void check_vanished_inserts(struct connection *connection, void *arg)
         }
     }
     MemoryContextDelete(context);
-}
-
-/* Returns true for a blind write, which did not read its row first. A missing row is no failure
- * then. */
-static bool is_blind(const struct cairn_request *request)
-{
-    return request->verb == CAIRN_DELETE ? request->condition == CAIRN_ALWAYS
-                                         : request->condition == CAIRN_IF_PRESENT;
-}
-
-/* Counts the chunk's results and returns the first failure. An unknown outcome takes precedence
- * over a failed condition. */
-static struct commit_result count_results(const struct chunk *chunk, int call_status,
-                                          struct commit *commit)
-{
-    struct commit_result failure = { .status = call_status, .key = chunk->keys[0] };
-    bool is_found = false;
-
-    for (size_t i = 0; i < chunk->count; i++) {
-        const struct cairn_result *result = &chunk->results[i];
-        int status = result->status;
-
-        if (is_blind(&chunk->requests[i]) &&
-            (status == CAIRN_NOT_FOUND ||
-             (status == 0 && !result->existed && chunk->requests[i].verb == CAIRN_DELETE))) {
-            commit->missed++;
-            status = 0;
-        }
-        commit->applied += status == 0;
-        commit->unknown += status == CAIRN_UNKNOWN_OUTCOME || status == CAIRN_CANCELLED;
-        if (status != 0 && (!is_found || (failure.status == CAIRN_CONDITION_FAILED &&
-                                          status == CAIRN_UNKNOWN_OUTCOME))) {
-            is_found = true;
-            failure = (struct commit_result){ .status = status,
-                                              .key = chunk->keys[i],
-                                              .actual = result->meta.version };
-        }
-    }
-    if (failure.status == 0 || (!is_found && commit->applied == commit->total)) {
-        return (struct commit_result){ .outcome = COMMIT_READY };
-    }
-    if (commit_is_failed_condition(failure.status)) {
-        return commit_write_refused(failure.key, failure.actual);
-    }
-    failure.outcome = commit->unknown > 0 ? COMMIT_UNKNOWN : COMMIT_FAILED;
-    return failure;
-}
-
-/* Returns false if a write has failed, or if a cancel is pending and further writes remain. */
-static bool send_chunk(struct chunk *chunk, struct commit *commit)
-{
-    struct connection *connection = commit->connection;
-    bool is_large = chunk->count == 1 && write_is_large(chunk->keys[0]->newest);
-    int call_status =
-        is_large
-            ? connection_put_large(connection, &chunk->requests[0], &chunk->results[0])
-            : connection_call_many(connection, chunk->requests, chunk->count, chunk->results, true);
-
-    commit->result = count_results(chunk, call_status, commit);
-    connection->writes += chunk->count;
-    chunk_next(chunk);
-    if (!commit_is_ready(commit)) {
-        return false;
-    }
-    if (commit->applied == commit->total) {
-        commit_order_postpone_cancel(connection);
-    }
-    commit_order_note_applied(commit->applied, commit->total);
-    return connection->pending == NULL;
-}
-
-bool send_writes(struct commit *commit)
-{
-    MemoryContext context;
-    struct chunk *chunk = chunk_new(commit->count, &context);
-    bool is_good = true;
-
-    commit->is_individual = true;
-    for (struct write_key *key = write_buffer_first(commit->connection->buffer);
-         key != NULL && is_good; key = key->next[0]) {
-        if (commit_sends(key)) {
-            chunk_add(commit->connection, chunk, key);
-        }
-        if (chunk->count == CHUNK_WRITES || chunk->bytes >= CHUNK_BYTES ||
-            (chunk->count > 0 && key->next[0] == NULL)) {
-            is_good = send_chunk(chunk, commit);
-        }
-    }
-    MemoryContextDelete(context);
-    return is_good;
 }
