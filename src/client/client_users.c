@@ -132,18 +132,6 @@ bool file_access_is_standby(const struct cairn *cairn)
            cairn->core->heard_epoch <= topology->epoch;
 }
 
-bool file_access_can_patch(const struct cairn *cairn)
-{
-    const struct topology *topology = cairn->core->topology;
-    return topology && topology->feature_level >= LEVEL_0_4;
-}
-
-bool file_access_judges_sessions(const struct cairn *cairn)
-{
-    const struct topology *topology = cairn->core->topology;
-    return topology && topology->feature_level >= LEVEL_0_4;
-}
-
 bool cairn_same_cluster(const struct cairn *a, const struct cairn *b)
 {
     return a->core->has_cluster && b->core->has_cluster &&
@@ -412,10 +400,4 @@ int fences_read_page(struct cairn *cairn, struct fences_position *position, stru
                               fences_done, &listing, sockets_now_us(), &id);
     status = status ? status : client_wait_for(cairn, &listing.is_done, id);
     return status ? status : listing.status;
-}
-
-uint32_t versions_feature_level(const struct cairn *cairn)
-{
-    const struct topology *topology = core_topology(cairn->core);
-    return topology ? topology->feature_level : 0;
 }

@@ -77,10 +77,6 @@ void file_access_remove(struct cairn *cairn, const struct cairn_meta *file, cons
 /* Returns whether the cluster is known to be a standby, which refuses writes. It does not block. */
 bool file_access_is_standby(const struct cairn *cairn);
 
-/* Returns whether every primary judges the conditional delete of a mount's session record, so that a
- * rival may send it at once (request/files/session_judge.h). It does not block. */
-bool file_access_judges_sessions(const struct cairn *cairn);
-
 /* The condition of a SETATTR in a transaction that gives the file `id` its first number of extended
  * attributes (BATCH_IF_UNNUMBERED). */
 #define FILE_ACCESS_IF_UNNUMBERED ((enum cairn_condition)8)
@@ -94,8 +90,6 @@ bool file_access_judges_sessions(const struct cairn *cairn);
  * chunks, or if the value would grow by more bytes than the patch has. Nothing was applied then,
  * and the caller can put the whole value. */
 #define FILE_ACCESS_PATCH ((enum cairn_condition)9)
-/* Returns whether the cluster is known to take patches. It does not block. */
-bool file_access_can_patch(const struct cairn *cairn);
 
 /* Returns the bits of QUOTA_MARKED (base/quota.h) that apply to the key, as of the last renewal of
  * a cache lease. It does not block, and returns 0 for a handle without leases. */

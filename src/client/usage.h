@@ -12,7 +12,6 @@ struct usage_options {
     bool lists_keys; /* keys within that depth get rows of their own */
     void (*visit)(void *arg, const struct usage_row *row); /* must not use the handle */
     void *arg;
-    bool *is_partial; /* is set if a node of 0.3.0 has sent only the kinds up to USAGE_LINK */
 };
 
 /* Blocking. Reports the rows of all partitions, in no order, as far as the user may list the keys.

@@ -16,9 +16,6 @@
  * details. */
 int versions_raise(struct cairn *cairn, uint64_t above);
 
-/* The cluster's feature level (base/level.h), or 0 until the handle has received the topology. */
-uint32_t versions_feature_level(const struct cairn *cairn);
-
 /* Where a listing of fences continues. Zeroed at the start; partition is 0 again at the end. */
 struct fences_position {
     uint32_t partition;

@@ -805,11 +805,6 @@ void file_access_note_append(struct cairn *cairn, uint64_t request, size_t appen
     (void)cairn; /* it has the whole value */
 }
 
-bool file_access_can_patch(const struct cairn *cairn)
-{
-    return true;
-}
-
 void file_access_note_size(struct cairn *cairn, uint64_t request, uint64_t value_size)
 {
     (void)cairn; /* it has no connections */
@@ -884,11 +879,6 @@ void reporter_send(struct reporter *reporter, const struct reporter_facts *facts
 void reporter_close(struct reporter *reporter, const struct reporter_facts *facts, uint32_t wait_ms)
 {
     abort();
-}
-
-bool file_access_judges_sessions(const struct cairn *cairn)
-{
-    return true;
 }
 
 unsigned file_access_exceeded_quotas(const struct cairn *cairn, const void *key, size_t key_size)

@@ -9,11 +9,6 @@ void content_local_renew(struct cairn_content *content)
 {
 }
 
-bool content_local_can_move(const struct cairn *cairn)
-{
-    return true;
-}
-
 int content_local_convert(struct cairn_content *content)
 {
     return CAIRN_UNSUPPORTED;

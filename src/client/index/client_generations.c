@@ -8,26 +8,10 @@
 #include "client/index/generation_ask.h"
 #include "client/index/indexes.h"
 #include "query/generation_list.h"
-#include "base/level.h"
-
-bool cairn_generation_is_supported(const struct cairn *cairn)
-{
-    return true;
-}
 
 bool cairn_generation_has_publishers(const struct cairn *cairn)
 {
     return !file_access_is_standby(cairn);
-}
-
-bool cairn_generation_allows_owned(const struct cairn *cairn)
-{
-    return cairn->core->topology && cairn->core->topology->feature_level >= LEVEL_0_5;
-}
-
-bool cairn_generation_allows_key_indexes(const struct cairn *cairn)
-{
-    return cairn->core->topology && cairn->core->topology->feature_level >= LEVEL_0_6;
 }
 
 void cairn_generation_cluster(const struct cairn *cairn, char out[CAIRN_GENERATION_CLUSTER_BYTES])

@@ -11,14 +11,8 @@ struct cairn_generation {
     uint32_t changes; /* cairn_generation_changes, as of this answer */
 };
 
-/* Whether the handle has seen that the cluster is at feature level 15. */
-bool cairn_generation_is_supported(const struct cairn *cairn);
 /* Returns false on a standby, where nobody can publish or take a row lock. */
 bool cairn_generation_has_publishers(const struct cairn *cairn);
-/* Whether the handle has seen feature level 16, which the definitions of owned tables need. */
-bool cairn_generation_allows_owned(const struct cairn *cairn);
-/* The same for level 17, from which all nodes know key indexes (query/index_name.h). */
-bool cairn_generation_allows_key_indexes(const struct cairn *cairn);
 /* Writes the cluster's id in hexadecimal, or "" if no node has answered yet. */
 enum { CAIRN_GENERATION_CLUSTER_BYTES = 33 };
 void cairn_generation_cluster(const struct cairn *cairn, char out[CAIRN_GENERATION_CLUSTER_BYTES]);

@@ -6,7 +6,6 @@
  * until it succeeds or fails with another error. A blocking write that fails may have changed part
  * of the content, but other clients see no change before a store. The caller frees a content with
  * cairn_content_close. */
-#include "base/level.h"
 #include "client/client_private.h"
 #include "client/large/content.h"
 #include "client/large/content_expect.h"
@@ -131,12 +130,6 @@ void content_local_renew(struct cairn_content *content)
 {
     sockets_touch(content->cairn->sockets);
     core_content_renew(content->content);
-}
-
-bool content_local_can_move(const struct cairn *cairn)
-{
-    const struct topology *topology = core_topology(cairn->core);
-    return topology && topology->feature_level >= LEVEL_0_4;
 }
 
 struct content_chunks content_local_chunks(const struct cairn_content *content)

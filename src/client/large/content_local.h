@@ -28,10 +28,6 @@ void content_local_renew(struct cairn_content *content);
 /* Whether the nodes have discarded a staged chunk that had no copy. No store can succeed then. */
 bool content_local_is_lost(const struct cairn_content *content);
 
-/* Whether the cluster is known to let every user move any number of large values in a transaction.
- * It does not block. */
-bool content_local_can_move(const struct cairn *cairn);
-
 struct content_chunks {
     uint32_t bytes;
     /* Smaller if the chunks can be split, larger if the value has outgrown them, else the same. */

@@ -4,7 +4,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/level.h"
 #include "base/reference.h"
 #include "client/client_cursor.h"
 #include "client/core_private.h"
@@ -114,22 +113,6 @@ void client_scan_only(struct cairn_scan *scan, bool (*wants)(void *arg, size_t p
 _Static_assert((int)CAIRN_NUMBERS_MAX == (int)LIMIT_SCAN_NUMBERS &&
                    CAIRN_NUMBERS_PREFIX_BYTES_MAX + KEY_NUMBER_BYTES_MAX == LIMIT_KEY_BYTES,
                "scan_numbers.h states the limits");
-
-static int check_level(struct cairn *cairn, uint32_t level)
-{
-    int status = client_wait_for_topology(cairn, 0);
-    return status == 0 && cairn->core->topology->feature_level < level ? ERR_UNSUPPORTED : status;
-}
-
-int cairn_scan_numbers_check(struct cairn *cairn)
-{
-    return check_level(cairn, LEVEL_0_4);
-}
-
-int cairn_scan_case_check(struct cairn *cairn)
-{
-    return check_level(cairn, LEVEL_0_7);
-}
 
 void cairn_scan_only_numbers(struct cairn_scan *scan, const struct cairn_numbers *numbers)
 {

@@ -15,12 +15,9 @@ struct cairn_numbers {
     uint32_t count;
 };
 
-/* Returns 0 if the cluster has feature level 15, and CAIRN_UNSUPPORTED if not. It waits for the
- * topology if the handle has none yet, and can fail as that does. */
-int cairn_scan_numbers_check(struct cairn *cairn);
 /* Limits a scan to those keys of its range that are among `numbers`, which it copies. They must be
- * within the limits above. Call it after a successful check, and before the scan is read. The scan
- * must neither count nor fold keys. Its entries come in key order, whatever its query allows. */
+ * within the limits above. Call it before the scan is read. The scan must neither count nor fold
+ * keys. Its entries come in key order, whatever its query allows. */
 void cairn_scan_only_numbers(struct cairn_scan *scan, const struct cairn_numbers *numbers);
 
 #endif
