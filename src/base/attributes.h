@@ -21,9 +21,9 @@ enum attribute_mask {
     ATTRIBUTE_FLAGS = 16,
     ATTRIBUTE_EXPIRES = 32,
     ATTRIBUTE_ALL = 63, /* those that users see, and the only ones in the mask of a message */
-    /* From LEVEL_0_2: `id` or `ctime_us` is not 0 (file_id.h). */
+    /* `id` or `ctime_us` is not 0 (file_id.h). */
     ATTRIBUTE_IDENTITY = 128,
-    /* From LEVEL_0_3, only in a transaction's put: the record keeps no old mode or owner. */
+    /* Only in a transaction's put: the record keeps no old mode or owner. */
     ATTRIBUTE_REPLACES = 256,
 };
 

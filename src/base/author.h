@@ -3,21 +3,20 @@
  * The *user* is the principal that a node authenticated. The *claim* is text of the form
  * "KIND:NAME" that the client supplies and nobody verifies. Either may be empty.
  *
- * A *label* names one run of a program, and is not verified either. From LEVEL_0_3 on, the claim of
- * a labelled write is sent and stored as the *author text*
+ * A *label* names one run of a program, and is not verified either. The claim of a labelled
+ * write is sent and stored as the *author text*
  *
  *     CLAIM 0x1f LABELS 0x1f HOST
  *
- * A claim has no control characters, so the text of an unlabelled write is just its claim, as in
- * 0.2.0. A node splits the text before it reports a change, so clients see the claim unchanged.
+ * A claim has no control characters, so the text of an unlabelled write is just its claim.
+ * A node splits the text before it reports a change, so clients see the claim unchanged.
  *
  * LABELS is one label, unless a mount has stored the changes of several writers in one write. It is
  * then a list with commas, in which AUTHOR_OTHERS stands for the writers that it does not name.
  *
  * The node that authenticates the client puts the author into the command. When it forwards a
  * write, it sends the name in Session.user, which nodes ignore in a client's request. A transaction
- * has its author only in the decision. Below LEVEL_0_3, the client and the node both cut the label
- * off.
+ * has its author only in the decision.
  *
  * Commands carry the author even if no rule covers the key. That costs 10 bytes plus the two names,
  * and nothing for a write without an author. In return, a write needs no knowledge of the rules,

@@ -21,12 +21,11 @@
  * All conditions are evaluated before the first write, so the order of items does not matter. No
  * key may be written twice.
  *
- * From LEVEL_0_2, a conditional delete may have ATTRIBUTE_FLAGS. That is a further condition: the
+ * A conditional delete may have ATTRIBUTE_FLAGS. That is a further condition: the
  * record must refer to the same list of extended attributes as these flags (request/files/tickets.c).
  *
- * From LEVEL_0_2, a BATCH_RANGE item is a condition on a key range. Its key is not a user's key
- * (batch_range.h). Older nodes refuse the kind as malformed. The same holds for forwarding notes
- * (batch_note.h), BATCH_IF_ID, ancestors and ATTRIBUTE_IDENTITY.
+ * A BATCH_RANGE item is a condition on a key range. Its key is not a user's key
+ * (batch_range.h).
  *
  * A *fence* is a number that grows with each holder of a lock. The client packs items with
  * batch_item_pack (client/txn/txn.c); the node that receives them and every replica read them
@@ -60,11 +59,11 @@ enum batch_condition {
     BATCH_IF_PRESENT,
     BATCH_IF_VALUE,
     BATCH_IF_ID,
-    /* From LEVEL_0_3, for BATCH_CHECK: the row lock whose token is `version` is still held, unless
+    /* For BATCH_CHECK: the row lock whose token is `version` is still held, unless
      * that is 0, and the part's writes meet no other owner's lock (request/lock/row_locks.h).
      * `expected` may declare the unique indexes that were enforced (request/lock/unique_guard.h). */
     BATCH_IF_LOCKED,
-    /* From LEVEL_0_4, for BATCH_SETATTR: as BATCH_IF_ID, and the record is no directory marker and
+    /* For BATCH_SETATTR: as BATCH_IF_ID, and the record is no directory marker and
      * refers to no list of extended attributes (T7 in request/files/tickets.c). */
     BATCH_IF_UNNUMBERED = 8,
 };
@@ -112,13 +111,6 @@ static inline bool batch_may_detach_xattrs(const struct batch_item *item)
 {
     bool sets_flags = item->kind == BATCH_PUT && (item->attributes.mask & ATTRIBUTE_FLAGS);
     return (item->kind == BATCH_DELETE || sets_flags) && item->condition != BATCH_IF_ABSENT;
-}
-
-/* Whether the item uses file identity, which needs LEVEL_0_2. */
-static inline bool batch_uses_ids(const struct batch_item *item)
-{
-    return batch_is_note(item) || item->condition == BATCH_IF_ID || item->ancestors.size > 0 ||
-           (item->attributes.mask & ATTRIBUTE_IDENTITY);
 }
 
 size_t batch_item_size(const struct batch_item *item);

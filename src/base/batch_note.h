@@ -1,4 +1,4 @@
-/* Forwarding notes in a batch (batch.h), from LEVEL_0_2 on. A note says that the file or directory
+/* Forwarding notes in a batch (batch.h). A note says that the file or directory
  * with some id has moved from one key to another. store/files/store_notes.c keeps the notes.
  *
  * BATCH_FILE_NOTE goes to the partition of its key, which is the file's old key. Its value is:
@@ -11,7 +11,7 @@
  * An *arrival* has the file's new key as its key, and the old key in its value. It removes the note
  * that the file once left there, and tells history where the file came from.
  *
- * A *key note* (pgext/txn/key_note.h) needs LEVEL_0_4. Its id is BATCH_KEY_NOTE_ID, or
+ * A *key note* (pgext/txn/key_note.h) has the id BATCH_KEY_NOTE_ID, or
  * BATCH_RANGE_NOTE_ID if its two keys are the bounds of a range. It has no ancestors and no
  * arrival.
  *

@@ -7,7 +7,6 @@
 const char batch_range_limit_text[] =
     "a transaction may check at most 256 key ranges, with 16,384 keys and 64 MiB of values per "
     "partition in total (fewer than 16 partitions count as 16); use narrower ranges";
-const char batch_range_level_text[] = "range conditions require Cairn 0.2.0; upgrade all nodes";
 
 void range_summary_add(struct range_summary *summary, struct span key, uint64_t version,
                        uint64_t bytes)

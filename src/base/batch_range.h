@@ -1,4 +1,4 @@
-/* Range conditions: the items of kind BATCH_RANGE in a batch (batch.h), from LEVEL_0_2 on.
+/* Range conditions: the items of kind BATCH_RANGE in a batch (batch.h).
  *
  * A range condition requires that the keys in [from, to) and their versions are those that the
  * client has read. Keys are spread by hash, so the condition has one item for every partition. The
@@ -20,8 +20,7 @@
  * Nothing here allocates. Unpacked bounds point into the item.
  *
  * One transaction may announce 16,384 keys and 64 MiB per partition. The user must be allowed to
- * list the whole range. Otherwise the result would reveal changes of hidden keys. Nodes of 0.1.0
- * refuse the item as malformed.
+ * list the whole range. Otherwise the result would reveal changes of hidden keys.
  *
  * The client starts no new attempt of such a transaction in the last 200 ms (at most a fifth of the
  * timeout). Its answer might come too late, which would turn a conflict into an unknown outcome. */
@@ -38,8 +37,8 @@ enum {
     BATCH_RANGE_KEYS_MAX = 16384,     /* per partition (limit_scaled) */
     BATCH_RANGE_BYTES_MAX = 64 << 20, /* the same; a directory that the mount renames */
 };
-/* What the user is told about these limits, and about a cluster below LEVEL_0_2. */
-extern const char batch_range_limit_text[], batch_range_level_text[];
+/* What the user is told about these limits. */
+extern const char batch_range_limit_text[];
 
 enum {
     BATCH_RANGE_BOUND_BYTES = LIMIT_KEY_BYTES + 1, /* as in a scan */

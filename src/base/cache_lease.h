@@ -8,8 +8,7 @@
  * Writing a directory's marker key, "a/b/", changes the name "a/b".
  *
  * Leases, suppressions and recalls travel as *items*: a kind (1 byte), a size (2 bytes) and a path.
- * Clients of 0.1.0 get their recalls as name hashes instead. The iterators allocate nothing and
- * return spans that point into their input. */
+ * The iterators allocate nothing and return spans that point into their input. */
 #ifndef BASE_CACHE_LEASE_H
 #define BASE_CACHE_LEASE_H
 
@@ -46,10 +45,10 @@ enum cache_lease_kind {
     CACHE_LEASE_TREE,
     CACHE_LEASE_SUPPRESS_ADDS,
     CACHE_LEASE_SUPPRESS_REMOVES,
-    CACHE_LEASE_NAME, /* from LEVEL_0_3 on */
+    CACHE_LEASE_NAME,
     CACHE_LEASE_KINDS,
     /* Added to a kind. */
-    CACHE_LEASE_UNLESS_SHARED = 64, /* see CACHE_LEASE_SHARED; from LEVEL_0_3 on */
+    CACHE_LEASE_UNLESS_SHARED = 64, /* see CACHE_LEASE_SHARED */
     CACHE_LEASE_RETURN = 128,
 };
 
@@ -73,8 +72,7 @@ enum {
     CACHE_LEASE_CHANGES = CACHE_LEASE_ADDS | CACHE_LEASE_REMOVES,
     CACHE_LEASE_BELOW = 4,  /* of a key below this directory, where the holder has no lease */
     CACHE_LEASE_PREFIX = 8, /* of any keys that begin with this directory */
-    /* With ADDS: only attributes change, so the name still leads to the same file. Clients before
-     * 0.3.0 ignore this bit. */
+    /* With ADDS: only attributes change, so the name still leads to the same file. */
     CACHE_LEASE_ATTRIBUTES = 16,
 };
 

@@ -9,7 +9,7 @@
 enum { DATE_ZONE_BYTES = 8 };
 
 enum date_form {
-    DATE_ISO,       /* ISO 8601 without a zone's name; the only form that 0.2.0 nodes read */
+    DATE_ISO,       /* ISO 8601 without a zone's name; the only form that is sent to nodes */
     DATE_ABSOLUTE,  /* any other form that has a year, and @SECONDS */
     DATE_TODAY,     /* `fields` has only the time of day */
     DATE_YESTERDAY, /* likewise */

@@ -2,7 +2,7 @@
  * same numbers, and both are stored, so the functions must never change.
  *
  * A path is a key, so the store alone cannot tell a file from another one that takes its name
- * later. From feature level 13, a record may therefore store a 64-bit id and a change time. A
+ * later. A record may therefore store a 64-bit id and a change time. A
  * record without an id has a *derived* one: a hash of its key and version. The derived id includes
  * the version because a rename stores it under the new key. A hash of the key alone would give the
  * next file under the old name the same inode number as the renamed one.
@@ -11,7 +11,7 @@
  *
  *   it carries an id                                        that id
  *   a put to an absent key, or over a hard link's record    none
- *   a put that sets flags                                   none (0.1.0's rename over a file)
+ *   a put that sets flags                                   none (old logs rename in that way)
  *   a put over a record without id, mode, owner or flags    none
  *   any other put, and any setattr                          the old id; a derived one is stored now
  *
@@ -37,9 +37,6 @@
 
 #include "base/bytes.h"
 #include "base/hash.h"
-
-/* What the user is told about a cluster below LEVEL_0_2. */
-#define FILE_ID_LEVEL_TEXT "file ids need Cairn 0.2.0 on all nodes; upgrade the nodes first"
 
 /* Returns the id of a record that stores none. It depends on the version because a rename takes the
  * id along, and the next file under the old name must get another one. */

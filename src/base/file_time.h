@@ -1,9 +1,8 @@
 /* The *mark* in a file's modification time. A mount sets it while it renames the file's directory
  * (fuse/inode/meta.h). It is not part of the time, so every reader must remove it.
  *
- * A time is signed, and its bits 58 to 62 are copies of the sign. A mark flips bit 62. Mounts of
- * 0.1.0 mark the files that they rename in the same way, and keep their own number in the other four
- * bits. */
+ * A time is signed, and its bits 58 to 62 are copies of the sign. A mark flips bit 62. In the
+ * data of 0.1.0, a renamed file has the same mark, and a number in the other four bits. */
 #ifndef BASE_FILE_TIME_H
 #define BASE_FILE_TIME_H
 

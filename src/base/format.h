@@ -10,12 +10,9 @@
  *    Data counts as damaged only if its checksum is wrong, so the checksum is verified first.
  * 4. The format number that a node checks at startup (in a segment's header and in the store's
  *    identity) is raised before the first item of a new kind is written, however small the change.
- *    Builds older than this rule mistook single records of a new kind for damage and removed them
- *    during repair.
  *
- * History (LEVEL_0_2) adds kinds of state and a longer meta record without a new number. Both are
- * written only once a cluster of that level has a rule or a snapshot, and older builds stop at the
- * level in the node's topology (store/history/store_history.h).
+ * History (LEVEL_0_2) has added kinds of state and a longer meta record without a new number
+ * (store/history/store_history.h).
  *
  * Chunk files (LEVEL_0_4) raise only the number in the store's identity. That covers the log's
  * records too, because a node opens its store before its log.
@@ -44,8 +41,8 @@
 
 /* FORMAT_X is the format that this build writes, and FORMAT_X_READ the highest that it reads. For
  * segments, the store's identity and meta records, and replica snapshots (IMAGE), the written
- * format depends on the feature level (level_format in base/level.h); FORMAT_X_FIRST is the one for
- * level 1, where it differs. The format of records and sessions depends only on the log entry,
+ * format depends on the feature level (level_format in base/level_stored.h); FORMAT_X_FIRST is the
+ * one for level 1, where it differs. The format of records and sessions depends only on the log entry,
  * because replicas compare them. */
 enum {
     FORMAT_LOG = 1, /* segments with their batches and records, and the votes file */

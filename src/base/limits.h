@@ -61,7 +61,7 @@ enum {
     LIMIT_REPLICAS = 9,
     /* Whom a replica deals with in its group: the members, and on their way to be such as many as fit; the others wait. */
     LIMIT_RAFT_PEERS = LIMIT_REPLICAS + 1,
-    /* A cluster with fewer partitions needs LEVEL_0_4, and has the totals of so many (limit_scaled). */
+    /* A cluster with fewer partitions has the totals of so many (limit_scaled). */
     LIMIT_PARTITIONS_BASE = 16,
     LIMIT_PARTITIONS_MAX = 4096,
     /* The name of a node or of a cluster: it stands in every line of a log and in tables. Longer: refused at the start. */

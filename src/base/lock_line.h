@@ -9,7 +9,7 @@
 
 #include "base/bytes.h"
 
-/* This session never exists, so mounts before 0.4.0 discard its lines as those of a dead host. */
+/* The session of a waiter's lines. No real session has this number. */
 #define LOCK_WAITER_SESSION UINT64_MAX
 
 /* A session whose last heartbeat is this old is dead, and others may end it. Its own mount stops

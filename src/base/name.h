@@ -17,7 +17,7 @@
  * A version is unique only within one record, and a key can show the versions of several: its own,
  * and those of each inode that it links to. The mount must not confuse them, so its handle adds an
  * offset to the version of an inode that it reaches through a link, and subtracts it from a condition
- * (client/file_access.h). Other handles show the stored version, as in 0.1.0.
+ * (client/file_access.h). Other handles show the stored version.
  *
  *   below 2^52     a stored version (docs/internals/decisions.md says why it stays there)
  *   below 2^62     an inode's version with the offset, which depends on NUMBER
@@ -35,9 +35,7 @@
  *
  * A watch on a link reports when the link is created, removed or pointed at another inode. A write
  * to the inode is reported under the inode's key. Reporting it under every link would require a
- * list of links in each inode and a write to each link.
- *
- * Hard links need feature level 10 (LEVEL_NAMES). Below that level, `ln` fails with EPERM. */
+ * list of links in each inode and a write to each link. */
 #ifndef BASE_NAME_H
 #define BASE_NAME_H
 

@@ -1,5 +1,5 @@
 /* A patch describes a value by how it differs from an earlier one: its new size and the written
- * ranges. From LEVEL_0_4 on, a put with the condition PATCH has a patch as its value, in the
+ * ranges. A put with the condition PATCH has a patch as its value, in the
  * request and in the log. store/store_patch.c says what the nodes do with it.
  *
  *   offset size field
@@ -21,7 +21,7 @@
  * It fails with these errors:
  *
  *   - ERR_CONDITION_FAILED if the version differs, or the key is absent.
- *   - ERR_UNSUPPORTED below LEVEL_0_4, if the value is stored in chunks, or if it would grow by
+ *   - ERR_UNSUPPORTED if the value is stored in chunks, or if it would grow by
  *     more bytes than the patch has. The caller then puts the whole value.
  *   - ERR_USAGE from the library, or ERR_BAD_REQUEST from a node, if the ranges break the rules
  *     above or number more than 4,096.

@@ -1,8 +1,8 @@
 /* Parses the text that names a point in the past; see "POINTS" in client/cairn.h.
  *
  * There are two steps. The client translates what the user wrote into the forms that nodes read
- * (point_translate), because only it knows the user's time zone, and because 0.2.0 nodes know no
- * other forms. The coordinator of history parses those (point_parse) and turns them into a commit
+ * (point_translate), because only it knows the user's time zone.
+ * The coordinator of history parses those (point_parse) and turns them into a commit
  * time (request/history/verb_history_resolve.c). */
 #ifndef BASE_POINT_H
 #define BASE_POINT_H

@@ -13,9 +13,9 @@
  *       44    … the inodes' numbers, 8 bytes each and ascending; the prefix
  *        …    8 the full charge, with flag 2
  *
- * The flags 2 and 4 need LEVEL_0_4. Nothing here allocates, except to extend the caller's buffer.
+ * Nothing here allocates, except to extend the caller's buffer.
  *
- * The list is a setting (node/node_settings.h), from feature level 14. It has each quota's usage as
+ * The list is a setting (node/node_settings.h). It has each quota's usage as
  * of its last change of state. Every node derives the state from these numbers. A new limit
  * therefore takes effect with the write that sets it. */
 #ifndef BASE_QUOTA_H

@@ -9,8 +9,7 @@
  *        8    4 number of the chunk's bytes after the slice
  *       12    4 their CRC32C
  *
- * The whole chunk is always a valid answer too. Nodes before 0.6.0 ignore the range, and do not
- * forward it, so slices need no feature level. */
+ * The whole chunk is always a valid answer too. */
 #ifndef BASE_SLICE_H
 #define BASE_SLICE_H
 

@@ -1,5 +1,5 @@
 /* The temporary keys of an undo. They are its receipts (client/undo/undo_receipt.c) and, in
- * 0.2.0, its copies of large values. Logs omit them, and no rule excludes them. */
+ * the data of 0.2.0, its copies of large values. Logs omit them, and no rule excludes them. */
 #ifndef BASE_UNDO_KEY_H
 #define BASE_UNDO_KEY_H
 

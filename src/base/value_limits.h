@@ -8,9 +8,8 @@
 /* The default of --value-bytes, and its maximum. */
 #define VALUE_LARGEST_BYTES ((uint64_t)256 << 30)
 
-/* The largest value that a client reads whole, into memory (client/large/whole_values.h). It was the
- * default of --value-bytes up to 0.4.0. Nodes on which that option is set announce no such limit,
- * because their clients could always read every value whole. */
+/* The largest value that a client reads whole, into memory (client/large/whole_values.h). Nodes on
+ * which --value-bytes is set announce no such limit, because the operator has chosen one. */
 #define VALUE_WHOLE_BYTES ((uint64_t)1 << 30)
 
 _Static_assert(VALUE_LARGEST_BYTES / CHUNK_BYTES * REFERENCE_PIECE_BYTES <=

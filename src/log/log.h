@@ -85,7 +85,7 @@ const struct log_group_start *log_group_at(const struct log *log, size_t i);
  * that holds something of it. */
 void log_group_add(struct log *log, uint32_t group, uint64_t replica, uint64_t start_index, uint64_t start_term);
 
-/* The replica has ended: its log is empty from now on, and it is not to be opened again. From LEVEL_MEMBERS on; before, log_reset empties it. */
+/* The replica has ended: its log is empty from now on, and it is not to be opened again. */
 void log_group_end(struct log *log, uint32_t group);
 /* Whether the record of log_group_end is durable. */
 bool log_group_has_ended(const struct log *log, uint32_t group);

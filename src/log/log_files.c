@@ -35,7 +35,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
-#include "base/level.h"
+#include "base/level_stored.h"
 #include "env/whole_file.h"
 
 #define SUFFIX ".chunk"

@@ -30,7 +30,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
-#include "base/level.h"
+#include "base/level_stored.h"
 #include "base/mem.h"
 
 enum { TAG_BYTES = 8, KIND_HEAD = 1, KIND_BODY = 2 };

@@ -120,7 +120,7 @@ struct holder_question {
 struct holder {
     /* The client's id, and a random id for its current period of uninterrupted lease. */
     uint64_t id, incarnation;
-    uint64_t sequence; /* of its latest request; 0: a client of 0.1.0 */
+    uint64_t sequence; /* of its latest request */
     uint64_t rights;   /* identifies its read permissions */
     uint64_t *share;   /* counts its user's holders, and is decremented at its end; NULL: none */
     /* For partial leases: the key ranges that it may read, as pairs of items (first key, end). */
@@ -213,8 +213,8 @@ uint64_t lease_gate_first(struct lease_gate *gate);
 bool lease_gate_would_stall(struct lease_gate *gate, struct cache_leases *cache_leases,
                             const struct blob *payload);
 
-/* Appends unsent recalls to `out`, as items or for a client of 0.1.0 as name hashes, and marks them
- * as sent. Returns false if out of memory. */
+/* Appends unsent recalls to `out` as items, and marks them as sent.
+ * Returns false if out of memory. */
 bool holder_take_recalls(struct cache_leases *cache_leases, struct holder *holder, struct buf *out);
 /* Notes that the holder has dropped the names of all recalls up to this number. */
 void holder_dropped(struct cache_leases *cache_leases, struct holder *holder, uint64_t number);

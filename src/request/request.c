@@ -46,7 +46,6 @@ void request_origin_init(struct request_origin *origin,
     origin->client = NULL;
     origin->account = NULL;
     origin->account_seen = 0;
-    origin->level = 0;
     list_init(&origin->requests);
     list_init(&origin->row_locks);
     origin->voucher = (struct row_lock_voucher){ 0 };

@@ -61,7 +61,6 @@ struct request_traffic {
 struct request_origin {
     bool is_node;   /* another node of the cluster */
     bool is_restorer; /* clients only: see request_standby.c */
-    uint32_t level;   /* clients only: the highest feature level that it knows */
     struct principal *principal; /* clients only: its credentials; may be NULL */
     struct request_client *client; /* clients only, from requests_add_client on */
     struct account *account;       /* clients only: that of its user, or NULL */

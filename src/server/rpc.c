@@ -347,7 +347,6 @@ static void on_hello(struct client *client, const struct frame *frame)
     size_t revoked_size = 0;
     if (hello && !is_node) {
         take_principal(client, hello);
-        client->origin.level = hello->level;
         client->origin.is_restorer = hello->is_restorer;
         snprintf(client->listed.program, sizeof client->listed.program, "%s", hello->name);
         snprintf(client->listed.host, sizeof client->listed.host, "%s", hello->host);

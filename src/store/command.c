@@ -8,6 +8,7 @@
 #include "base/file_id.h"
 #include "base/hash.h"
 #include "base/hlc.h"
+#include "base/level_stored.h"
 #include "base/limits.h"
 #include "base/patch.h"
 #include "raft/members.h"

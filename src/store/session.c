@@ -17,7 +17,7 @@
  *       to the client's time, because the answer may be that of an abort without that time.
  *   I4  Made-up client times cannot fill the table for ever: a full table forgets the sessions that
  *       are more than SESSION_AHEAD_US ahead of the log. Only then is I3 given up for them. Entries
- *       below LEVEL_0_2 instead cap the client's time there, as older nodes do.
+ *       below LEVEL_0_2 instead cap the client's time there.
  *
  * A packed session (little-endian):
  *
@@ -35,7 +35,7 @@
 #include "base/format.h"
 #include "base/hash.h"
 #include "base/hlc.h"
-#include "base/level.h"
+#include "base/level_stored.h"
 #include "base/limits.h"
 #include "base/mem.h"
 

@@ -7,6 +7,7 @@
 #include "base/hash.h"
 #include "base/hlc.h"
 #include "base/internal_key.h"
+#include "base/level_stored.h"
 #include "base/limits.h"
 #include "base/name.h"
 #include "raft/members.h"
@@ -367,7 +368,7 @@ static uint64_t written_id(const struct command *command, const struct present *
     if (given->id != 0 || !present->exists) {
         return given->id;
     }
-    /* Another file takes the key: a mount of 0.1.0 renames, or a hard link is replaced. */
+    /* Another file takes the key: an old log renames in this way, or a hard link is replaced. */
     if (is_put && ((given->mask & ATTRIBUTE_FLAGS) || attributes_are_name(old))) {
         return 0;
     }

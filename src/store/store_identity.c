@@ -14,7 +14,7 @@
 #include "store/store_private.h"
 
 #include "base/hash.h"
-#include "base/level.h"
+#include "base/level_stored.h"
 #include "base/logger.h"
 
 #define STORE_MAGIC "CAIRNSTO"

@@ -30,7 +30,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
-#include "base/level.h"
+#include "base/level_stored.h"
 #include "store/large/chunk_files.h"
 #include "store/store_image.h"
 

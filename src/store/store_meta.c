@@ -34,7 +34,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
-#include "base/level.h"
+#include "base/level_stored.h"
 
 enum {
     META_HAS_ATTRIBUTES = 1,

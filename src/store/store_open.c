@@ -7,7 +7,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
-#include "base/level.h"
+#include "base/level_stored.h"
 #include "base/limits.h"
 #include "env/memory_fit.h"
 #include "store/large/chunk_files.h"

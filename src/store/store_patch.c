@@ -1,5 +1,5 @@
 /* Plans a put whose value is a patch (base/patch.h). The result is an ordinary record, so flushes,
- * replica snapshots, indexes and released clients see no difference.
+ * replica snapshots, indexes and clients see no difference.
  *
  * The cost of a patch must not depend on the size of the value. So its checksum is derived from the
  * old one, and a large value is changed where it lies in the active generation. If anything else

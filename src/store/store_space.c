@@ -8,7 +8,7 @@
  *   beyond --map-bytes is refused, and smaller ones continue.
  * - If a flush or a stage finds the map full all the same, the map grows by the free pages of the
  *   file. Admission cannot prevent that case: a follower's file may be more fragmented than its
- *   primary's, and releases before 0.3.0 admitted such writes.
+ *   primary's, and an old log can have such writes.
  *
  * Thread: the store_measure functions run on the flush thread once the store is open; all others
  * run on the loop. */

@@ -16,7 +16,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
-#include "base/level.h"
+#include "base/level_stored.h"
 #include "base/slice.h"
 #include "store/large/chunk_files.h"
 

@@ -83,6 +83,10 @@ my %SAMPLES = (
         'pgext/a.h installs a hook', 'pgext/txn/b.h installs a hook' ],
     'JSON from HTTP clients goes through rest_json_parse' =>
         [ { 'src/door/a.h' => "json_loadb(body, size, 0, NULL);\n" }, 'src/door/a.h calls json_load' ],
+    'only replay and stored formats know the levels up to the floor' => [
+        { 'src/base/level_stored.h' => "    LEVEL_0_2 = 13,\n", 'src/store/a.h' => "level >= LEVEL_0_2\n",
+          'src/raft/b.h' => "/* From LEVEL_0_2 on. */ LEVEL_0_8\n", 'fuse/ops/c.h' => "feature_level < 15\n" },
+        'fuse/ops/c.h has feature_level < 15', 'src/raft/b.h has LEVEL_0_2' ],
     'file names are unique' => [ { 'src/raft/state.h' => '' }, "src/raft/state.h has another file's name" ],
     'no clock, random number, thread, socket or file outside env/' => [
         { 'src/raft/a.c' => 'int __pread64_chk(void), rand(void); int f(void) { return __pread64_chk() + rand(); }' },

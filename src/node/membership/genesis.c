@@ -29,7 +29,7 @@
 #include <ctype.h>
 
 #include "base/check.h"
-#include "base/level.h"
+#include "base/level_stored.h"
 #include "cluster/placement.h"
 #include "node/membership/displaced.h"
 #include "node/membership/heard_topology.h"

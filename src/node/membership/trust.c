@@ -2,6 +2,7 @@
 #include "node/membership/trust.h"
 
 #include "base/check.h"
+#include "base/level_stored.h"
 #include "node/node_private.h"
 #include "wire/tls.h"
 #include "wire/tls_certificate.h"

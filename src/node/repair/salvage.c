@@ -54,7 +54,7 @@
  * V13 A recovery can be repeated at any point. It takes nodes of which only some have switched, and
  *    it chooses again wherever the earlier choice has not reached the log.
  * V14 A lost node counts as removed, so its certificates do not work for a later node of its name
- *    (membership/revocations.h). That needs LEVEL_0_8: an older node does not learn of the recovery
+ *    (membership/revocations.h). That needs LEVEL_0_8: a node of 0.7.0 does not learn of the recovery
  *    (V3) from a node that refuses its certificate.
  *
  * After a partition was lost, group numbers no longer ascend in the topology. A prepared part of a

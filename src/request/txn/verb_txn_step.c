@@ -32,6 +32,7 @@
  * ERR_UNAVAILABLE. */
 #include "base/batch_note.h"
 #include "base/check.h"
+#include "base/level_stored.h"
 #include "proto/peer.pb-c.h"
 #include "request/files/xattr_guard.h"
 #include "request/txn/verb_txn_private.h"

@@ -33,6 +33,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/hlc.h"
+#include "base/level_stored.h"
 #include "query/key_numbers.h"
 
 enum {

@@ -689,7 +689,7 @@ uint64_t history_table_digest(const struct history_table *table)
                  snapshot->state.bytes;
     }
     if (!has_extension(table)) {
-        return digest; /* as in 0.2.0 */
+        return digest; /* the digest that was stored before tables had extensions */
     }
     digest = hash_key(digest + table->held_until, history_position_span(&table->shed));
     for (size_t i = 0; i < table->rule_count; i++) {

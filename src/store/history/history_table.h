@@ -17,7 +17,7 @@
  * The table stores when each exclusion was added and lifted. The rule lacks the matching changes of
  * that period, so it answers for such a key only from the lifting on. A scan treats the key as
  * absent without looking it up. The log leaves out its entries. As the other key of a rename, it is
- * sent in the field excluded_key, which only the undo reads, and which 0.2.0 ignores. Entries from
+ * sent in the field excluded_key, which only the undo reads. Entries from
  * before the exclusion stay until they are trimmed, which keeps the rule's bytes exact, but a sweep
  * purges their values. */
 #ifndef STORE_HISTORY_TABLE_H

@@ -22,6 +22,7 @@
 #include "base/batch_note.h"
 #include "base/check.h"
 #include "base/file_id.h"
+#include "base/level_stored.h"
 #include "store/changes.h"
 
 enum {

@@ -11,7 +11,7 @@
  *       57    … the last key that the build has passed
  *
  * A chain (X7) is stored like a state, with its `since` in place of the fingerprint. Its key is one
- * byte longer, so 0.3.0 ignores it. */
+ * byte longer. */
 #include "store/index/index_private.h"
 
 #include <stdlib.h>

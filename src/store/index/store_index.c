@@ -26,7 +26,7 @@ static uint64_t fingerprint(const struct index_definition *definition)
                                      field->scale };
         hash = hash_key(hash_key(hash, span_of(numbers, sizeof numbers)), field->path);
     }
-    return definition->is_unique ? hash_u64(hash) : hash; /* 0.3.0 keeps no mirror */
+    return definition->is_unique ? hash_u64(hash) : hash; /* a state of 0.3.0 has no mirror */
 }
 
 static struct span copy_span(struct buf *room, struct span span)

@@ -33,7 +33,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
-#include "base/level.h"
+#include "base/level_stored.h"
 #include "base/slice.h"
 #include "env/whole_file.h"
 

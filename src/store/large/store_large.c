@@ -58,6 +58,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "base/level_stored.h"
 #include "base/name.h"
 #include "base/upload_id.h"
 #include "store/history/history_entry.h"

@@ -48,7 +48,7 @@
  * from a participant that asked home to abort too late. A participant writes its records with it,
  * so all keys of a transaction have the same time and modification time. A decision that was
  * proposed below feature level 13 has no stored commit. Its parts are settled with the times of
- * their own entries, as in 0.1.0. */
+ * their own entries. */
 #ifndef STORE_COMMAND_TXN_H
 #define STORE_COMMAND_TXN_H
 

@@ -35,7 +35,7 @@
 #include "base/check.h"
 #include "base/hlc.h"
 #include "base/internal_key.h"
-#include "base/level.h"
+#include "base/level_stored.h"
 #include "base/name.h"
 #include "base/reference.h"
 #include "query/key_numbers.h"
@@ -540,7 +540,7 @@ static bool has_range(struct span items)
     return false;
 }
 
-/* The limit of client/txn/stage.c, which clients before 0.4.0 do not know. A cluster with so few
+/* The limit of client/txn/stage.c, which a node cannot leave to its clients. A cluster with so few
  * partitions has always had LEVEL_0_4, so all its replicas decide alike. */
 static bool has_too_many_items(const struct store_replica *replica, struct span items)
 {

@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "base/level.h"
+#include "base/level_stored.h"
 
 static void released_levels_keep_their_formats(void **state)
 {

@@ -11,7 +11,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
-#include "base/level.h"
+#include "base/level_stored.h"
 #include "fake_env.h"
 #include "log/log.h"
 #include "log/log_record.h"

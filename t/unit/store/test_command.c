@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "base/hash.h"
+#include "base/level_stored.h"
 #include "base/limits.h"
 #include "store/command.h"
 
@@ -320,7 +321,7 @@ static void an_author_comes_back_with_the_date(void **state)
         assert_int_equal(command_unpack(span_of(blob->data, size), &out, NULL), ERR_CORRUPT);
     }
     blob_unref(blob);
-    in.feature_level = LEVEL_LOOK;
+    in.feature_level = LEVEL_0_1;
     assert_false(command_is_sound(&in));
 }
 

@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "base/hlc.h"
-#include "base/level.h"
+#include "base/level_stored.h"
 #include "base/limits.h"
 #include "store/session.h"
 

@@ -9,6 +9,7 @@
 #include <fcntl.h>
 
 #include "base/hash.h"
+#include "base/level_stored.h"
 #include "base/limits.h"
 
 #include "attributes_equal.h"

@@ -10,7 +10,7 @@
 #include <glob.h>
 
 #include "base/hash.h"
-#include "base/level.h"
+#include "base/level_stored.h"
 #include "base/slice.h"
 #include "env/env_uv_private.h"
 

@@ -8,6 +8,7 @@
 #include <cmocka.h>
 #include <lmdb.h>
 
+#include "base/level_stored.h"
 #include "base/limits.h"
 #include "store/scan/intact_heads.h"
 

@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "base/level.h"
+#include "base/level_stored.h"
 #include "store/expiry/expiry_table.h"
 #include "store/snapshot/store_snapshot.h"
 

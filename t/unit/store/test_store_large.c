@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "base/level.h"
+#include "base/level_stored.h"
 #include "base/reference.h"
 #include "store/txn/txn_table.h"
 

@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "base/batch.h"
-#include "base/level.h"
+#include "base/level_stored.h"
 #include "base/name.h"
 #include "base/reference.h"
 #include "store/txn/command_txn.h"

@@ -10,7 +10,7 @@
 
 #include "base/batch_note.h"
 #include "base/file_id.h"
-#include "base/level.h"
+#include "base/level_stored.h"
 #include "store/txn/command_txn.h"
 #include "store/files/store_notes.h"
 

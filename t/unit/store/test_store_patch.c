@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "base/hash.h"
+#include "base/level_stored.h"
 #include "base/patch.h"
 #include "store/changes.h"
 #include "store/snapshot/store_snapshot.h"

@@ -7,6 +7,7 @@
 
 #include <cmocka.h>
 
+#include "base/level_stored.h"
 #include "store/txn/store_range.h"
 #include "store/snapshot/store_snapshot.h"
 #include "store/txn/txn_table.h"

@@ -9,7 +9,7 @@
 #include <cmocka.h>
 #include <lmdb.h>
 
-#include "base/level.h"
+#include "base/level_stored.h"
 #include "store/changes.h"
 
 #include "store_fixture.h"

@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "base/batch.h"
-#include "base/level.h"
+#include "base/level_stored.h"
 #include "store/txn/command_txn.h"
 #include "store/snapshot/store_snapshot.h"
 #include "store/txn/txn_table.h"

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "base/level.h"
+#include "base/level_stored.h"
 #include "store/store_private.h"
 #include "store/txn/command_txn.h"
 #include "store/txn/txn_table.h"

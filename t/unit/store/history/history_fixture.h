@@ -3,6 +3,7 @@
 #define T_UNIT_STORE_HISTORY_FIXTURE_H
 
 #include "base/batch_note.h"
+#include "base/level_stored.h"
 #include "store/history/store_history.h"
 #include "store/txn/txn_table.h"
 

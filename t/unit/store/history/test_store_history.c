@@ -7,6 +7,7 @@
 
 #include <cmocka.h>
 
+#include "base/level_stored.h"
 #include "history_fixture.h"
 
 enum { HOME = 9 };

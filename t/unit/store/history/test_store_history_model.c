@@ -10,6 +10,7 @@
 #include <cmocka.h>
 
 #include "base/hash.h"
+#include "base/level_stored.h"
 #include "store/store_private.h"
 
 #include "history_fixture.h"

@@ -12,6 +12,7 @@
 #include <cmocka.h>
 
 #include "base/hash.h"
+#include "base/level_stored.h"
 #include "store/history/history_patch.h"
 
 #include "history_fixture.h"
