@@ -133,15 +133,12 @@ static inline struct span cache_lease_common(struct span a, struct span b)
     return cache_lease_parent(span_of(a.data, size));
 }
 
-/* The lowest bit of a name hash says that the name was touched below. A collision only causes a
- * needless recall. CACHE_LEASE_HASH_ALL recalls all names. */
-#define CACHE_LEASE_HASH_BELOW ((uint64_t)1)
-#define CACHE_LEASE_HASH_ALL ((uint64_t)0)
-
+/* The hash is even, so that a suppression can use the lowest bit, and never 0, which means that a
+ * lease has no name. A collision only causes a needless recall. */
 static inline uint64_t cache_lease_name_hash(struct span name)
 {
-    uint64_t hash = hash_bytes(name.data, name.size) & ~CACHE_LEASE_HASH_BELOW;
-    return hash != CACHE_LEASE_HASH_ALL ? hash : 2;
+    uint64_t hash = hash_bytes(name.data, name.size) & ~(uint64_t)1;
+    return hash != 0 ? hash : 2;
 }
 
 /* Returns the hash of a directory, which is "" or a path that ends in a slash. */
@@ -164,19 +161,6 @@ static inline bool cache_lease_next_name(struct span key, size_t *at, struct spa
     *name = span_of(key.data, end);
     *is_below = end + 1 < key.size;
     *at = end + 1;
-    return true;
-}
-
-/* Takes the next directory from a packed list (u16 size, then the bytes). Returns false at the end,
- * or if the list is malformed; in that case *rest is not empty. */
-static inline bool cache_lease_next_directory(struct span *rest, struct span *directory)
-{
-    size_t size = rest->size >= 2 ? get_u16(rest->data) : SIZE_MAX;
-    if (rest->size < 2 || size > rest->size - 2) {
-        return false;
-    }
-    *directory = span_of(rest->data + 2, size);
-    *rest = span_of(rest->data + 2 + size, rest->size - 2 - size);
     return true;
 }
 

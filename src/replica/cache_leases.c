@@ -132,7 +132,9 @@ static void free_lease(struct cache_leases *cache_leases, struct granted_lease *
     }
 }
 
-void holder_suppress(struct cache_leases *cache_leases, struct holder *holder, uint64_t suppression)
+/* If this fails, the holder only gets needless recalls. */
+static void holder_suppress(struct cache_leases *cache_leases, struct holder *holder,
+                            uint64_t suppression)
 {
     if (holder->suppressed.count < 2ul * CACHE_LEASES_DIRECTORIES_MAX &&
         hashtab_try_reserve(&holder->suppressed, gate_of(cache_leases))) {

@@ -131,7 +131,6 @@ struct holder {
     uint64_t refused_until_us; /* no new lease before this time */
     uint64_t seen_us;          /* when it last sent a request or was answered */
     bool is_ending;            /* H6: it is asked to drop everything, and is not renewed */
-    bool knows_end;            /* that was sent */
     bool is_overdue, has_delayed;
     /* Recalls by number: before their acknowledgement, and from then until they are settled. */
     struct list open, dropped;
@@ -173,11 +172,8 @@ int holder_change(struct cache_leases *cache_leases, struct holder *holder,
 /* Returns the key in holder->suppressed for a name's hash and CACHE_LEASE_ADDS or _REMOVES. */
 static inline uint64_t cache_leases_suppression(uint64_t name_hash, uint8_t change)
 {
-    return (name_hash & ~CACHE_LEASE_HASH_BELOW) | (change == CACHE_LEASE_REMOVES);
+    return name_hash | (change == CACHE_LEASE_REMOVES);
 }
-/* Adds such a key. If that fails, the holder only gets needless recalls. */
-void holder_suppress(struct cache_leases *cache_leases, struct holder *holder,
-                     uint64_t suppression);
 /* Sets is_ending. */
 void holder_hand_back(struct cache_leases *cache_leases, struct holder *holder);
 /* Ends the lease, because the holder has dropped everything or is no longer waited for. May free

@@ -12,9 +12,7 @@
  *
  * A certificate without an extended key usage permits the server use. It is plain if it also has no
  * host among its subject alternative names. Nodes that use plain certificates log a warning when
- * they start. While some node runs 0.1.0, a common name that is a member's host is enough. 0.1.0
- * treats every server certificate, and every certificate without an extended key usage, as an
- * administrator's.
+ * they start.
  *
  * tls_env.c calls tls_trust_identify for each connection, and again after the trust has changed. If
  * that fails for lack of memory, it closes the connection. A struct tls_trust owns copies of

@@ -372,7 +372,6 @@ static int check_claim(const struct node *node, const Cairn__V1__Hello *hello, s
 void join_ask(struct join *join, const Cairn__V1__Hello *hello, struct err *err)
 {
     struct node *node = join->node;
-    const struct topology *topology = node->groups.topology;
     uint64_t now_us = env_now_us(node->env);
     if (!node->log) {
         err_set(err, ERR_BUSY, "the cluster is not formed yet");

@@ -32,7 +32,6 @@
  * ERR_UNAVAILABLE. */
 #include "base/batch_note.h"
 #include "base/check.h"
-#include "base/level_stored.h"
 #include "proto/peer.pb-c.h"
 #include "request/files/xattr_guard.h"
 #include "request/txn/verb_txn_private.h"
@@ -69,8 +68,7 @@ bool txn_make(struct request *request, uint32_t step_count)
 
 static struct blob *pack(const struct request *request, struct command *command)
 {
-    uint16_t level = (uint16_t)request->host->groups->topology->feature_level;
-    command->feature_level = level > command->feature_level ? level : command->feature_level;
+    command->feature_level = (uint16_t)request->host->groups->topology->feature_level;
     return command_try_pack(command, env_gate(request->host->env, MEM_REQUEST));
 }
 
@@ -115,9 +113,7 @@ struct blob *txn_make_settle(const struct request *request, const struct txn_id 
         txn_settled_pack(&ids[i], verdict, buf_extend(&value, TXN_SETTLED_BYTES));
     }
     buf_append(&value, request->txn->commit, commit_size);
-    /* A commit proves that the level has risen, even if this node's topology does not say so yet. */
     struct command command = { .type = COMMAND_SETTLE,
-                               .feature_level = commit_size > 0 ? LEVEL_0_2 : 0,
                                .attributes = { .mask = ATTRIBUTE_MTIME },
                                .value = buf_span(&value) };
     struct blob *packed = pack(request, &command);

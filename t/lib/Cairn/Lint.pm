@@ -314,13 +314,12 @@ our %RULES = (
             $tree->sources(qr{^src/door/(?!(?:rest/rest_json|grpc/grpc_node|page)\.c$)});
     },
 
-    # No running node is below the floor. Outside the log and the store, the first topology, members'
-    # keys and the entry that settles a prepared transaction can come from older data.
+    # No running node is below the floor. Outside the log and the store, only the first topology and
+    # the members' keys can come from older data.
     'only replay and stored formats know the levels up to the floor' => sub {
         my ($tree) = @_;
         my $names = join '|', map {/^\s+(LEVEL_\w+) =/} $tree->lines('src/base/level_stored.h');
-        my $stored = qr{^src/(?:log/|store/|base/(?:format|level_stored)\.h
-            |node/membership/(?:genesis|trust)\.c|request/txn/verb_txn_step\.c)}x;
+        my $stored = qr{^src/(?:log/|store/|base/(?:format|level_stored)\.h|node/membership/(?:genesis|trust)\.c)};
         my $use = qr/\b($names)\b|\b(feature_level\s*[<>]=?\s*\d+)/;
         return map { my $file = $_; map { /$use/ ? "$file has " . ($1 // $2) : () } $tree->lines($file) }
             grep { !/$stored/ } $tree->sources(qr/./), $tree->files(qr/\.proto$/);
