@@ -341,6 +341,16 @@ static bool replaces(const struct description *description)
     return description->is_replacing && description->closing != CLOSING_ALL;
 }
 
+static bool has_changes(const struct description *description)
+{
+    return description->is_replacing || description->pending != PENDING_NOTHING;
+}
+
+bool description_has_changer(const struct data *data)
+{
+    return any_description(data, has_changes);
+}
+
 bool description_has_replacer(const struct data *data)
 {
     return any_description(data, replaces);

@@ -119,6 +119,8 @@ void description_note_dropped(struct data *data, bool with_appends);
 void description_note_succession(struct data *data);
 bool description_has_appender(const struct data *data);
 bool description_has_hidden(const struct data *data);
+/* Whether a description has made one of the unstored changes. */
+bool description_has_changer(const struct data *data);
 /* Whether a description that has begun the replacement still has a descriptor. */
 bool description_has_replacer(const struct data *data);
 

@@ -207,10 +207,14 @@ void ops_flush(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *fil
     }
 }
 
-/* `is_late`: no FLUSH was known to be the last. */
+/* `is_late`: no FLUSH was known to be the last.
+ *
+ * A rewrite whose write has failed ends with the last description that has taken part in it. For
+ * those that merely have the file open, it would hide the stored versions, even under a lock. */
 static void store_rest(struct data *data, bool has_written, bool is_late)
 {
-    if (data->writers == 0 && data->torn_error != 0) {
+    bool is_deserted = data->writers == 0 || (has_written && !description_has_changer(data));
+    if (is_deserted && data->torn_error != 0) {
         data_abandon(data, "write-failed");
     } else if (is_late || (data->writers == 0 && data->closes == 0)) {
         backlog_add(data, BACKLOG_UNATTENDED);

@@ -978,3 +978,32 @@ void script_create_in_returning_directory(struct fiber *fiber)
         create_during_returns(round, fiber, 0);
     }
 }
+
+/* --- A rewrite in place fails on host A, while another descriptor of the file stays open there */
+
+static void append_to_source(struct fiber *fiber)
+{
+    struct round *round = &the_round;
+    CHECK(actor_write_file(round->renamer, round->source, O_WRONLY | O_APPEND, "x", 1) == 0);
+}
+
+void script_lock_after_failed_rewrite(struct fiber *fiber)
+{
+    struct round *round = begin_script(fiber, false);
+    struct vfs_process *process = &round->director->process;
+    struct vfs_file *idle, *rewriter;
+    uint8_t bytes[VFS_FILE_BYTES];
+    begin_round(round);
+    CHECK(vfs_open(process, round->source, O_RDWR, &idle) == 0);
+    CHECK(vfs_open(process, round->source, O_WRONLY, &rewriter) == 0);
+    CHECK(vfs_ftruncate(rewriter, 0) == 0 && vfs_write(rewriter, "a", 1) == 1);
+    CHECK(vfs_pwrite(rewriter, "b", 1, (off_t)1 << 41) == -EFBIG);
+    CHECK(vfs_close(rewriter) == -EFBIG);
+    start(round->renamer, append_to_source);
+    join(round, round->renamer);
+    actor_expect(round->director, vfs_flock(idle, LOCK_EX), "locking after a failed rewrite");
+    if (actor_read_all(idle, bytes) != SOURCE_BYTES + 1) {
+        run_fail(round->director->run, "a lock's holder reads a rewrite that has failed");
+    }
+    actor_expect(round->director, vfs_close(idle), "closing a descriptor that has not written");
+}
