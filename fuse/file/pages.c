@@ -535,12 +535,19 @@ static void free_unused_twins(struct knode *knode)
     }
 }
 
-/* Its last write has returned, perhaps after the latest visit (P10). */
 void pages_note_close(const struct description *description)
 {
     struct knode *knode = description->knode;
+    const struct description *owner = pages_owner(knode);
+    /* Its last write has returned, perhaps after the latest visit (P10). */
     if (description->pins_until_us != 0) {
         note_raise(knode, knode->write_end);
+    }
+    /* P6 does not apply beside a writer that may map the file, so the kernel's size may have passed
+     * the padding. A lookup with new rights would take it back there, and cut a reader's splice. */
+    if (description->access == OPEN_READ_WRITE && !description->is_append && owner != NULL &&
+        pages_would_show_padding(knode, owner->data)) {
+        pages_remove_padding(knode, owner->data);
     }
     free_unused_twins(knode);
 }

@@ -138,6 +138,7 @@ void script_exit_in_outage(struct fiber *fiber);
 void script_rename_during_open(struct fiber *fiber);
 void script_create_in_returning_directory(struct fiber *fiber);
 void script_lock_after_failed_rewrite(struct fiber *fiber);
+void script_new_mode_after_growth(struct fiber *fiber);
 
 /* --- spool.c: one more such script */
 

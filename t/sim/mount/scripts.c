@@ -1007,3 +1007,36 @@ void script_lock_after_failed_rewrite(struct fiber *fiber)
     }
     actor_expect(round->director, vfs_close(idle), "closing a descriptor that has not written");
 }
+
+/* --- A file grows beside a reader on host A, whose next lookup brings host B's new mode */
+
+enum { GROWN_BYTES = 10 };
+
+static void chmod_source(struct fiber *fiber)
+{
+    struct round *round = &the_round;
+    CHECK(vfs_chmod(&round->renamer->process, round->source, 0600) == 0);
+}
+
+void script_new_mode_after_growth(struct fiber *fiber)
+{
+    struct round *round = begin_script(fiber, false);
+    struct vfs_process *process = &round->director->process;
+    struct vfs_file *reader, *writer;
+    uint8_t bytes[VFS_FILE_BYTES];
+    begin_round(round);
+    CHECK(vfs_open(process, round->source, O_RDWR, &writer) == 0);
+    CHECK(vfs_open(process, round->source, O_RDONLY, &reader) == 0); /* it bypasses the pages */
+    CHECK(vfs_ftruncate(writer, SOURCE_BYTES + 1) == 0);
+    CHECK(vfs_splice(reader, bytes, sizeof bytes, 0) == SOURCE_BYTES + 1);
+    CHECK(vfs_pwrite(writer, "x", 1, GROWN_BYTES - 1) == 1);
+    start(round->renamer, chmod_source);
+    join(round, round->renamer);
+    CHECK(vfs_close(writer) == 0);
+    /* Unlike a stat or an open, a rename sends nothing after the lookup that corrects the size. */
+    CHECK(vfs_rename(process, round->rival, round->source, 0) == 0);
+    if (vfs_splice(reader, bytes, sizeof bytes, 0) != GROWN_BYTES) {
+        run_fail(round->director->run, "a lookup has lowered the size of a reader's file");
+    }
+    vfs_close(reader);
+}
