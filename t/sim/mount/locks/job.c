@@ -151,13 +151,14 @@ static bool is_former(const struct job *job)
     return job->family->locked_us != 0 && host_may_have_lost(host_of(job), job->family->locked_us);
 }
 
-/* /proc cannot tell whose descriptor of the lock file an orphan has inherited. */
+/* /proc cannot tell whose descriptor of the lock file a daemon has inherited. So a daemon may be
+ * taken for a former holder, and so may any job beside a daemon that is one. */
 static bool resembles_former(const struct job *job)
 {
     LIST_FOR(link, &job->site->jobs)
     {
         const struct job *other = container_of(link, struct job, link);
-        if (job->family->is_daemon && !other->has_ended &&
+        if ((job->family->is_daemon || other->family->is_daemon) && !other->has_ended &&
             other->family->area == job->family->area && host_of(other) == host_of(job) &&
             is_former(other)) {
             return true;
