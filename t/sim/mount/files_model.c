@@ -437,6 +437,19 @@ static bool is_overtaken_draft(const struct model_descriptor *fd)
     return fd->view == VIEW_DRAFT && fd->is_overtaken && !fd->has_written && !fd->takes_appends;
 }
 
+/* F2: only a new size or modification time shows a write to the other host. A draft has neither if
+ * its last change was carried from the working copy, which has stored that change with its time. */
+static bool may_hide_from_empty_draft(struct place at, const struct model_descriptor *fd)
+{
+    bool has_empty_draft = false;
+    FOR_OPEN(other_host(at))
+    {
+        has_empty_draft |= each->view == VIEW_DRAFT && !each->has_written && !each->is_overtaken;
+    }
+    return has_empty_draft && fd->has_carried && !is_dirty(at) &&
+           text_size(&fd->text) == text_size(&at.file->stored);
+}
+
 /* F2 */
 static void finish_draft(struct place at, struct model_descriptor *fd)
 {
@@ -449,7 +462,7 @@ static void finish_draft(struct place at, struct model_descriptor *fd)
     text_concatenate(&fd->text, fd->foreign.letters);
     fd->foreign = (struct text){ 0 };
     fd->takes_appends = false;
-    at.file->is_unknown |= !at.file->has_name;
+    at.file->is_unknown |= !at.file->has_name || may_hide_from_empty_draft(at, fd);
     fd->view = VIEW_CLOSED; /* the readers that came later do not share its inode */
     keep_versions(at, &fd->text);
     bool is_log = false;
