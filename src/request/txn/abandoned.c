@@ -50,6 +50,9 @@ static void note_setback(const struct txn_tables *tables, const struct txn_prepa
 {
     struct txn_setback *last = setback_slot(tables, &prepared->id);
     uint32_t count = count_setbacks(tables, prepared);
+    if (count > 0 && prepared->seen_ms <= last->abandoned_ms) {
+        return; /* it ran beside the attempt that was abandoned last, so it is no retry */
+    }
     bool is_counted = count > 0 && last->id.number == prepared->id.number; /* by another part */
     count += !is_counted && count < SETBACKS_MAX;
     *last = (struct txn_setback){ prepared->id, now_ms, tables->changes, count };

@@ -12,7 +12,8 @@
  * Beside slow disks, a live coordinator can need more than a second between two parts that one node
  * sees. Every attempt would then be aborted. So after a node has abandoned two attempts of a session
  * in a row, it waits two seconds for the next one, and three for those after that. An election
- * ends the row, because the coordinator may have died.
+ * ends the row, because the coordinator may have died. Transactions that were prepared at the same
+ * time count as one attempt, because one coordinator's death leaves them all.
  *
  * Each node measures by its own clock, as a follower too. A wrong verdict is safe: it only leads to
  * an abort at the transaction's home, which is refused after a commit (verb_txn_settle.c). */

@@ -138,6 +138,29 @@ static void attempts_that_keep_being_abandoned_get_more_time(void **state)
     expect_wait(++number, 1);
 }
 
+/* A coordinator that dies leaves all transactions that a session had sent to it. */
+static void concurrent_transactions_are_no_row(void **state)
+{
+    enum { CONCURRENT = 4 };
+    for (uint64_t number = 1; number <= CONCURRENT; number++) {
+        prepare(1, number, 1);
+        pass(SWEEP_MS);
+    }
+    assert_int_equal(pass(SECOND_MS), CONCURRENT);
+}
+
+static void retries_of_concurrent_transactions_get_more_time(void **state)
+{
+    static const uint64_t seconds[] = { 1, 1, 2, 3 };
+    for (uint64_t round = 0; round < sizeof seconds / sizeof *seconds; round++) {
+        prepare(ELSEWHERE + 1, 2 * round + 1, 1);
+        prepare(ELSEWHERE + 1, 2 * round + 2, 1);
+        assert_int_equal(pass(seconds[round] * SECOND_MS), 2 * round);
+        assert_true(pass(SECOND_MS / 4) > 2 * round);
+        assert_int_equal(pass(SECOND_MS), 2 * round + 2);
+    }
+}
+
 static void another_session_gets_no_more_time(void **state)
 {
     expect_wait(1, 1);
@@ -168,6 +191,9 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_small_part_waits_for_a_large_staged_one, set_up,
                                         tear_down),
         cmocka_unit_test_setup_teardown(attempts_that_keep_being_abandoned_get_more_time, set_up,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(concurrent_transactions_are_no_row, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(retries_of_concurrent_transactions_get_more_time, set_up,
                                         tear_down),
         cmocka_unit_test_setup_teardown(another_session_gets_no_more_time, set_up, tear_down),
         cmocka_unit_test_setup_teardown(an_election_ends_the_longer_wait, set_up, tear_down),
