@@ -2,7 +2,7 @@
 QUALIFY_SOURCES := mk/qualify/run $(wildcard mk/qualify/*.py)
 
 .PHONY: qualify qualify-status lint-qualify
-qualify: ## release: run or resume every check that a release must pass; takes many hours (ONLY="sim soak")
+qualify: ## release: run or resume every check that a release must pass; takes many hours (ONLY="search soak")
 	@mk/deps.sh check
 	@set -f; mk/qualify/run $(ONLY)
 

@@ -22,49 +22,6 @@ $(SIMFS_BINARY): $(SIMFS_OBJECTS) $(call links,$(sort fsformat $(NEEDS_sim)))
 	@echo "  LINK    $@"
 	@$(CC) $(ALL_LDFLAGS) -o $@ $(SIMFS_OBJECTS) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS) $(JSON_LIBS)
 
-# The same sources compiled as one program, with a profile of what runs do: for long campaigns. The same traces, a tenth cheaper, but each build
-# takes a minute of two cores. (Warnings are the plain build's business: over all files gcc guesses more of them.)
-SIM_WHOLE := $(BUILD)/t/sim-whole
-WHOLE_CFLAGS = $(filter-out -fPIC -fno-semantic-interposition $(DEBUG_INFO) -MMD -MP,$(ALL_CFLAGS)) -fno-pie -flto -w $(STAGE_FLAGS)
-WHOLE_OBJECTS := $(patsubst $(BUILD)/obj/%,$(BUILD)/whole/%,$(SIM_OBJECTS) $(PROTOS:%=$(BUILD)/obj/proto/%.o) \
-                   $(foreach layer,$(filter-out proto,$(NEEDS_sim)),$(call objects,$(layer))))
-
-$(BUILD)/whole/proto/%.o: $(BUILD)/proto/%.pb-c.c
-	@mkdir -p $(@D)
-	@$(CC) $(ALL_CPPFLAGS) $(WHOLE_CFLAGS) -c -o $@ $<
-
-$(BUILD)/whole/%.o: %.c | $(PROTO_H)
-	@mkdir -p $(@D)
-	@$(CC) $(ALL_CPPFLAGS) -It $(WHOLE_CFLAGS) -c -o $@ $<
-
-$(BUILD)/whole/sim: $(WHOLE_OBJECTS)
-	@$(CC) $(WHOLE_CFLAGS) -flto=2 -no-pie $(ALL_LDFLAGS) -o $@ $^ $(LIBS) $(JSON_LIBS)
-
-$(SIM_WHOLE): $(SIM_BINARY)
-	@rm -rf $(BUILD)/whole
-	@echo "  WHOLE   $@ (to learn where the time goes)"
-	@$(MAKE) --no-print-directory STAGE_FLAGS=-fprofile-generate $(BUILD)/whole/sim
-	@$(BUILD)/whole/sim --seeds 16 --first 5000 >$(BUILD)/whole/learning
-	@find $(BUILD)/whole -name '*.o' -delete; rm $(BUILD)/whole/sim
-	@echo "  WHOLE   $@"
-	@$(MAKE) --no-print-directory STAGE_FLAGS="-fprofile-use -fprofile-partial-training" $(BUILD)/whole/sim
-	@mv $(BUILD)/whole/sim $@
-
-# SEEDS=n runs of at least 60 simulated seconds each, with trouble for 50 of them. FIRST=n begins there.
-CAMPAIGN_SEEDS = $(if $(SEEDS),$(SEEDS),10000)
-.PHONY: campaign
-campaign: $(SIM_WHOLE) $(SIMFS_BINARY) ## sim: run 10,000 long simulations with fresh seeds, about an hour on two cores, then campaign-tests (SEEDS, FIRST)
-	$(SIM_WHOLE) --seeds $(CAMPAIGN_SEEDS) --first $(or $(FIRST),$(shell shuf -i 2000000000-2999999999 -n 1)) --trouble 50 --least 60 $(SIM_FLAGS)
-	for bias in health congestion replicas grey pages; do \
-	  $(SIM_WHOLE) --seeds $$(($(CAMPAIGN_SEEDS) / 20 + 1)) --bias $$bias \
-	    --first $(or $(FIRST),$(shell shuf -i 2000000000-2999999999 -n 1)) || exit 1; \
-	done
-	$(SIM_WHOLE) --recover --seeds $$(($(CAMPAIGN_SEEDS) / 5 + 1)) \
-	  --first $(or $(FIRST),$(shell shuf -i 2000000000-2999999999 -n 1))
-	$(SIMFS_BINARY) --bias workers --seeds $$(($(CAMPAIGN_SEEDS) / 5 + 1)) \
-	  --first $(or $(FIRST),$(shell shuf -i 2000000000-2999999999 -n 1))
-	@$(MAKE) --no-print-directory campaign-tests
-
 # The same checker for histories of real processes (t/sim/checkers/linear_main.c says how).
 LINEAR_BINARY := $(BUILD)/t/linear
 $(LINEAR_BINARY): $(BUILD)/obj/t/sim/checkers/linear_main.o $(BUILD)/obj/t/sim/checkers/linear.o $(call links,base)
@@ -81,6 +38,23 @@ sim: $(SIM_BINARY) ## sim: simulate clusters under faults (SEEDS=200 SECONDS=60;
 	@$(SIM_BINARY) $(SIM_ARGUMENTS)
 simfs: $(SIMFS_BINARY) ## sim: simulate mounts and their kernels under faults (the same variables as sim)
 	@$(SIMFS_BINARY) $(SIM_ARGUMENTS)
+
+# Other targets have their own defaults for MINUTES and JOBS, so only a value from the user counts.
+search_option = $(if $(filter command% environment,$(origin $(2))),--$(1) '$($(2))')
+.PHONY: search lint-search
+search: ## sim: run fresh seeds of both simulators in all kinds of run, and record them (MINUTES=30)
+	@mk/build.sh 'building the simulators' $(MAKE) $(SIM_BINARY) $(SIMFS_BINARY)
+	@exec t/sim/search --build $(BUILD) $(call search_option,minutes,MINUTES) \
+	  $(call search_option,only,ONLY) $(call search_option,first,FIRST) \
+	  $(call search_option,jobs,JOBS) $(call search_option,record,SEARCH_RECORD) \
+	  $(if $(SIM_FLAGS),-- $(SIM_FLAGS))
+
+lint-search:
+	@mk/deps.sh lint
+	@/usr/bin/python3 -m flake8 --max-line-length=100 t/sim/search
+	@/usr/bin/python3 -m mypy --strict --no-error-summary --cache-dir=$(BUILD)/mypy-search t/sim/search
+
+tidy: lint-search
 
 # The same seeds plain and under the sanitizers, leaks included, each twice: clean, and with the same traces. FIRST=n begins there.
 SANITIZED := $(BUILD)/san-address-undefined

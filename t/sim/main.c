@@ -22,7 +22,9 @@
  * all. --seconds is elapsed time, --cpu processor time of all runs, --patience what one run may take of it.
  * --jobs: runs at a time, one a core by default. --twice runs every seed twice and compares the
  * trace hashes; without it the first of each hundred is. Exit 0: as expected; 1: violations (or
- * none where one was expected); 2: usage. */
+ * none where one was expected); 2: usage.
+ *
+ * After SIGUSR1, no further seed begins. The report follows when the running ones have ended. */
 #include <errno.h>
 #include <getopt.h>
 #include <malloc.h>
@@ -78,8 +80,15 @@ struct fleet {
     double reported; /* the time of the last line of progress, as from report_seconds */
 };
 
-/* The one global: what a panic must still say. */
+/* The only globals, both for signal handlers. */
 static uint64_t panic_seed;
+static volatile sig_atomic_t is_stopping;
+
+static void on_stop(int signal_number)
+{
+    (void)signal_number;
+    is_stopping = 1;
+}
 
 static void on_abort(int signal_number)
 {
@@ -320,7 +329,7 @@ static void hear_jobs(struct fleet *fleet)
 static bool goes_on(const struct fleet *fleet)
 {
     const struct arguments *arguments = fleet->arguments;
-    if (arguments->expects_violation && fleet->report.violations > 0) {
+    if (is_stopping || (arguments->expects_violation && fleet->report.violations > 0)) {
         return false;
     }
     if (arguments->seconds > 0 && report_seconds(&fleet->report) >= (double)arguments->seconds) {
@@ -577,6 +586,7 @@ int main(int argc, char **argv)
     }
     fill_in(&arguments);
     signal(SIGABRT, on_abort);
+    signal(SIGUSR1, on_stop);
     prepare_heap();
     struct fleet *fleet = MEM_NEW(struct fleet);
     struct report *report = &fleet->report;
