@@ -43,6 +43,9 @@ enum {
     FLUSH_IN_LOG_PART = 5,
     /* Above this, the smallest overlay refuses the largest write. */
     OVERLAY_FELT_PERCENT = 80,
+    /* See is_flush_urgent. Of the log's budget, and of the overlay's limit. */
+    URGENT_LOG_PERCENT = 150,
+    URGENT_OVERLAY_PERCENT = 50,
 };
 
 /* --- Flushes */
@@ -174,6 +177,16 @@ static bool is_flush_due(struct node *node)
             has_chunks_for(node, CHUNKS_FLUSH_PART) || disk_reserve_wants_flush(node->reserve));
 }
 
+/* Whether writes would soon have to wait if no flush began. Only the end of a flush makes room, so
+ * these limits leave some for the writes that arrive while it runs. */
+static bool is_flush_urgent(const struct node *node)
+{
+    return node_log_bytes(node) >= node_log_budget(node) / 100 * URGENT_LOG_PERCENT ||
+           node_log_is_full(node) || is_log_cramped(node, CRAMPED_FLUSH_PERCENT) ||
+           store_overlay_exceeds(node->store, URGENT_OVERLAY_PERCENT) ||
+           store_admit(node->store, 1) == ERR_BUSY;
+}
+
 /* Flushes as quick as they can be come in bursts, and as all nodes get about the same, all nodes' at a time: hundreds of MB
  * of scattered pages, behind which the logs' syncs waited for up to 0.7 s. So a flush is spread. It goes on at a gentle rate, or so
  * quickly that it ends when the generation that fills meanwhile is half full: then a disk that becomes slower leaves as much time
@@ -220,7 +233,7 @@ static void consider_flush(struct node *node)
     bool is_due = !node->flush_is_waiting && !node->is_stopping && is_flush_due(node);
     store_prefer_flush(node->store, is_due);
     if (is_due && !store_is_flushing(node->store) &&
-        store_compaction_phase(node->store) != STORE_COMPACTION_HOLDING) {
+        !store_compaction_delays_flush(node->store, is_flush_urgent(node))) {
         begin_flush(node);
         is_due = false; /* it was this one */
     }

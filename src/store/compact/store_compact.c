@@ -14,16 +14,21 @@
  *       of a file that a power failure would take back.
  *   C4  Removals wait meanwhile, because they close handles. The compaction gives way to them, to
  *       stages, and to writes that need the pages that it pins (I9).
+ *   C5  A flush that writes depend on is delayed for at most URGENT_US.
  *
  * The copy is store/compact.mdb. It needs free disk space for the used bytes and an eighth more,
  * plus four log segments unless the disk is nearly full already. Each step checks that half of
  * those are left. The first round proceeds in synced steps of 8 MiB, and rests for as long as it
  * works.
  *
- * When a round was short, or after six rounds, the node begins no new flush. It closes the scrub,
- * which starts that replica again later. A last round follows, which takes about as long as a
- * flush. Writes go to memory and to the log as always. While the node is sending a replica
- * snapshot, the rounds go on.
+ * When a round was short, or after six rounds, the node delays new flushes. It closes the scrub,
+ * which starts that replica again later. A last round follows, while writes go to memory and to the
+ * log as always. While the node is sending a replica snapshot, the rounds go on.
+ *
+ * The last round copies all that was flushed during the previous one, which can be several times
+ * what the log holds. So a flush begins anyway before the log or the overlay is full (C5), and
+ * another round must follow it. If the writes stay faster than the copy, the compaction gives way
+ * to them. Finishing it at any price would stop the writes for as long as the last round takes.
  *
  * The copy is removed if the disk has too little room, a write fails, a page or replica is damaged,
  * the data directory is lost, or the node stops. The compaction also fails if a flush finds no
@@ -42,9 +47,12 @@ enum {
     STEP_PART = 4,         /* a step is this part of a flush's transaction: 8 MiB */
     SHORT_STEPS = 4,       /* a round of at most so many steps is short */
     FOLLOW_ROUNDS = 6,     /* after so many, flushes are held even if no round was short */
-    HOLD_ROUNDS = 4,       /* other jobs than flushes may cause so many more while they are held */
+    HOLD_ROUNDS = 4,       /* urgent flushes and other jobs may cause so many in one hold */
+    LOST_HOLDS_MAX = 4,    /* after so many holds that used up their rounds, it gives way */
     HOLD_US = 1000 * 1000, /* how long flushes are held while other work keeps the store busy */
     REST_US = 500 * 1000,  /* before the next attempt */
+    /* C5. It lets a short round end even under a load that keeps the log nearly full. */
+    URGENT_US = 200 * 1000,
     ROOM_BYTES_MIN = 1 << 20,
 };
 
@@ -55,7 +63,9 @@ struct compaction {
     void *ctx;
     struct err cause; /* why it is to end; code 0: it goes on */
     unsigned rounds;  /* begun in this phase */
+    unsigned lost_holds;
     uint64_t rest_until_us, waiting_since_us;
+    uint64_t urgent_until_us;         /* when the urgent flush may begin; 0: none is waiting */
     uint64_t pinned_from, done_bytes; /* as of the last step */
 
     /* The job's, while it runs. */
@@ -365,6 +375,7 @@ static void enter(struct compaction *compaction, enum store_compaction_phase pha
 {
     compaction->phase = phase;
     compaction->rounds = 0;
+    compaction->urgent_until_us = 0;
     compaction->waiting_since_us = env_now_us(compaction->config.env);
 }
 
@@ -388,10 +399,17 @@ static void hold(struct store *store, struct compaction *compaction, uint64_t no
     }
     bool is_current = compaction->rounds > 0 && store_copy_is_current(&compaction->copy); /* C1 */
     bool is_quiet = list_is_empty(&store->jobs) && !store->scrub && list_is_empty(&store->images);
+    bool is_lost = !is_current && compaction->rounds >= HOLD_ROUNDS;
+    compaction->lost_holds += is_lost;
     if (is_current && is_quiet && !store->has_lent && store->cursors == 0) { /* C2 */
         swap(store, compaction);
-    } else if (!list_is_empty(&store->images) || now_us - compaction->waiting_since_us > HOLD_US ||
-               (!is_current && compaction->rounds >= HOLD_ROUNDS)) {
+    } else if (compaction->lost_holds >= LOST_HOLDS_MAX) {
+        store_compaction_cancel(store, ERR_BUSY,
+                                "clients wrote faster than the copy could follow; try again under "
+                                "a lighter load");
+        start_end(compaction);
+    } else if (is_lost || !list_is_empty(&store->images) ||
+               now_us - compaction->waiting_since_us > HOLD_US) {
         enter(compaction, STORE_COMPACTION_FOLLOWING);
         compaction->rest_until_us = now_us + REST_US;
     } else if (!is_current) {
@@ -451,6 +469,23 @@ void store_compact(struct store *store, uint64_t spare_bytes,
     compaction->source_bytes = store->stats.used_bytes;
     compaction->copy.source = store->map;
     store_compaction_continue(store);
+}
+
+bool store_compaction_delays_flush(struct store *store, bool is_urgent)
+{
+    struct compaction *compaction = store->compaction;
+    if (!compaction || compaction->phase != STORE_COMPACTION_HOLDING) {
+        return false;
+    }
+    uint64_t now_us = env_now_us(store->config.env);
+    if (is_urgent && compaction->urgent_until_us == 0) {
+        compaction->urgent_until_us = now_us + URGENT_US;
+    }
+    if (!is_urgent || now_us < compaction->urgent_until_us) {
+        return true;
+    }
+    compaction->urgent_until_us = 0;
+    return false; /* C5 */
 }
 
 void store_compaction_cancel(struct store *store, int code, const char *text)

@@ -15,7 +15,7 @@ enum store_compaction_phase {
     STORE_COMPACTION_NONE,
     STORE_COMPACTION_COPYING,   /* the first round: all data */
     STORE_COMPACTION_FOLLOWING, /* further rounds: what flushes have changed meanwhile */
-    STORE_COMPACTION_HOLDING,   /* the caller must begin no flush, and close the scrub */
+    STORE_COMPACTION_HOLDING,   /* flushes are delayed, and the caller must close the scrub */
     STORE_COMPACTION_ENDING,    /* the file that is not needed any more is being removed */
 };
 
@@ -30,6 +30,10 @@ void store_compact(struct store *store, uint64_t spare_bytes,
                    void (*done)(void *ctx, const struct err *err), void *ctx);
 /* Call it regularly outside of turns. It may end what was borrowed, if store_has_lent is false. */
 void store_compaction_continue(struct store *store);
+/* Whether a flush that is due must wait for the last round. Ask again regularly, and begin the
+ * flush as soon as this returns false. `is_urgent` says that writes will soon have to wait for the
+ * flush; it is then delayed for at most 0.2 s more. */
+bool store_compaction_delays_flush(struct store *store, bool is_urgent);
 /* Makes it end soon with this error, unless the files are already swapped. */
 void store_compaction_cancel(struct store *store, int code, const char *text);
 enum store_compaction_phase store_compaction_phase(const struct store *store);

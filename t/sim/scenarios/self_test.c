@@ -8,6 +8,7 @@
 
 #include "base/list.h"
 #include "base/mem.h"
+#include "sim/scenarios/compaction_test.h"
 #include "sim/scenarios/deposed_test.h"
 #include "sim/scenarios/directory_test.h"
 #include "sim/scenarios/distance_test.h"
@@ -123,6 +124,7 @@ static const struct {
     { "drain", .scenario = drain_test },
     { "one-round", .scenario = one_round_test },
     { "gather", .scenario = gather_test },
+    { "compaction", .scenario = compaction_test },
 };
 
 int self_test(const char *part)

@@ -33,7 +33,6 @@
 #include "sim/checkers/replicas.h"
 #include "sim/workloads/workload.h"
 #include "sim/world/world_private.h"
-#include "store/compact/store_compact.h"
 
 enum {
     FORM_MAX_US = 30 * SECOND_US,
@@ -222,23 +221,14 @@ static void note_struck(struct world_node *node)
 }
 
 /* A full log slows writes and then refuses them until a flush ends (replica/log_budget.c). Even on
- * a healthy disk that can take seconds, and no flush begins during a compaction's last round. A
- * disk that a fault has slowed is no excuse: its node must hand over its primaries. */
-static void note_flush(struct world *world, struct world_node *node)
+ * a healthy disk that can take seconds. A disk that a fault has slowed is no excuse: its node must
+ * hand over its primaries. */
+static void note_flush(struct world *world, const struct world_node *node)
 {
     const struct node *running = server_node(node->server);
-    uint64_t now_us = world->schedule.now_us;
-    if (!running || !running->store ||
-        store_compaction_phase(running->store) != STORE_COMPACTION_HOLDING) {
-        node->could_flush_us = now_us;
-    }
-    if (world->workload.calm_since_us == 0 || !running || node->env->slow_factor != 1 ||
-        node->env->flush_factor != 1) {
-        return;
-    }
-    uint64_t held_us = now_us - node->could_flush_us;
-    if (node_flush_is_felt(running) || (held_us > 0 && node_log_is_full(running))) {
-        workload_note_flush(&world->workload, held_us + node_flush_us(running));
+    if (world->workload.calm_since_us != 0 && running && node->env->slow_factor == 1 &&
+        node->env->flush_factor == 1 && node_flush_is_felt(running)) {
+        workload_note_flush(&world->workload, node_flush_us(running));
     }
 }
 
@@ -264,6 +254,7 @@ bool world_run_until(struct world *world, uint64_t until_us, bool (*is_done)(str
         if (node->server) {
             checker_step(&world->checker, node->number, server_node(node->server));
             note_flush(world, node);
+            world_judge_held_flush(node);
             if (world->guest.node || world->bias == BIAS_REPLICAS) {
                 world_judge_following(node);
             }

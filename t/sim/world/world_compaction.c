@@ -1,14 +1,15 @@
 /* Compactions, with BIAS_COMPACT and in some other runs: while faults strike, random nodes are
  * asked to compact. They are short and frequent, so crashes meet every phase. What a compaction
  * loses shows in the ordinary checks. This file checks that a compaction finds no damage where
- * there is none, and that a start leaves no copy behind. */
+ * there is none, that it keeps no full log waiting for a flush, and that a start leaves no copy
+ * behind. */
 #include "sim/world/world_private.h"
 
 #include <unistd.h>
 
 #include "store/compact/store_compact.h"
 
-enum { PAUSE_MAX_US = 2 * SECOND_US };
+enum { PAUSE_MAX_US = 2 * SECOND_US, HELD_TICKS_MAX = SECOND_US / 2 / NODE_TICK_US };
 
 /* A copy with too few or too many keys is discarded, so no other check would notice it. */
 static void judge_result(struct world *world, const struct node *node)
@@ -44,6 +45,25 @@ void world_note_compactions(struct world_node *of)
         of->world->report->compactions += store_counters(store)->compactions;
         of->world->report->compactions_cut +=
             store_compaction_phase(store) != STORE_COMPACTION_NONE;
+    }
+}
+
+/* C5 of store_compact.c. Writers notice a full log only if they need that node for a majority, so
+ * the check of their calls seldom would. Ticks do not count the time in which a node is paused. */
+void world_judge_held_flush(struct world_node *of)
+{
+    const struct node *node = server_node(of->server);
+    if (!node || !node->store) {
+        return;
+    }
+    bool is_held = store_compaction_phase(node->store) == STORE_COMPACTION_HOLDING &&
+                   !node->is_stopping && !store_is_flushing(node->store) &&
+                   store_active_operations(node->store) > 0 &&
+                   node_log_bytes(node) >= node_log_budget(node) / 100 * LIMIT_LOG_SLOW_PERCENT;
+    if (!is_held) {
+        of->unheld_tick = node->ticks;
+    } else if (node->ticks - of->unheld_tick > HELD_TICKS_MAX) {
+        world_note_violation(of->world, "a compaction keeps a full log waiting for a flush");
     }
 }
 

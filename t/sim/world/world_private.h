@@ -41,7 +41,7 @@ struct world_node {
     struct world_debt {
         uint64_t boot_id, epoch, since_tick;
     } debt;
-    uint64_t could_flush_us; /* when last no compaction held its flushes back */
+    uint64_t unheld_tick; /* its last tick in which no compaction kept a full log from a flush */
     uint32_t starts;
     uint32_t known_level; /* of its build; 0: the newest */
     struct mem_gates gates;
@@ -445,6 +445,8 @@ void world_judge_gathering(struct world *world);
 void world_run_compaction(struct schedule_event *event);
 /* Before a running node's process ends. */
 void world_note_compactions(struct world_node *of);
+/* After each step of a node. */
+void world_judge_held_flush(struct world_node *of);
 /* After a node has started. */
 void world_judge_leftovers(struct world_node *of);
 

@@ -354,6 +354,76 @@ static void it_gives_way_to_writes(void **state)
     fixture_flush(&story->fixture);
 }
 
+/* Returns in the first step of a last round that has every third key to copy. */
+static void begin_long_last_round(struct story *story)
+{
+    begin(story);
+    while (phase_of(story) != STORE_COMPACTION_FOLLOWING) {
+        step(story);
+    }
+    assert_true(fake_env_work(&story->fixture.env)); /* a short round, which misses the flush */
+    for (unsigned i = 0; i < KEYS; i += 3) {
+        set_key(story, i, 100);
+    }
+    start_flush(story);
+    while (store_is_flushing(story->fixture.store) || phase_of(story) != STORE_COMPACTION_HOLDING) {
+        step(story);
+    }
+    step(story);
+}
+
+/* Asks at every tick as the node does, while the round's step does not end. */
+static unsigned count_delay_ms(struct story *story, bool is_urgent)
+{
+    unsigned ms = 0;
+    for (; ms < 5000 && store_compaction_delays_flush(story->fixture.store, is_urgent); ms += 10) {
+        fake_env_pass(&story->fixture.env, 10000);
+    }
+    return ms;
+}
+
+static void an_urgent_flush_interrupts_the_last_round(void **state)
+{
+    struct story *story = *state;
+    struct store *store = story->fixture.store;
+    assert_int_equal(count_delay_ms(story, false), 0);
+    begin_long_last_round(story);
+    assert_int_equal(count_delay_ms(story, false), 5000);
+    for (unsigned i = 0; i < 2; i++) {
+        set_key(story, i, 50); /* the round has passed these keys */
+        store_turn_end(store);
+        assert_int_equal(count_delay_ms(story, true), 200);
+        assert_true(store_freeze(store) && store_flush_start(store));
+        while (store_is_flushing(store)) {
+            step(story);
+            store_turn_end(store);
+        }
+        assert_int_equal(phase_of(story), STORE_COMPACTION_HOLDING);
+    }
+    assert_int_equal(finish(story), 0);
+}
+
+static void it_gives_way_to_writes_that_it_cannot_follow(void **state)
+{
+    struct story *story = *state;
+    struct store *store = story->fixture.store;
+    begin(story);
+    for (unsigned i = 0; i < STEPS_MAX && story->result == NOT_ENDED; i++) {
+        for (unsigned j = 0; j < 50; j++) {
+            set_key(story, draw(story, 100), 100);
+        }
+        store_turn_end(store);
+        if (!store_is_flushing(store) && !store_compaction_delays_flush(store, true)) {
+            assert_true(store_freeze(store) && store_flush_start(store));
+        }
+        step(story);
+    }
+    assert_int_equal(story->result, ERR_BUSY);
+    assert_non_null(strstr(story->err.text, "wrote faster"));
+    fake_env_settle(&story->fixture.env);
+    fixture_flush(&story->fixture);
+}
+
 static void failures_leave_the_old_file(void **state)
 {
     struct story *story = *state;
@@ -406,11 +476,17 @@ static void the_store_may_close_at_any_step(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(half_empty_pages_shrink_too),       TEST(flushes_between_the_steps_reach_the_copy),
-        TEST(following_skips_what_is_unchanged), TEST(any_database_keeps_its_handle),
-        TEST(the_swap_waits_for_readers),        TEST(it_gives_way_to_new_replicas_and_stages),
+        TEST(half_empty_pages_shrink_too),
+        TEST(flushes_between_the_steps_reach_the_copy),
+        TEST(following_skips_what_is_unchanged),
+        TEST(any_database_keeps_its_handle),
+        TEST(the_swap_waits_for_readers),
+        TEST(it_gives_way_to_new_replicas_and_stages),
         TEST(it_gives_way_to_writes),
-        TEST(failures_leave_the_old_file),       TEST(the_store_may_close_at_any_step),
+        TEST(an_urgent_flush_interrupts_the_last_round),
+        TEST(it_gives_way_to_writes_that_it_cannot_follow),
+        TEST(failures_leave_the_old_file),
+        TEST(the_store_may_close_at_any_step),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
