@@ -53,12 +53,23 @@ sub transfers {
 
 wait_until('the first transfers', \&transfers);
 
+# Each backup contains its own number, beside the accounts.
+my $backups = 0;
+
+sub number_next_backup {
+    my ($exit, undef, $err) = $cluster->cairn('put', 'account-backup', ++$backups);
+    return $exit eq '0' || die "put: $exit: $err";
+}
+
+number_next_backup();
 succeeds($cluster, 'backup', "$folder/cairn");
 for (1 .. 8) {
+    number_next_backup();
     my ($exit, undef, $err) = $cluster->cairn('backup', "$folder/cairn");
     is($exit, 0, 'another moment') or diag $err;
 }
 my @held = accounts_of($cluster);
+number_next_backup();
 $cluster->kill9(2);
 is(($cluster->cairn('backup', "$folder/cairn", { timeout => 60 }))[0], 0, 'while a node is down');
 $cluster->start(2);
@@ -77,7 +88,11 @@ is(sum(@restored), $accounts * $each, 'the sum is exact');
 my @matched = grep { ($other->cairn('put', '--if-version', $_->{version}, $_->{key}, 'x'))[0] ne '4' } @held[0 .. 30];
 is(scalar @matched, 0, 'no version from before matches');
 for my $number (@numbers) {
-    $other->cairn('restore', '--merge', '--at', $number, "$folder/cairn", 'account/');
+    # No account can hold this much, so the sum shows any account that the restore leaves out.
+    my $spoil = join '', map { "put account/$_ " . ($accounts * $each + 1) . "\n" } 0 .. $accounts - 1;
+    succeeds($other, 'txn', { input => $spoil });
+    succeeds($other, 'restore', '--merge', '--at', $number, "$folder/cairn", 'account');
+    is(succeeds($other, 'get', 'account-backup') =~ s/\n//r, $number, "backup $number is restored");
     is(sum(accounts_of($other)), $accounts * $each, "as in moment $number");
 }
 succeeds($cluster, 'export', "$folder/keys.jsonl");
