@@ -6,6 +6,7 @@
 use strict;
 use warnings;
 use Test::More;
+use POSIX qw(EIO strerror);
 use Cairn::Cluster qw(wait_until);
 use Cairn::Mount qw(error_of names read_bytes write_bytes);
 use Cairn::Scale qw(counter in_parallel lose_two_nodes make_tree reachable_files);
@@ -48,6 +49,19 @@ is(($cluster->cairn('get', $up[0]))[1] =~ s/\n//r, 'new', 'and is stored');
 $cluster->cairn('put', $up[0], $up[0]);
 is(read_bytes($patient->path($up[0])), $up[0], "another client's change is seen");
 
+# On a busy machine, `cairn get` may have timed out for a file that is reachable. A file is certainly
+# lost if the error names both dead nodes as replicas of its partition.
+sub is_lost {
+    my ($file) = @_;
+    my (undef, undef, $err) = $cluster->cairn(qw(--timeout 3s get), $file);
+    my ($silent) = $err =~ /majority of the partition's replicas is unreachable: (.*)/ or return 0;
+    return !grep { $silent !~ /\bn$_\b/ } @dead;
+}
+my @lost = wait_until('files that are certainly lost', sub {
+    my @found = in_parallel(\&is_lost, @down);
+    return @found && [ @found[ 0, -1 ] ];
+}, 60)->@*;
+
 wait_until('the loss to be known', sub { read_bytes($hasty->path($up[0])) eq $up[0] }, 60);
 my %fails = (
     'an absent name' => sub { error_of(sub { stat $hasty->path("$directory/absent") }) eq 'EIO' },
@@ -57,11 +71,10 @@ my %fails = (
         1 while defined readdir $listing;
         return $!{EIO};
     },
-    # On a busy machine, `cairn get` may have timed out for a file that is reachable.
     map {
         my $file = $_;
-        ("lost file $file" => sub { read_bytes($hasty->path($file)) eq $file || $!{EIO} });
-    } grep {defined} @down[ 0, -1 ],
+        ("lost file $file" => sub { read_bytes($hasty->path($file)) eq 'error: ' . strerror(EIO) });
+    } @lost,
 );
 my %has_failed = map { $_ => 1 } in_parallel(sub { $fails{ $_[0] }->() }, keys %fails);
 ok($has_failed{$_}, "$_ fails with EIO") for sort keys %fails;
