@@ -22,7 +22,7 @@ my $WRITER_START_SECONDS = 0.2;    # until it has connected, and caught up with 
 my ($FDW, $FDW_QUORUM, $NATIVE, $QUORUM) = my @PEERS =
     ('postgres_fdw', 'postgres_fdw, quorum', 'Native', 'Native, quorum');
 
-# Statements pick :id from 1 to :ids. So the writer leaves the upper half of the jobs alone.
+# Statements pick :id from 1 to :ids. So $WRITER leaves the upper half of the jobs alone.
 my %TABLES = (
     jobs => { columns => 'status text, pad text', rows => '2 * :ids', indexes => ['id', 'status, id'],
         values => "CASE i % 4 WHEN 0 THEN 'open' ELSE 'done' END, md5(i::text)" },
@@ -40,6 +40,10 @@ my $JOIN   = 'SELECT * FROM accounts a JOIN tellers t ON t.id = a.balance % 1000
 my $UPDATE = 'UPDATE accounts SET balance = balance + 1 WHERE id = :id';
 my $WRITER = "UPDATE jobs SET pad = 'changed' WHERE id = :id";
 
+# Each of the writer's four clients has five of the newest 20 jobs, so the clients do not conflict.
+my $NEWEST_WRITER = join "\n", '\set job 2 * :ids - 4 * random(0, 4) - :client_id',
+    "UPDATE jobs SET pad = 'changed ' || :id::int WHERE id = :job";
+
 sub tpcb {
     my ($branches) = @_;
     my @totals = ('count(*) FROM history', map {"sum(balance) FROM $_"} qw(accounts tellers branches));
@@ -56,7 +60,8 @@ END
 }
 
 # The ratios are to the first of `peers`. A read must return the native table's rows, so the reads
-# come first. A write has `totals`, which each of its transactions must raise by one.
+# come first. If the writer changes those rows, only the `stable` columns are compared, and no other
+# read may follow. A write has `totals`, which each of its transactions must raise by one.
 my @NETWORK_ROWS = (
     { name => 'the newest 20', peers => [$FDW], sql => $NEWEST },
     { name => 'a page by key', peers => [$FDW],
@@ -67,6 +72,8 @@ my @NETWORK_ROWS = (
     { name => 'the first 20 by an indexed member, beside a writer', peers => [$FDW], beside => $WRITER,
         sql => 'SELECT * FROM jobs ORDER BY status DESC, id DESC LIMIT 20' },
     { name => 'the join, beside a writer',      peers => [$FDW], sql => $JOIN,   beside => $WRITER },
+    { name => 'the newest 20, while a writer changes them', peers => [$FDW], sql => $NEWEST,
+        beside => $NEWEST_WRITER, stable => 'id, status' },
     { name => 'a claim that updates, 4 clients', peers => [$QUORUM], clients => 4,
         sql    => "UPDATE jobs SET status = 'done' WHERE id = ($CLAIM)",
         totals => ["count(*) FROM jobs WHERE status = 'done'"] },
@@ -171,7 +178,15 @@ sub start_systems {
 
 # --- The measurement
 
-sub script { my ($run, $sql) = @_; return '\set id random(1, ' . ids($run) . ")\n$sql" }
+sub script {
+    my ($run, $sql) = @_;
+    return join "\n", '\set ids ' . ids($run), '\set id random(1, :ids)', $sql;
+}
+
+sub read_result {
+    my ($run, $system, $row) = @_;
+    return psql($run, $system, $row->{stable} ? "SELECT $row->{stable} FROM ($row->{sql}) r" : $row->{sql});
+}
 
 # Returns the result of Figures::Pgbench, with the nodes' `cpu` seconds and the `writer_rate`.
 sub take_turn {
@@ -180,7 +195,7 @@ sub take_turn {
         script($run, $row->{beside}), qw(-c 4 -R), $WRITES_PER_SECOND);
     sleep $WRITER_START_SECONDS if $writer;
     if (defined $expected) {
-        my $result = psql($run, $system, $row->{sql});
+        my $result = read_result($run, $system, $row);
         die "$row->{name}: $system->{name} returned\n${result}instead of\n$expected"
             if $result ne $expected;
     }
@@ -202,7 +217,7 @@ sub measure_row {
     my @systems  = @$systems{ (map { $_->{name} } layouts($run)), @{ $row->{peers} } };
     my @written  = $row->{totals} ? uniq map { $_->{storage} // $_ } @systems : ();
     my %totals   = map { $_->{name} => [totals($run, $row, $_)] } @written;
-    my $expected = $row->{totals} ? undef : psql($run, $systems->{$NATIVE}, $row->{sql});
+    my $expected = $row->{totals} ? undef : read_result($run, $systems->{$NATIVE}, $row);
     my @writer_rates;
     my $ms = in_turn($run, [$row], \@systems, sub {
         my (undef, $system) = @_;

@@ -143,6 +143,10 @@ The jobs have indexes on `id` and on `(status, id)`. A claim takes the first ope
 shows how long a row lock is held. Before each turn, a read must return the native table's rows. After
 the writes, the tables' totals must match the number of transactions.
 
+The rows "beside a writer" are the best case. That writer updates only the older half of the jobs,
+so it never changes a row that the query returns. In the row "while a writer changes them", every
+update goes to one of the 20 jobs that the query returns.
+
 == files
 The network, the disk and the two clusters are those of the SQL statements above. sshfs
 has its default options, keeps one copy, and runs without encryption. Its "synced" server syncs each
