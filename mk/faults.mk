@@ -26,3 +26,9 @@ $(SHIM): $(BUILD)/obj/t/lib/shim.o
 	@$(CC) $(ALL_LDFLAGS) -shared -o $@ $< -ldl
 TEST_PROGRAMS += $(SHIM)
 faults: $(SHIM)
+
+# Preloaded into nodes by t/cluster/074_ageing.t.
+$(BUILD)/t/block_shim.so: $(BUILD)/obj/t/lib/block_shim.o
+	@mkdir -p $(@D)
+	@$(CC) $(ALL_LDFLAGS) -shared -o $@ $<
+TEST_PROGRAMS += $(BUILD)/t/block_shim.so

@@ -6,6 +6,9 @@
 # stores, files, bytes on disk, the backup and descriptors must be back where they were at the start.
 # Memory and the size of the store's file must be back where they were after the first round.
 #
+# The bytes of a node's heap vary by megabytes, because its buffers keep their largest size. So the
+# test also counts the heap's blocks below 1 KiB, which shows a leak that the bytes would hide.
+#
 # Three things stay, and each has an allowance (docs/reference/limits.md#space-of-deleted-files):
 #
 #   - an empty record for each of the tenant's deleted files that had locks or extended attributes
@@ -41,7 +44,8 @@ my $CYCLES = $ENV{AGEING_CYCLES} // 5;
 my @NODES  = qw(db1 db2 db3);
 
 my $dir = tempdir(data_root() . '/cairn-ageing-XXXXXX', CLEANUP => !$ENV{CAIRN_KEEP});
-my @shimmed = ('env', 'LD_PRELOAD=' . abs_path($ENV{BUILD} // 'build') . '/t/shim.so', "CAIRN_SHIM=$dir/clock");
+my $shims = abs_path($ENV{BUILD} // 'build') . '/t';
+my @shimmed = ('env', "LD_PRELOAD=$shims/shim.so", "CAIRN_SHIM=$dir/clock");
 my @measured = (@shimmed, "CAIRN_SHIM_HEAP=$dir/heap/");
 my ($owner, $hours, $reserved, %pids) = ($$, 0, 0);
 
@@ -102,7 +106,10 @@ sub form_cluster {
         ($pids{$name}) = slurp("$dir/$name/cairnd.pid") =~ /^(\d+)/;
     }
     stop('TERM', @NODES);    # `cairn init` and `cairn join` do not pass the shim's variables on
-    start($_, bin('cairnd'), '--config', "$dir/$_/cairnd.conf") for @NODES;
+    for my $name (@NODES) {
+        my @counted = ("LD_PRELOAD=$shims/shim.so $shims/block_shim.so", "CAIRN_SHIM_BLOCKS=$dir/heap/$name");
+        start($name, @counted, bin('cairnd'), '--config', "$dir/$name/cairnd.conf");
+    }
     wait_until('the cluster', sub { eval { admin('health') } }, 120);
     admin(qw(user add app --read app/ --write app/ --no-token));
     as('', 'join', '--dir', "$dir/app", \admin(qw(invite --client app)));
@@ -207,6 +214,7 @@ sub measure {
         $figures{"store bytes: $name"}      = $node->{counters}{store_used_bytes};
         $figures{"store file bytes: $name"} = -s "$data/store/data.mdb";
         $figures{"log bytes: $name"}        = sum0 sizes_in($data, qr/\.log$/);
+        $figures{"heap blocks: $name"}      = unpack 'q', slurp("$dir/heap/$name");
         my @others = sizes_in($data, qr/(?<!\.log|\.mdb)$/);
         @figures{ "other files: $name", "other bytes: $name" } = (scalar @others, sum0 @others);
     }
@@ -243,11 +251,12 @@ sub allowance {
         'heap: keeper'         => 64 * KIB,
         'heap: backup'         => 512 * KIB + 1000 * $reserved,
         'heap'                 => 6 * MIB,
+        'heap blocks'          => 150,    # a round has about 10,000 requests at each node
     );
     return $allowances{$name} // $allowances{ $name =~ s/:.*//r } // 0;
 }
 
-sub needs_warming { return $_[0] =~ /^(heap|store file bytes):/ }
+sub needs_warming { return $_[0] =~ /^(heap|heap blocks|store file bytes):/ }
 
 sub excesses {
     my ($now, $cold, $warm) = @_;
