@@ -93,11 +93,12 @@ static void dump_partition(struct replica *replica, struct buf *out)
     buf_printf(out,
                "  group %u: %s term=%lu leader=%lu log=%lu..%lu durable=%lu commit=%lu applied=%lu "
                "flushed=%lu cut=%lu "
-               "reads=%lu/%lu sessions=%016lx\n",
+               "reads=%lu/%lu sessions=%016lx records=%016lx\n",
                replica_group(replica), raft_role_name(raft->role), raft->term, raft->leader,
                raft->log_start, raft->last_index, raft->durable_index, raft->commit,
                replica_applied(replica), raft->flushed, raft->cut, raft->read_confirmed,
-               raft->read_sequence, store_replica_sessions_digest(replica_store(replica)));
+               raft->read_sequence, store_replica_sessions_digest(replica_store(replica)),
+               store_replica_digest(replica_store(replica)));
     for (int i = 0; raft->role == RAFT_LEADER && i < raft->config.replica_count; i++) {
         const struct raft_progress *progress = &raft->progress[i];
         buf_printf(out, "    replica %lu: match=%lu next=%lu state=%d inflight=%u/%u flushed=%lu\n",
