@@ -1,7 +1,7 @@
 package Released;
 
 # Opens the data directories of a release, and runs the scripts and programs that were written for
-# it. t/released/record does this with the released build, and the tests t/upgrade/91*.t with the
+# it. t/released/record does this with the released build, and the tests in t/upgrade with the
 # current one. All use this module, so that they do exactly the same.
 #
 #   Released::take_ports();                                    # must come first
@@ -19,14 +19,16 @@ use File::Temp qw(tempdir);
 use IO::Socket::INET;
 use JSON::PP ();
 use MIME::Base64 qw(decode_base64);
+use POSIX ();
 use Test::More ();
 use Cairn::Cluster qw(run_command wait_until bin data_root known_level);
+use Cairn::HistoryAdmin qw(fails);
 use Cairn::Mount qw(read_bytes names xattr);
 use Cairn::Network;
 use Cairn::Postgres;
-use Cairn::Upgrade qw(release_of wait_level);
+use Cairn::Upgrade qw(latest_release level_of release_of releases wait_level);
 
-our @EXPORT_OK = qw(begin_stop check_same finish_stop recording slurp stop_all);
+our @EXPORT_OK = qw(begin_stop check_majority check_same finish_stop recording releases_with slurp stop_all);
 
 my $here = dirname(abs_path(__FILE__));
 
@@ -39,12 +41,28 @@ our %folders = (
     one     => { nodes => 1, port => 17841, what => 'a single node that was killed' },
     five    => { nodes => 5, port => 17851, what => 'five nodes that were killed' },
 );
+# Each of these kinds has a test of its own. Situations.pm records them.
+my %situations = (
+    replay    => { nodes => 3, port => 17861 },
+    prepared  => { nodes => 4, port => 17865 },
+    moving    => { nodes => 4, port => 17871 },
+    secure    => { nodes => 3, port => 17876 },
+    standby   => { nodes => 1, port => 17881 },
+    directory => { nodes => 1, port => 17883 },
+);
 my $http_port = 17819;
 my $lock_port = 17810;
 my $lock;
 
 # Returns the directory of the release with this version.
 sub recording { return "$here/" . release_of(@_)->{commit} }
+
+# Returns the versions of the releases that have this kind of data directory.
+sub releases_with {
+    my ($kind) = @_;
+    my @versions = grep { -e recording($_) . "/$kind.tar.xz" } releases();
+    return @versions ? @versions : croak "no release has data of the kind $kind";
+}
 
 sub slurp {
     my ($path) = @_;
@@ -66,7 +84,7 @@ sub check_same {
     return Test::More::is(join("\n", splice @differences, 0, 5), '', $name);
 }
 
-# Returns all kinds, or those that $release has. Older releases may lack some.
+# Returns all kinds of %folders, or those that $release has. Older releases may lack some.
 sub kinds {
     my ($release) = @_;
     return grep { !defined $release || -e "$release/$_.keys" } sort keys %folders;
@@ -85,19 +103,40 @@ sub take_ports {
 # Returns a cluster of this kind in $folder, which is created if necessary. No node is started.
 sub cluster {
     my ($kind, $folder, @args) = @_;
-    my $known = $folders{$kind} // croak "no folder $kind";
+    my $known = $folders{$kind} // $situations{$kind} // croak "no folder $kind";
     my $cluster = Cairn::Cluster->new(nodes => $known->{nodes}, standalone => $known->{nodes} == 1, folder => $folder, start => 0, args => \@args);
     $cluster->{ports} = [map { $known->{port} + $_ } 0 .. $known->{nodes} - 1];
-    return $cluster;
+    return $kind eq 'secure' ? bless($cluster, 'Released::NamedCluster') : $cluster;
 }
 
-# Starts all nodes on a temporary copy of the released data. The caller then calls wait_open.
-sub open_folder {
+# A certificate's common name stands for a host name, never for an IP address.
+package Released::NamedCluster {
+    use parent -norequire, 'Cairn::Cluster';
+    sub address { my ($self, $n) = @_; return $self->SUPER::address($n) =~ s/^127\.0\.0\.1/localhost/r }
+}
+
+# Returns the options, or the environment, with which a program uses the certificate $name.
+sub tls_options {
+    my ($folder, $name) = @_;
+    return ('--tls-ca', "$folder/ca.crt", '--tls-cert', "$folder/$name.crt", '--tls-key', "$folder/$name.key");
+}
+
+sub tls_environment { return map { /^--tls-(\w+)$/ ? "CAIRN_TLS_\U$1" : $_ } tls_options(@_) }
+
+# Returns a cluster on a temporary copy of the released data. No node is started.
+sub unpack_folder {
     my ($release, $kind, @args) = @_;
     my $folder = tempdir('cairn-released-XXXXXX', DIR => data_root());
     system('tar', '-C', $folder, '-xJSf', "$release/$kind.tar.xz") == 0 or croak "$release/$kind.tar.xz can't be read";
     my $cluster = cluster($kind, $folder, @args);
     $cluster->{kept} = 0;
+    return $cluster;
+}
+
+# The same, but starts all nodes. The caller then calls wait_open.
+sub open_folder {
+    my ($release, $kind, @args) = @_;
+    my $cluster = unpack_folder($release, $kind, @args);
     my @http = $kind eq 'clean' && has_http() ? ('--http', "127.0.0.1:$http_port") : ();
     $cluster->start($_, $_ == 1 ? @http : ()) for $cluster->nodes;
     return $cluster;
@@ -131,10 +170,69 @@ sub stop_all {
     return finish_stop($cluster);
 }
 
-# For prelude.sh: waits until every node of the running cluster of kind `clean` has all writes.
-sub wait_for_followers {
-    my $cluster = cluster('clean', $ENV{SCRATCH});
-    $cluster->wait_caught_up($_) for $cluster->nodes;
+# Returns a node's replicas by group, as it prints them on SIGUSR1, which needs no majority. Each has
+# the members role, leader, durable, applied, flushed and is_flushed, and the digests `records` and
+# `sessions`. The second also covers transactions, expiry, history and chunks.
+sub replicas_of {
+    my ($cluster, $n) = @_;
+    wait_until("n$n to handle the signal", sub {
+        my ($caught) = slurp('/proc/' . $cluster->pid($n) . '/status') =~ /^SigCgt:\s*\w*(\w{4})$/m;
+        return hex($caught) & 1 << POSIX::SIGUSR1() - 1;
+    });
+    my $logged = length $cluster->log_text($n);
+    $cluster->signal($n, 'USR1');
+    my $dump = wait_until("the state of n$n", sub {
+        substr($cluster->log_text($n), $logged) =~ /(  store overlay=.*\n)/s && $1;
+    });
+    my $is_flushed = $dump =~ /overlay=0 / ? 1 : 0;
+    my %replicas;
+    while ($dump =~ /^  group (\d+): (\S+) (.*)/mg) {
+        my ($group, $role, $members) = ($1, $2, $3);
+        $replicas{$group} = { role => $role, is_flushed => $is_flushed, $members =~ /(\w+)=(\S+)/g };
+    }
+    return \%replicas;
+}
+
+# Waits until each of these groups has a primary, and its replicas on these nodes have applied their
+# whole logs up to the same index. Returns the result of replicas_of for each node.
+sub applied_replicas {
+    my ($cluster, $nodes, $groups, $is_flushed) = @_;
+    return wait_until('the replicas to reach the same index', sub {
+        my @states = map { replicas_of($cluster, $_) } @$nodes;
+        for my $group (@$groups) {
+            my @replicas = map { $_->{$group} } @states;
+            return 0 if grep { !$_->{leader} || $is_flushed && !$_->{is_flushed} } @replicas;
+            my %indexes = map { $_ => 1 } map { @$_{qw(durable applied)} } @replicas;
+            return 0 if keys %indexes > 1;
+        }
+        return \@states;
+    }, 60);
+}
+
+# The same, but they must also have flushed all changes, so that their digests can be compared.
+sub flushed_replicas { return applied_replicas(@_, 1) }
+
+# Checks that data of three nodes opens without n3, and that n3 can later take the place of n1.
+sub check_majority {
+    my ($name, $kind) = @_;
+    my $release = recording($name);
+    my $keys    = slurp("$release/$kind.keys");
+    my $cluster = unpack_folder($release, $kind);
+    my $put     = sub { fails($cluster, qw(--timeout 60s put), $_[0], 'value') };
+    $cluster->start($_) for 1, 2;
+    $cluster->wait_ready;
+    check_same(digest($cluster), $keys, "$name, $folders{$kind}{what}: two of them have every key");
+    Test::More::is($put->('written by two'), '', 'and take a write');
+    Test::More::cmp_ok(level_of($cluster), '>=', release_of(latest_release())->{level},
+        "and use at least the previous release's feature level");
+    $keys = digest($cluster);
+    $cluster->start(3);
+    wait_open($cluster);
+    $cluster->wait_back(3);
+    $cluster->kill9(1);
+    check_same(digest($cluster), $keys, 'after the third has returned and the first has died, no key differs');
+    Test::More::is($put->('written by the others'), '', 'and a write works');
+    $cluster->destroy;
 }
 
 # Returns whether the build has an HTTP gateway. Release 0.1.0-alpha has none.
@@ -308,8 +406,9 @@ sub run_script {
     local $ENV{CAIRN_ENDPOINTS} = $cluster->endpoints;
     local $ENV{CAIRN_URL} = "http://127.0.0.1:$http_port";
     local $ENV{SCRATCH} = $scratch;
-    local $ENV{PERL5LIB} = "$here:$here/../lib";
-    my ($exit, $out, $err) = run_command([ 'bash', '-c', '. "$1"; . "$0"', $path, "$here/prelude.sh" ], timeout => 180);
+    # A stall and the election after it can take longer than the command's default of 5 seconds.
+    my $patient = 'cairn() { command cairn --timeout 60s "$@"; }; . "$0"';
+    my ($exit, $out, $err) = run_command([ 'bash', '-c', $patient, $path ], timeout => 180);
     return "$out${err}exit $exit\n";
 }
 
