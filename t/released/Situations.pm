@@ -189,7 +189,8 @@ sub make_replay {
 
 # --- prepared: two transactions that are prepared, but not settled
 
-# Sends a transaction on two keys, and returns when n1 has applied the prepare in the second's group.
+# Sends a transaction on two keys, and returns when n1 has applied the prepare in the second's
+# group.
 sub begin_transaction {
     my ($cluster, $client, $value, $group, @keys) = @_;
     my $applied = sub { Released::replicas_of($cluster, 1)->{$group}{applied} };
@@ -198,10 +199,10 @@ sub begin_transaction {
     wait_until('the prepare', sub { $applied->() > $before });
 }
 
-# Each group has three of the four nodes. n2 is down, so a group on n1, n2 and n3 needs n3, and one on
-# n1, n2 and n4 needs n4. A transaction is prepared in its higher group, and then decided in the lower
-# one, its home. The first transaction is committed, but its prepared part is cut off from that news.
-# The second is prepared while its home has no majority. Only n1 flushes.
+# Each group has three of the four nodes. n2 is down, so a group on n1, n2 and n3 needs n3, and one
+# on n1, n2 and n4 needs n4. A transaction is prepared in its higher group, and then decided in the
+# lower one, its home. The first transaction is committed, but its prepared part is cut off from
+# that news. The second is prepared while its home has no majority. Only n1 flushes.
 sub make_prepared {
     my ($version, $folder) = @_;
     my $cluster = Released::cluster('prepared', $folder, @ARGS);
@@ -258,8 +259,9 @@ sub make_moving {
 
 # --- secure: TLS, and users with grants, tokens and certificates
 
-# 0.1.0 accepts any certificate for a member's host, and records no keys. There, n1 has a certificate
-# without extensions, and n2 and n3 share one. `other` is like that of n1, but no node has used it.
+# 0.1.0 accepts any certificate for a member's host, and records no keys. There, n1 has a
+# certificate without extensions, and n2 and n3 share one. `other` is like that of n1, but no node
+# has used it.
 sub make_certificates {
     my ($version, $folder) = @_;
     my $issue = sub { must_run([ bin('cairn'), 'cert', @_, qw(--days 30000 --dir), $folder ]) };

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
 # Shows that the data directories of every release open with every key, value, version and
-# attribute: after a clean stop, after SIGKILL, and with damage. It needs only the current programs.
+# attribute: after a clean stop, after SIGKILL, and with damage. The oldest also opens while a node is
+# missing; released_majority.t shows that for all. It needs only the current programs.
 # t/released/README.md describes the data. The ports are fixed by the topology in the data.
 #
 # Tier: check
@@ -10,7 +11,7 @@ use FindBin;
 use lib "$FindBin::Bin/../released";
 use Test::More;
 use Cairn::Upgrade qw(releases);
-use Released qw(begin_stop check_same finish_stop recording slurp);
+use Released qw(begin_stop check_majority check_same finish_stop recording slurp);
 
 Released::take_ports();    # may start this test again
 
@@ -35,4 +36,5 @@ for my $name (@ARGV ? @ARGV : releases()) {
         $clusters{$kind}->destroy;
     }
 }
+check_majority($ARGV[0] // (releases())[0], 'killed');
 done_testing;

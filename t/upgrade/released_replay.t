@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that an old log entry has the same result as in the release that wrote it. In the recorded
-# data, n1 has the release's result in its store, and n2 and n3 must compute theirs from the log. The
-# logs have an entry for each rule in src/store that depends on an entry's own feature level.
+# data, n1 has the release's result in its store, and n2 and n3 must compute theirs from the log.
+# The logs have an entry for each rule in src/store that depends on an entry's own feature level.
 #
 # Tier: short
 use strict;

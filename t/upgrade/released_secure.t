@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that a release's cluster with TLS and users opens with the same certificates, tokens and
-# grants. In that of 0.1.0, no member has a recorded key: n1 has a certificate without extensions, and
-# n2 and n3 share one. All three remain accepted as nodes, but other plain certificates are not.
+# grants. In that of 0.1.0, no member has a recorded key: n1 has a certificate without extensions,
+# and n2 and n3 share one. All three remain accepted as nodes, but other plain certificates are not.
 #
 # Tier: short
 use strict;

@@ -1,6 +1,6 @@
 /* Shows that a stored command is valid only at a feature level that had all its parts. No release
- * has written any other, so recorded logs cannot show this (t/released/README.md). Each test packs a
- * command, changes the level in its head, and unpacks it. */
+ * has written any other, so recorded logs cannot show this (t/released/README.md). Each test packs
+ * a command, changes the level in its head, and unpacks it. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
