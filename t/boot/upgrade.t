@@ -47,7 +47,10 @@ $db2->prints('sudo cairn topology show', qr/feature level @{[ known_level() ]}\b
 $db1->must('sudo systemctl stop logger');
 is($db2->must('sudo cairn get app/log'), "started\nlast words\n", 'the open file has stayed usable');
 
-guide('upgrade')->follow('From 0.5.0 or earlier');
+$db1->must(<<'SH');    # the changelog's step for an old line of fstab
+sudo cairn umount --boot /mnt/app
+sudo cairn mount --boot -o uid=$(id -u),gid=$(id -g) :/app /mnt/app
+SH
 $db1->must('sudo systemctl start saver');
 $db2->prints('sudo cairn get app/state', qr/\Astarted$/, 'a service uses the new mount');
 $db1->power_off;

@@ -10,7 +10,7 @@ use Test::More;
 use Fcntl qw(:flock);
 use Cairn::Cluster qw(wait_until);
 use Cairn::Mount qw(can_mount error_of);
-use Cairn::Upgrade qw(latest_release released_build);
+use Cairn::Upgrade qw(released_build);
 
 plan skip_all => 'no /dev/fuse here' unless can_mount();
 
@@ -18,7 +18,7 @@ plan skip_all => 'no /dev/fuse here' unless can_mount();
 my $table = '.cairn-locks/63c80e9b4b001ca654f0f984cc47db28/';
 
 my $cluster  = Cairn::Cluster->new(nodes => 1, timeout => '30s');
-my %programs = (previous => released_build(latest_release()) . '/bin/cairn-fuse', current => undef);
+my %programs = (previous => released_build() . '/bin/cairn-fuse', current => undef);
 my %mounts   = map {
     $_ => Cairn::Mount->new(source => $cluster->endpoints, program => $programs{$_}, options => 'timeout=30s,ro')
 } keys %programs;
