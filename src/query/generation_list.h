@@ -20,8 +20,7 @@
  * definition that is being published. The generation is a time of the cluster.
  * A primary refuses a commit's part unless the declared generation is the list's or a later one, or
  * the declared hash is the list's. A table without an entry passes. So a current copy commits
- * without having asked for anything. With `row_locks 'local'`, the condition has a special token
- * and checks only the declaration.
+ * without having asked for anything.
  *
  * The list has at most 128 KiB, which is about 2,000 tables, and a user who is no administrator can
  * fill a quarter of it. A full list forgets its oldest entries if they are over an hour old, and

@@ -61,8 +61,4 @@ void cairn_generation_release(struct cairn *cairn);
 size_t cairn_generation_declare(const char *key, const char *prefix, uint64_t number, uint32_t hash,
                                 void *out);
 
-/* As the token of such a check: only its declaration is checked, and the partition's writes
- * ignore row locks. */
-#define CAIRN_DECLARATION_ONLY UINT64_MAX
-
 #endif

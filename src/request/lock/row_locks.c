@@ -202,7 +202,8 @@ struct checking {
     struct lock_owner *owner; /* of the part's tokens; NULL if it has none */
 };
 
-/* The token CAIRN_DECLARATION_ONLY, of a writer that cannot wait for locks. */
+/* The extension of 0.7.0 sends this token under `row_locks 'local'`. Only its declaration is
+ * checked (query/generation_list.h). */
 static bool ignores_locks(void *ctx, const struct batch_item *item)
 {
     return item->condition == BATCH_IF_LOCKED && item->version == UINT64_MAX;
