@@ -16,6 +16,7 @@
 #include "base/hash.h"
 #include "base/level_stored.h"
 #include "base/logger.h"
+#include "store/store_dry.h"
 
 #define STORE_MAGIC "CAIRNSTO"
 
@@ -81,7 +82,7 @@ int store_identity_write(const struct store_identity *identity, MDB_txn *txn, MD
 
 static int write_now(struct store *store, MDB_txn *txn, struct err *err)
 {
-    struct store_identity identity = { .is_due = true };
+    struct store_identity identity = { .is_due = !env_is_dry(store->config.env) };
     pack_identity(&store->config, identity.bytes);
     int rc = store_identity_write(&identity, txn, store->meta);
     return rc == 0 ? 0 : store_lmdb_error(err, rc, "writing the store's identity record");
@@ -115,7 +116,7 @@ int store_identify(struct store *store, MDB_txn *txn, struct err *err)
     }
     MDB_stat stat;
     mdb_stat(txn, store->meta, &stat);
-    if (stat.ms_entries != 0) {
+    if (stat.ms_entries != 0 && store->meta != STORE_DRY_MISSING) {
         return err_set(err, ERR_CORRUPT, "%s: the store's identity record is missing",
                        store->config.directory);
     }

@@ -11,6 +11,7 @@
 #include "base/limits.h"
 #include "env/memory_fit.h"
 #include "store/large/chunk_files.h"
+#include "store/store_dry.h"
 #include "store/store_format.h"
 #include "store/store_layout.h"
 
@@ -62,13 +63,13 @@ int store_lmdb_error(struct err *err, int rc, const char *what)
 static int open_databases(struct store *store, struct err *err)
 {
     MDB_txn *txn;
-    int rc = mdb_txn_begin(store->env, NULL, 0, &txn);
+    int rc = store_begin_opening(store, &txn);
     if (rc != 0) {
         return store_lmdb_error(err, rc, "opening the store");
     }
-    rc = mdb_dbi_open(txn, "meta", MDB_CREATE, &store->meta);
-    rc = rc == 0 ? mdb_dbi_open(txn, "sessions", MDB_CREATE, &store->sessions) : rc;
-    rc = rc == 0 ? mdb_dbi_open(txn, "state", MDB_CREATE, &store->state) : rc;
+    rc = store_open_database(store, txn, "meta", &store->meta);
+    rc = rc == 0 ? store_open_database(store, txn, "sessions", &store->sessions) : rc;
+    rc = rc == 0 ? store_open_database(store, txn, "state", &store->state) : rc;
     rc = rc == 0 ? store_indexes_open(store, txn) : rc;
     if (rc != 0) {
         mdb_txn_abort(txn);
@@ -92,6 +93,11 @@ int store_find_map(struct store *store, struct err *err)
         rc = store_map_find(&store->map, store->env, txn, store->meta,
                             val_of(span_of_string(STORE_IDENTITY_KEY)));
         mdb_txn_abort(txn);
+    }
+    if (rc == MDB_NOTFOUND && env_is_dry(store->config.env)) { /* a new store got no identity */
+        MDB_stat stat;
+        rc = mdb_env_stat(store->env, &stat);
+        store->map = (struct store_map){ .env = store->env, .page_bytes = stat.ms_psize };
     }
     return rc == 0 ? 0 : store_lmdb_error(err, rc, "opening the store");
 }
@@ -117,7 +123,11 @@ int store_open_lmdb(const struct store_config *config, const char *path, unsigne
 static int open_environment(struct store *store, struct err *err)
 {
     const struct store_config *config = &store->config;
-    int rc = store_compaction_recover(config, err);
+    if (env_is_dry(config->env)) {
+        return store_dry_open(store, err);
+    }
+    int rc = store_format_check(config->env, config->directory, err);
+    rc = rc == 0 ? store_compaction_recover(config, err) : rc;
     rc = rc == 0 ? store_open_lmdb(config, config->directory, 0,
                                    config->map_bytes + config->spare_bytes, &store->env, err)
                  : rc;
@@ -208,7 +218,6 @@ int store_open(const struct store_config *config, struct store **out, struct err
     }
     int rc = env_dir_make(config->env, config->directory, err);
     rc = rc == 0 ? store_check_condemned(config, err) : rc;
-    rc = rc == 0 ? store_format_check(config->env, config->directory, err) : rc;
     rc = rc == 0 ? open_environment(store, err) : rc;
     rc = rc == 0 ? open_databases(store, err) : rc;
     rc = rc == 0 ? store_find_map(store, err) : rc;
@@ -269,9 +278,11 @@ static int open_data(struct store_replica *replica, MDB_txn *txn, struct err *er
     char text[STORE_NAME_BYTES];
     struct store_name name = store_replica_name(replica);
     store_name_database(&name, text);
-    int rc = mdb_dbi_open(txn, text, MDB_CREATE, &replica->dbi);
-    MDB_stat stat;
-    rc = rc == 0 ? mdb_stat(txn, replica->dbi, &stat) : rc;
+    int rc = store_open_database(replica->store, txn, text, &replica->dbi);
+    MDB_stat stat = { 0 };
+    if (rc == 0 && replica->dbi != STORE_DRY_MISSING) {
+        rc = mdb_stat(txn, replica->dbi, &stat);
+    }
     if (rc != 0) {
         return store_lmdb_error(err, rc, "opening a replica's database");
     }
@@ -415,7 +426,7 @@ static int in_transaction(struct store_replica *replica, struct err *err,
                           int (*load)(struct store_replica *replica, MDB_txn *txn, struct err *err))
 {
     MDB_txn *txn;
-    int rc = mdb_txn_begin(replica->store->env, NULL, 0, &txn);
+    int rc = store_begin_opening(replica->store, &txn);
     if (rc != 0) {
         return store_lmdb_error(err, rc, "opening a replica");
     }

@@ -11,6 +11,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "store/index/index_heads.h"
+#include "store/store_dry.h"
 
 /* Passing over so many entries takes about as long as the rest of a lookup. */
 enum { STALE_ENTRIES_MAX = 1024 };
@@ -288,9 +289,12 @@ void store_indexes_define(struct store *store, struct index_list *list)
 int store_indexes_open(struct store *store, MDB_txn *txn)
 {
     store->indexes = MEM_NEW(struct store_indexes);
-    int rc = mdb_dbi_open(txn, "index", MDB_CREATE, &store->indexes->dbi);
-    rc = rc == 0 ? mdb_dbi_open(txn, "mirror", MDB_CREATE, &store->indexes->mirror) : rc;
-    return rc == 0 ? index_states_load(txn, store->meta, store->indexes) : rc;
+    int rc = store_open_database(store, txn, "index", &store->indexes->dbi);
+    rc = rc == 0 ? store_open_database(store, txn, "mirror", &store->indexes->mirror) : rc;
+    if (rc != 0 || store->meta == STORE_DRY_MISSING) {
+        return rc;
+    }
+    return index_states_load(txn, store->meta, store->indexes);
 }
 
 void store_indexes_close(struct store *store)
