@@ -1,4 +1,7 @@
-/* See recover.h, and node/repair/salvage.h for the algorithm. */
+/* See recover.h, and node/repair/salvage.h for the algorithm.
+ *
+ * Opening a node writes to its directory. A dry run therefore opens the nodes on dry envs
+ * (env/env_dry.h), and differs in nothing else until the report is printed. */
 #include "daemon/recover.h"
 
 #include <stdio.h>
@@ -9,6 +12,7 @@
 #include "base/mem.h"
 #include "daemon/config.h"
 #include "daemon/data_owner.h"
+#include "env/env_dry.h"
 #include "env/env_uv.h"
 #include "node/repair/salvage.h"
 #include "node/repair/survivor.h"
@@ -16,6 +20,7 @@
 struct directory {
     struct survivor survivor;
     struct config config;
+    struct env_dry *dry; /* NULL with --accept-loss; lasts over both openings of a sole survivor */
 };
 
 static const char usage[] =
@@ -52,6 +57,9 @@ static int directory_begin(struct survivor *survivor, struct node_config *config
     }
     directory->config = (struct config){ 0 };
     int status = env_uv_new(&survivor->env, err);
+    if (status == 0 && directory->dry) {
+        env_dry_attach(directory->dry, survivor->env);
+    }
     if (status == 0) {
         status = config_load(survivor->env, 4, options, nothing, &directory->config, &action, err);
     }
@@ -104,6 +112,7 @@ static int recover(struct salvage *salvage, struct directory *directories, char 
                                        .logger = { .level = LOGGER_ERROR, .write = write_line },
                                        .begin = directory_begin,
                                        .end = directory_end };
+        directories[i].dry = is_accepted ? NULL : env_dry_new();
         status = survivor_open(survivor, count == 1, err);
         status = status == 0 ? salvage_add(salvage, survivor->node, err) : status;
     }
@@ -161,6 +170,7 @@ int recover_main(int argc, char **argv)
     salvage_free(salvage);
     for (size_t i = 0; i < LIMIT_NODES; i++) {
         survivor_close(&directories[i].survivor);
+        env_dry_free(directories[i].dry);
     }
     mem_free(directories);
     return status == 0 ? 0 : status == ERR_USAGE ? 2 : 1;

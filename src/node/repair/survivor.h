@@ -1,8 +1,8 @@
 /* Opens the data directory of a surviving node for a recovery (salvage.h).
  *
  * The directory is opened as its node would open it, but on an env whose loop never runs. This
- * locks it without contacting any other node. `cairnd recover` and the simulator each provide
- * their own envs. */
+ * locks it without contacting any other node. It also writes to it, unless the env is dry
+ * (env/env_dry.h). `cairnd recover` and the simulator each provide their own envs. */
 #ifndef NODE_SURVIVOR_H
 #define NODE_SURVIVOR_H
 
