@@ -55,22 +55,32 @@ int node_check_level(const struct node *node, uint32_t level, struct err *err)
     return 0;
 }
 
-int node_check_peer_floor(const Cairn__V1__Hello *hello, struct err *err)
+int node_check_peer_floor(const struct node *node, const Cairn__V1__Hello *hello, struct err *err)
 {
-    if (hello->level >= LEVEL_FLOOR) {
-        return 0;
+    if (hello->level < LEVEL_FLOOR) {
+        return err_set(err, ERR_FORMAT,
+                       "%.64s is older than Cairn " LEVEL_FLOOR_RELEASE
+                       ", or has a feature-level-max below %d: stop all such nodes, install "
+                       "Cairn " CAIRN_VERSION ", and start them without that option",
+                       hello->name, LEVEL_FLOOR);
     }
-    return err_set(err, ERR_FORMAT,
-                   "%.64s is older than Cairn " LEVEL_FLOOR_RELEASE
-                   ", or has a feature-level-max below %d: stop all such nodes, install "
-                   "Cairn " CAIRN_VERSION ", and start them without that option",
-                   hello->name, LEVEL_FLOOR);
+    /* The previous release supports the floor, but does not store it while a member is missing. If
+     * it led the control group, this node would lead partitions that it never serves (F3). */
+    bool is_unconverted = hello->cluster_level != 0 && hello->cluster_level < LEVEL_FLOOR &&
+                          node_stored_level(node) < LEVEL_FLOOR;
+    if (is_unconverted && strcmp(hello->version, CAIRN_VERSION) != 0) {
+        return err_set(err, ERR_FORMAT,
+                       "%.64s runs another release, and the cluster is still at feature level %u: "
+                       "stop all such nodes, install Cairn " CAIRN_VERSION ", and start them",
+                       hello->name, hello->cluster_level);
+    }
+    return 0;
 }
 
 int node_check_peer_level(const struct node *node, const Cairn__V1__Hello *hello, struct err *err)
 {
     const struct topology *topology = node->groups.topology;
-    int status = node_check_peer_floor(hello, err);
+    int status = node_check_peer_floor(node, hello, err);
     if (status != 0 || !topology || hello->level >= topology->feature_level) {
         return status;
     }
@@ -93,8 +103,11 @@ void node_apply_floor(struct node *node)
 void node_report_unconverted(const struct node *node)
 {
     if (node->groups.unconverted_level != 0) {
-        LOG_INFO(node->logger, "event=old_data level=%u: " LEVEL_UNCONVERTED_TEXT,
-                 node->groups.unconverted_level);
+        LOG_INFO(node->logger, "event=old_data level=%u: " LEVEL_UNCONVERTED_TEXT "%s",
+                 node->groups.unconverted_level,
+                 node->format_level < LEVEL_FLOOR
+                     ? "; this node can go back to its old release until a second upgraded one starts"
+                     : "");
     }
 }
 

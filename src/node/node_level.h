@@ -2,8 +2,8 @@
  *
  * A running node is never below LEVEL_FLOOR. If its topology stores a lower level, the node uses
  * the floor instead, and the data is *unconverted*. The primary of the control group then stores
- * the floor. That needs only a majority of that group, because nodes below the floor are refused
- * and so have no say. A rule that waited for every member would never open the data of a cluster
+ * the floor. That needs only a majority of that group, because nodes of other releases are refused
+ * until then. A rule that waited for every member would never open the data of a cluster
  * that has lost a node. Nothing is rewritten: each log entry is replayed by its own level.
  *
  * An operator may start such a node by mistake while the others still run the release that wrote
@@ -34,8 +34,9 @@ uint32_t node_common_level(const struct node *node);
 
 /* Returns ERR_FORMAT if this node must not run in a cluster at this level. */
 int node_check_level(const struct node *node, uint32_t level, struct err *err);
-/* Returns ERR_FORMAT if the sender of a greeting supports less than the floor. */
-int node_check_peer_floor(const Cairn__V1__Hello *hello, struct err *err);
+/* Returns ERR_FORMAT if the sender of a greeting supports less than the floor, or would leave the
+ * cluster below it. */
+int node_check_peer_floor(const struct node *node, const Cairn__V1__Hello *hello, struct err *err);
 /* Returns ERR_FORMAT if the sender of a greeting supports less than the cluster's level. */
 int node_check_peer_level(const struct node *node, const Cairn__V1__Hello *hello, struct err *err);
 

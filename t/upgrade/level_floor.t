@@ -48,7 +48,7 @@ like(ask_old(2, qw(put before 1)), qr/^0 /, 'the old cluster stores a key');
 
 subtest 'a new client and a new node beside an old cluster' => sub {
     like(ask(bin('cairn'), 2, qw(put refused 1)),
-        qr/^[1-9].*the cluster is older than Cairn $release: upgrade its nodes first/s,
+        qr/^[1-9].*the cluster is older than Cairn $release.*stop all its nodes at once/s,
         'the client refuses the cluster');
     like(ask_old(2, qw(get refused)), qr/ERR_NOT_FOUND/, 'and has stored nothing');
 
@@ -84,6 +84,19 @@ subtest 'one node is upgraded by mistake, and goes back' => sub {
     is(ask_old(1, qw(get during)), '0 2 ', 'with its old program, it is part of the majority');
     start_old(2);
     $cluster->wait_back(2);
+};
+
+subtest 'the previous release, which a missing member holds below the floor' => sub {
+    $cluster->kill9($_) for $cluster->nodes;
+    $cluster->start(2);
+    start_new(1);
+    ok($cluster->wait_log(1, qr/n2 runs another release, and the cluster is still at feature level/),
+        'a new node refuses it');
+    is($cluster->stop(1), 0, 'n1 stops');
+    $cluster->kill9(2);
+    start_old($_) for $cluster->nodes;
+    $cluster->wait_back;
+    is(ask_old(1, qw(get during)), '0 2 ', 'and can still go back');
 };
 
 subtest 'a majority is upgraded while an old node runs' => sub {

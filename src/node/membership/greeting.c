@@ -87,6 +87,7 @@ static bool on_greet(void *ctx, struct peer_link *link, const char *refusal, str
     hello.address = (char *)node_address(node);
     hello.refusal = (char *)(refusal ? refusal : "");
     hello.receiver_id = link ? link->node_id : 0;
+    hello.version = CAIRN_VERSION;
     hello.level = node_known_level(node);
     hello.cluster_level = node_stored_level(node);
     if (node->genesis) {
@@ -256,7 +257,7 @@ static int on_judge(void *ctx, struct peer_link *link, const Cairn__V1__Hello *h
                        "compatible releases",
                        hello->name, hello->protocol_min, hello->protocol_max);
     }
-    if (node_check_peer_floor(hello, err) != 0) {
+    if (node_check_peer_floor(node, hello, err) != 0) {
         if (join_is_under_way(node->join)) {
             node_fail(node, err);
         }
