@@ -78,10 +78,14 @@ static int quantity_refused(const struct config_row *row, const char *text, cons
     const char *examples = row->kind == KIND_BYTES ? units_bytes_examples
                            : row->kind == KIND_MS  ? units_ms_examples
                                                    : "";
+    const char *advice = strcmp(row->name, "feature-level-max") == 0
+                             ? "; there is no way back to a release before " LEVEL_FLOOR_RELEASE
+                               ", so remove a lower one, and see the upgrade guide"
+                             : "";
 
-    return err_set(err, ERR_USAGE, "%s%s: '%.40s' is not a number from %llu to %llu%s%s", where,
+    return err_set(err, ERR_USAGE, "%s%s: '%.40s' is not a number from %llu to %llu%s%s%s", where,
                    row->name, text, (unsigned long long)row->min, (unsigned long long)row->max,
-                   *examples ? ", " : "", examples);
+                   *examples ? ", " : "", examples, advice);
 }
 
 static void warn_of_duration(struct config *config, const struct config_row *row, const char *text,

@@ -368,7 +368,8 @@ static int topology_use(struct core *core, const struct frame *frame)
             topology_unref(topology);
             snprintf(core->trouble, sizeof core->trouble,
                      "the cluster is older than Cairn " LEVEL_FLOOR_RELEASE
-                     ": upgrade its nodes first, or use a client of its own release");
+                     ", or is still at an older feature level: use a client of its own release, or "
+                     "stop all its nodes at once and upgrade them");
             return ERR_PROTOCOL_VERSION;
         }
         bool is_other =

@@ -104,7 +104,8 @@ int ctl_health(struct ctl *ctl)
     } else { /* the cause is already on standard error */
         troubles_add(troubles, NULL, "no node answers, or the cluster is not formed yet",
                      "start the nodes, or pass other addresses with --endpoints; if standard error "
-                     "says that they refuse this client, correct its token or certificate");
+                     "says that they refuse this client, correct its token or certificate; if it "
+                     "names an older release, follow its advice");
     }
     json_t *advice = troubles_advice(cluster, time(NULL));
     if (health != HEALTH_DOWN) {

@@ -53,8 +53,11 @@ static int setup_extension(struct session *session)
         return 1;
     }
     if (rows) {
-        printf("extension cairn_fdw: already exists\n");
-        return 0;
+        int outdated = count_rows(session, "SELECT 1 FROM pg_available_extensions WHERE name = "
+                                           "'cairn_fdw' AND installed_version <> default_version");
+        printf("extension cairn_fdw: already exists%s\n",
+               outdated > 0 ? ", in an older version; run ALTER EXTENSION cairn_fdw UPDATE" : "");
+        return outdated < 0;
     }
     int exit_code = run_sql(session, "CREATE EXTENSION IF NOT EXISTS cairn_fdw");
     if (exit_code == 0) {
