@@ -53,7 +53,7 @@ my @rows = record();
 is_deeply([ map { "$_->{simulator} $_->{options}" =~ s/ -$//r } @rows ], [ @kinds, @kinds ],
     '20 minutes are two rounds of all kinds');
 like("@{ $rows[0] }{qw(date commit tree first seeds cpu_seconds failures)}",
-    qr/^\d{4}-\S+Z (?:[0-9a-f]{12} (?:clean|dirty)|- -) 2\d{9} 7 \d+\.\d -$/,
+    qr/^\d{4}-\S+Z (?:[0-9a-f]{12} (?:clean|dirty)|- -) 2\d{9} 7 \d+\.\d{3} -$/,
     'a line of the record describes a batch');
 is($rows[@kinds]{first}, $rows[0]{first} + 7, 'the second round continues with the next seed');
 
