@@ -14,6 +14,8 @@ use Figures::Results qw(tables_in);
 our @BARS = (
     ['SQL: the newest 20 rows *',  'postgres_fdw', 'everyday', 'the newest 20'],
     ['The same beside a writer *', 'postgres_fdw', 'everyday', 'the newest 20, beside a writer'],
+    ['The same while they change *', 'postgres_fdw', 'everyday',
+        'the newest 20, while a writer changes them'],
     ['SQL: UPDATE by key *',  'postgres_fdw, quorum', 'everyday', 'UPDATE by key'],
     ['SQL: claiming a job *', 'Native, quorum',       'everyday', 'a claim that updates, 4 clients'],
     ['Unpacking a file with tar *',  'sshfs, synced', 'files', 'tar x, per file'],
