@@ -29,6 +29,7 @@ struct open {
     struct data *draft;              /* a reference to one that has loaded its origin; or NULL */
     struct description *description; /* until the kernel has it */
     struct opener opener;
+    bool has_visited;
 };
 
 static void open_begin(struct op *op, int error);
@@ -112,10 +113,20 @@ static void open_committed(struct op *op, int error)
     op_await_pages(op, self->knode->inode, pages_reloaded);
 }
 
+static void await_appenders(struct op *op, int error)
+{
+    struct open *self = OP_STATE(struct open, op);
+    if (error == 0 && revisit_awaits_appenders(op, self->knode, &self->has_visited)) {
+        op_poll(op, await_appenders);
+    } else {
+        open_reply(op, error);
+    }
+}
+
 static void truncation_stored(struct op *op, int error)
 {
     if (!op_failed(op, error)) {
-        op_await_pages(op, OP_STATE(struct open, op)->knode->inode, open_reply);
+        op_await_pages(op, OP_STATE(struct open, op)->knode->inode, await_appenders);
     }
 }
 

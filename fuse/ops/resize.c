@@ -39,31 +39,6 @@ static void truncation_finish(struct op *op)
     data_close(self->data);
 }
 
-/* The reply lowers only this knode's size. A lock holder that appends through another one relies on
- * its position, so the visitor lowers that size. Returns whether a visit is under way. */
-static bool visits_appenders(struct truncation *self)
-{
-    const struct data *data = self->knode->inode->data;
-    bool is_pending = false;
-    if (data == NULL) {
-        return false;
-    }
-    LIST_FOR(link, &data->descriptions)
-    {
-        const struct description *at = DESCRIPTION(link);
-        if (!at->is_append || !at->has_locked || at->knode == self->knode) {
-            continue;
-        }
-        if (!self->has_visited && pages_may_exceed(at->knode, data)) {
-            revisit_start(data->mount, at->knode);
-            revisit_description(data->mount, at, at->sharers.process); /* if it has no path */
-        }
-        is_pending |= revisit_is_pending(&self->op, at->knode);
-    }
-    self->has_visited = true;
-    return is_pending;
-}
-
 /* The kernel holds back this knode's dirty pages until the reply, and an invalidation may be waiting
  * for them. So the wait for the pages of other knodes has a limit. */
 static void truncation_reply(struct op *op, int error)
@@ -74,7 +49,7 @@ static void truncation_reply(struct op *op, int error)
     }
     bool awaits_pages =
         self->knode->inode->page_drops > 0 && clock_now_us() < self->changed_us + PAGES_WAIT_US;
-    if (awaits_pages || visits_appenders(self)) {
+    if (awaits_pages || revisit_awaits_appenders(op, self->knode, &self->has_visited)) {
         op_poll(op, truncation_reply);
     } else {
         reply_setattr(op, self->knode);

@@ -218,6 +218,29 @@ bool revisit_awaits_peek(const struct op *op, struct knode *knode, bool *has_pee
     return knode->is_peeking;
 }
 
+bool revisit_awaits_appenders(const struct op *op, const struct knode *knode, bool *has_visited)
+{
+    const struct data *data = knode->inode->data;
+    bool is_pending = false;
+    if (data == NULL) {
+        return false;
+    }
+    LIST_FOR(link, &data->descriptions)
+    {
+        const struct description *at = DESCRIPTION(link);
+        if (!at->is_append || !at->has_locked || at->knode == knode) {
+            continue;
+        }
+        if (!*has_visited && pages_may_exceed(at->knode, data)) {
+            revisit_start(data->mount, at->knode);
+            revisit_description(data->mount, at, at->sharers.process); /* if it has no path */
+        }
+        is_pending |= revisit_is_pending(op, at->knode);
+    }
+    *has_visited = true;
+    return is_pending;
+}
+
 /* chown asks for the mode first, with the inode's lock. A refresh may go on waiting for the pages of
  * later reads, so it must not keep those from starting another. */
 bool revisit_note_getattr(const struct op *op, struct knode *knode)

@@ -21,6 +21,10 @@ bool revisit_spares_size(const struct op *op, const struct knode *knode);
 /* Whether a GETATTR should poll for a visit before it lowers the size (pages_await_peek). It starts
  * one unless `has_peeked` is set. */
 bool revisit_awaits_peek(const struct op *op, struct knode *knode, bool *has_peeked);
+/* A truncation lowers only its own knode's size. A lock holder that appends through another one relies
+ * on its position, so the visitor lowers that size. Returns whether the truncation should poll for
+ * these visits. It starts them unless `has_visited` is set. */
+bool revisit_awaits_appenders(const struct op *op, const struct knode *knode, bool *has_visited);
 /* Call it for each GETATTR. Returns whether that must be answered at once, to lower the size. */
 bool revisit_note_getattr(const struct op *op, struct knode *knode);
 bool revisit_is_visitor(const struct mount *mount, pid_t thread);

@@ -83,6 +83,17 @@ def lock_updates_position(m, n):
     return os.lseek(fd, 0, os.SEEK_CUR)
 
 
+def truncation_lowers_position(m, n):
+    put(m + "/f", b"12345")
+    put(m + "/g", b"other")
+    fd = opened(m + "/f", os.O_RDWR | os.O_APPEND)
+    fcntl.flock(fd, fcntl.LOCK_SH)
+    os.rename(n + "/f", n + "/g")
+    opened(m + "/g", REWRITE)
+    os.write(fd, b"6")
+    return os.lseek(fd, 0, os.SEEK_CUR), os.pread(fd, 9, 0)
+
+
 def removed_lock_file(m, n):
     holder = opened(m + "/lock", REWRITE | os.O_CREAT)
     fcntl.flock(holder, fcntl.LOCK_EX)

@@ -81,10 +81,15 @@ both_show(mapped_links => "b'ab ab ab cd cd cd'", 'two hard links are one file t
 
 SKIP: {
     my @unshare = qw(unshare --pid --kill-child);
-    skip 'cannot create a PID namespace', 3 if (run_command([ @unshare, 'true' ]))[0] ne '0';
+    skip 'cannot create a PID namespace', 5 if (run_command([ @unshare, 'true' ]))[0] ne '0';
     my $sidecar = Cairn::Mount->new(%drafts, launcher => \@unshare);
     shows(rewrite_during_replacement => '[]', 'a mount in its own PID namespace gives no error', $sidecar);
     shows(changes_by_name => "b'abc'", "and applies a writer's calls by name to its draft", $sidecar);
+    is($sidecar->unmount, 0, 'umount');
+
+    # Such a mount cannot see its callers, so a file's new name gets a second kernel inode.
+    $sidecar = Cairn::Mount->new(%settings, launcher => \@unshare);
+    shows(truncation_lowers_position => "(1, b'6')", 'a truncating open moves a locked appender', $sidecar);
     is($sidecar->unmount, 0, 'umount');
 }
 
