@@ -1,7 +1,8 @@
 /* cairn-fuse: mounts a cluster's keys as files.
  *
  * One thread, one loop: it waits for the kernel's messages, for the client library and for signals.
- * With `-o recover`, the process only mounts, and that loop runs in its child (keeper/README.md).
+ * The process that was started only mounts, and that loop runs in its child (keeper/README.md). With
+ * `-o norecover`, one process does both.
  */
 #define FUSE_USE_VERSION 314
 #include <fuse_lowlevel.h>
@@ -132,7 +133,8 @@ static int sooner_ms(int a, int b)
     return a < 0 || (b >= 0 && b < a) ? b : a;
 }
 
-/* Makes one attempt, or with `-o hard` as many as an outage takes. Returns the last status. */
+/* Makes one attempt, so that a mistyped address does not hang. With an explicit `-o hard`, it makes
+ * as many as an outage takes. Returns the last status. */
 static int await_cluster(struct mount_probe *probe)
 {
     for (bool is_first = true;; is_first = false) {
@@ -142,7 +144,7 @@ static int await_cluster(struct mount_probe *probe)
             cairn_step(probe->cairn);
         }
         int status = probe->status;
-        if (!probe->options->is_hard || status == 0 || !cairn_error(status)->is_retryable) {
+        if (!probe->options->waits_to_mount || status == 0 || !cairn_error(status)->is_retryable) {
             return status;
         }
         if (is_first) {
@@ -217,7 +219,7 @@ static void append_escaped(char *to, size_t capacity, const char *text)
 static bool open_session(struct daemon *daemon)
 {
     const struct mount_options *options = &daemon->options;
-    char text[3 * MOUNT_OPTIONS_TEXT_MAX] = "default_permissions,subtype=";
+    char text[3 * MOUNT_OPTIONS_TEXT_MAX] = "default_permissions,noatime,subtype=";
     size_t capacity = sizeof text - MOUNT_OPTIONS_TEXT_MAX;
     append_escaped(text, capacity, options->subtype[0] != 0 ? options->subtype : "cairn");
     strcat(text, ",fsname=");
@@ -369,7 +371,8 @@ static int open_keeper(struct daemon *daemon, struct cairn *cairn)
     cairn_close(cairn);
     int error = worker_prepare();
     if (error != 0) {
-        fprintf(stderr, "cairn-fuse: not mounted: -o recover: %s\n", strerror(error));
+        fprintf(stderr, "cairn-fuse: not mounted: cannot prepare for a worker process: %s\n",
+                strerror(error));
     }
     return error != 0 ? EXIT_FAILED : 0;
 }
@@ -746,6 +749,17 @@ static void warn_of_old_kernel(bool is_background)
     }
 }
 
+/* Without this, a user who has mounted with sudo gets only "Permission denied". */
+static void warn_of_other_users(const struct daemon *daemon)
+{
+    if (!daemon->options.is_shared) {
+        fprintf(stderr,
+                "cairn-fuse: note: only %s can use this mount (to admit other users, mount with "
+                "-o allow_other)\n",
+                getuid() == 0 ? "root" : "you");
+    }
+}
+
 /* The death of this process takes the files from all programs that use the mount, so the OOM killer
  * should choose it last. With -1000, not even a leak could end it. A negative score needs
  * CAP_SYS_RESOURCE, and one that is already set is the administrator's choice. */
@@ -851,6 +865,7 @@ static int serve(struct daemon *daemon)
         return code;
     }
     warn_of_old_kernel(is_background);
+    warn_of_other_users(daemon);
     rescue_note_mounted(daemon->mount.device);
     if (is_background) {
         mount_background_detach();

@@ -53,8 +53,7 @@ name_absent_parts() {
 
 name_absent_parts
 set --
-# These are the options of `cairn mount --boot`, as t/source/006_mount_recipe.t checks.
-if has_mount; then set -- --mount-options hard,inplace,nowait,recover; fi
+if has_mount; then set -- --mount; fi
 if has_sql; then set -- "$@" --pg; fi
 "$bin/cairn" dev up --dir "$dir" "$@"
 

@@ -24,7 +24,7 @@ spec:
         - cairn-0.$(DOMAIN):7400,cairn-1.$(DOMAIN):7400,cairn-2.$(DOMAIN):7400/web
         - -o
         # The application's user owns the keys that have no stored owner.
-        - hard,inplace,uid=1000,gid=1000,timeout=10s
+        - uid=1000,gid=1000,timeout=10s
       env:
         - name: NAMESPACE
           valueFrom: { fieldRef: { fieldPath: metadata.namespace } }

@@ -1,6 +1,6 @@
 /* Early requests wait here as raw messages, so no handler runs against an unknown cluster. Each
  * request has a blocked caller, which bounds their number.
- * A wait ends as in op/op.c: by a fatal signal, or without `-o hard` by the timeout.
+ * A wait ends as in op/op.c: by a fatal signal, or with `-o soft` by the timeout.
  *
  * systemd and mount(8) inspect every mount point, and must not wait. They get provisional answers,
  * but not in the mount's first seconds, in which a healthy cluster can give the true ones.
@@ -15,7 +15,7 @@
  * E4. No permission is checked against provisional attributes that another caller got. The kernel
  *     discards attributes if it has received others since it asked. So those who have waited for
  *     them get ESTALE, and the kernel asks again.
- * E5. systemd's own calls time out even with `-o hard`. It looks up the source of a bind mount, for
+ * E5. systemd's own calls time out even without `-o soft`. It looks up the source of a bind mount, for
  *     example, and may not yet have started the network that the answer needs.
  * E6. Once the cluster has accepted the mount, no attributes are provisional. A later worker answers
  *     for the root as in any outage (ops/root_wait.h). */

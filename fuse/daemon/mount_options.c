@@ -25,14 +25,14 @@ const char mount_options_usage[] =
     "\n"
     "  -f               stay in the foreground\n"
     "  -d               like -f, and print each request from the kernel\n"
-    "  -o timeout=5s    how long a call may go without progress before it fails with EIO\n"
-    "  -o hard          wait for the cluster without a limit, also when mounting, until a signal\n"
-    "                   kills the caller; timeout then limits only the wait when the mount stops\n"
-    "  -o nowait        mount at once, even without the cluster; calls wait for it instead\n"
-    "  -o recover       serve the mount from a child process, and replace that if it crashes;\n"
-    "                   open files and locks are lost, and programs that lost changes must "
-    "restart\n"
     "  -o allow_other   let other local users access the mount (default: the mounting user only)\n"
+    "  -o nowait        mount at once, even without the cluster; calls wait for it instead\n"
+    "  -o timeout=5s    how long mounting and stopping the mount wait for the cluster\n"
+    "  -o soft          fail a call with EIO after the timeout without progress (default: it\n"
+    "                   waits until the cluster answers, or a signal kills the caller)\n"
+    "  -o hard          cancel soft, and wait without a limit also when mounting\n"
+    "  -o norecover     run as one process, whose crash leaves the mount dead (default: recover,\n"
+    "                   in which a child serves the mount, and is replaced if it crashes)\n"
     "  -o uid=N,gid=N   owner of keys that have no stored owner (default: the mounting user)\n"
     "  -o umask=OCTAL   for keys that have no stored mode: the bits to clear from 0666 (files)\n"
     "                   and 0777 (directories) (default: 022)\n"
@@ -53,10 +53,7 @@ const char mount_options_usage[] =
     "                   the most that cached files may take in TMPDIR or /var/tmp; 0 keeps them\n"
     "                   in memory only\n"
     "  -o stale         without a majority, stay readable: the mount becomes read-only and\n"
-    "                   reads from any replica, which may be out of date\n"
-    "  -o inplace       truncate files in place, as a disk does (default: a rewritten file "
-    "appears\n"
-    "                   whole when it is closed); other processes can then see it half written\n"
+    "                   reads from any replica, which may be out of date; implies soft\n"
     "  -o writeback     in a directory that this mount made in the last minute, close returns\n"
     "                   before a new file is stored; a crash can then lose closed files\n"
     "  -o defer_unlink  unlink returns before a closed file is deleted; a failure is reported\n"
@@ -71,10 +68,10 @@ const char mount_options_usage[] =
     "  -o notify[=DIR]  raise inotify events for changes made by other hosts, SQL and HTTP, in\n"
     "                   the whole mount or in its directory DIR\n"
     "  -o at=WHEN       show the past, read-only: a snapshot's name, a date in ISO 8601, or an\n"
-    "                   age such as 10m\n"
+    "                   age such as 10m; implies norecover\n"
     "  -o nohistory     hide the directories .cairn-snap and .cairn-history\n"
     "  -o label=NAME    label this mount's writes in history, except those of a `cairn run`\n"
-    "  -o ro,nosuid,…   the generic options of mount(8)\n"
+    "  -o ro,nosuid,…   the generic options of mount(8); the mount is always noatime\n"
     "  -h, -V           print this help, or the version\n"
     "\n"
     "Exit codes: 0 mounted; 1 failed; 2 invalid option; 5 the cluster cannot be reached;\n"
@@ -197,6 +194,7 @@ static bool is_ignored(const char *option)
         "nogroup",
         "_netdev",
         "nofail",
+        "noatime", /* every mount has it, so the other options on access times have no effect */
         "relatime",
         "norelatime",
         "atime",
@@ -219,7 +217,8 @@ static bool is_ignored(const char *option)
         "uhelper=",
         "user=",
         "nostrictatime",
-        "ahead", /* tree walks are always prefetched */
+        "ahead",   /* tree walks are always prefetched */
+        "inplace", /* files are always truncated in place */
         /* of libfuse's high-level programs: how much may be cached, how messages are read */
         "auto_cache",
         "kernel_cache",
@@ -355,8 +354,8 @@ static bool check_notify(const struct mount_options *options, char *error)
 static bool parse_option(char *option, struct mount_options *out, char *error)
 {
     static const char *const kernel[] = {
-        "ro",      "nosuid",  "suid",        "nodev",      "dev",          "noexec", "sync",
-        "dirsync", "noatime", "allow_other", "allow_root", "auto_unmount", NULL,
+        "ro",   "nosuid",  "suid",        "nodev",      "dev",          "noexec",
+        "sync", "dirsync", "allow_other", "allow_root", "auto_unmount", NULL,
     };
     static const char *const labels[] = { "context=", "fscontext=", "defcontext=", "rootcontext=",
                                           NULL };
@@ -402,11 +401,11 @@ static bool parse_option(char *option, struct mount_options *out, char *error)
         return true;
     }
     if (strcmp(option, "hard") == 0 || strcmp(option, "soft") == 0) {
-        out->is_hard = option[0] == 'h';
+        out->is_hard = out->waits_to_mount = option[0] == 'h';
         return true;
     }
-    if (strcmp(option, "recover") == 0) {
-        out->recovers = true;
+    if (strcmp(option, "recover") == 0 || strcmp(option, "norecover") == 0) {
+        out->recovers = out->has_recover = option[0] == 'r';
         return true;
     }
     if (strcmp(option, "nowait") == 0) {
@@ -432,10 +431,6 @@ static bool parse_option(char *option, struct mount_options *out, char *error)
     }
     if (strcmp(option, "nohistory") == 0) {
         out->hides_past = true;
-        return true;
-    }
-    if (strcmp(option, "inplace") == 0) {
-        out->is_inplace = true;
         return true;
     }
     if (strcmp(option, "writeback") == 0) {
@@ -545,7 +540,9 @@ bool mount_options_parse(int argc, char *const *argv, struct mount_options *out,
     bool is_mount_helper = argc > 0 && mount_options_is_helper(argv[0]), is_end = false;
     const char *words[2] = { NULL, NULL };
     int word_count = 0;
-    *out = (struct mount_options){ .timeout_ms = 5000,
+    *out = (struct mount_options){ .is_hard = true,
+                                   .recovers = true,
+                                   .timeout_ms = 5000,
                                    .rescue_bytes_max = 4ull << 30,
                                    .disk_cache_bytes = 1 << 30 };
     for (int i = 1; i < argc; i++) {
@@ -584,7 +581,7 @@ bool mount_options_parse(int argc, char *const *argv, struct mount_options *out,
     if (word_count == 0) {
         return fail(error, "MOUNTPOINT is missing");
     }
-    if (out->is_hard && out->reads_stale) {
+    if (out->waits_to_mount && out->reads_stale) {
         return fail(error, "-o hard cannot be used with stale: during an outage, the first waits "
                            "and the second makes the mount read-only");
     }
@@ -592,14 +589,17 @@ bool mount_options_parse(int argc, char *const *argv, struct mount_options *out,
         return fail(error, "-o nowait cannot be used with at=: the cluster must confirm that point "
                            "before it is mounted");
     }
-    if (out->recovers && out->at[0] != 0) {
+    if (out->has_recover && out->at[0] != 0) {
         return fail(error, "-o recover cannot be used with at=: the directories of the past do not "
                            "survive a crash");
     }
-    if (out->recovers && out->notifies) {
+    if (out->has_recover && out->notifies) {
         return fail(error, "-o recover cannot be used with notify: watchers would miss the changes "
                            "that are made during a recovery");
     }
+    out->is_hard &= !out->reads_stale;
+    out->recovers &= out->at[0] == 0;
+    out->recovers &= !out->notifies;
     out->mountpoint = words[word_count - 1];
     return (word_count == 1 || parse_source(words[0], out, error)) &&
            (!out->notifies || check_notify(out, error));

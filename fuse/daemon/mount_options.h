@@ -23,7 +23,8 @@ struct mount_options {
     bool is_foreground, is_fake, is_help, is_version, is_debug;
     bool has_uid, has_gid, has_umask;
     bool is_read_only; /* the kernel sees to that, but for what locking writes */
-    bool is_hard;      /* wait for the cluster without a limit */
+    bool is_hard;      /* calls wait for the cluster without a limit */
+    bool waits_to_mount; /* so does mounting, because `hard` was given explicitly */
     bool reads_stale;  /* during an outage */
     bool is_shared;    /* other local users have access */
     bool is_root_only; /* but of those only root */
@@ -31,9 +32,9 @@ struct mount_options {
     bool mounts_at_once; /* before the cluster has answered */
     bool hides_past;
     bool recovers; /* from the crash of its worker */
+    bool has_recover;                      /* and that was given explicitly */
     char label[CAIRN_LABEL_BYTES_MAX + 1]; /* of writes outside `cairn run`; "" for none */
-    bool counts_links; /* of folders */
-    bool is_inplace;
+    bool counts_links;                     /* of folders */
     bool writes_back;
     bool defers_unlinks;
     bool notifies;

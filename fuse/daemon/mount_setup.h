@@ -7,7 +7,7 @@
 struct cairn;
 struct mount;
 
-/* The limit of a request, also for the client library. With `-o hard`, it is TIMEOUT_NEVER. */
+/* The limit of a request, also for the client library. Without `-o soft`, it is TIMEOUT_NEVER. */
 uint32_t mount_setup_timeout_ms(const struct mount_options *options);
 
 /* Initializes the mount. It sends nothing, so the cluster need not have answered yet. */

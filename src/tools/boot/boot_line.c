@@ -15,9 +15,8 @@
 #include "tools/cli/shell_word.h"
 
 /* docs/reference/mount.md#mounting explains each option. */
-static const char recipe[] =
-    "hard,inplace,nowait,recover,allow_other,_netdev,nofail,x-systemd.after=local-fs.target,"
-    "x-systemd.before=remote-fs.target,x-systemd.before=user-0.slice";
+static const char recipe[] = "nowait,allow_other,_netdev,nofail,x-systemd.after=local-fs.target,"
+                             "x-systemd.before=remote-fs.target,x-systemd.before=user-0.slice";
 
 /* Lists of patterns for options. */
 static const char with_paths[] =
@@ -25,6 +24,7 @@ static const char with_paths[] =
 static const char mounting_later[] = "noauto,x-systemd.automount,x-systemd.idle-timeout=*";
 static const char awaiting_node[] = "x-systemd.after=cairnd[.@]*,x-systemd.requires=cairnd[.@]*";
 static const char needless[] = "defaults,x-systemd.mount-timeout=*";
+static const char defaults[] = "hard,inplace,recover";
 
 static const char *const setting_options[SETTING_COUNT] = {
     [SETTING_TLS_CA] = "tls_ca",
@@ -73,6 +73,20 @@ static void add(struct setup_files *files, const char **options, const char *opt
     if (!strstr(setup_text(files, ",%s,", *options), setup_text(files, ",%s,", option))) {
         *options = setup_text(files, "%s%s%s", *options, **options ? "," : "", option);
     }
+}
+
+const char *boot_line_without_defaults(struct setup_files *files, const char *options)
+{
+    const char *kept = "";
+    for (const char *option; (option = take_item(files, &options));) {
+        bool cancels =
+            (strcmp(option, "hard") == 0 && boot_line_option(files, kept, "soft")) ||
+            (strcmp(option, "recover") == 0 && boot_line_option(files, kept, "norecover"));
+        if (cancels || !matches(files, defaults, option)) {
+            add(files, &kept, option);
+        }
+    }
+    return kept;
 }
 
 /* --- From the command to the line */
@@ -205,13 +219,7 @@ int boot_line_complete(struct setup_files *files, struct ctl *ctl, struct fstab_
         return ctl_usage("SOURCE \"%s\" is neither :/PREFIX nor HOST:PORT[/PREFIX]", line->source);
     }
     line->type = "cairn";
-    line->options = "";
-    bool can_recover = !boot_line_option(files, typed, "notify");
-    for (const char *rest = recipe, *option; (option = take_item(files, &rest));) {
-        if (can_recover || strcmp(option, "recover") != 0) {
-            add(files, &line->options, option);
-        }
-    }
+    line->options = recipe;
     for (const char *option; exit_code == 0 && (option = take_item(files, &typed));) {
         exit_code = add_typed(files, line, option);
     }
@@ -239,14 +247,14 @@ int boot_line_complete(struct setup_files *files, struct ctl *ctl, struct fstab_
 
 const char *boot_line_command(struct setup_files *files, const struct fstab_line *line)
 {
-    const char *rest = line->options, *own = "";
+    const char *rest = boot_line_without_defaults(files, line->options), *own = "";
     if (!fstab_is_cairn(line) || strcmp(line->type, "fuse") == 0) {
         return NULL;
     }
     const char *dropped =
         setup_text(files, "%s,%s,%s,%s", recipe, mounting_later, awaiting_node, needless);
     for (const char *option; (option = take_item(files, &rest));) {
-        if (matches(files, "stale,at=*,allow_root", option)) { /* these contradict the recipe */
+        if (matches(files, "at=*,allow_root", option)) { /* these contradict the recipe */
             return NULL;
         }
         if (!matches(files, dropped, option)) {

@@ -17,6 +17,9 @@ int boot_line_complete(struct setup_files *files, struct ctl *ctl, struct fstab_
 /* Returns the command that mounts the same with the line's own options, or NULL if none does. */
 const char *boot_line_command(struct setup_files *files, const struct fstab_line *line);
 
+/* Returns the options without those that only repeat a default, as the lines of 0.7.0 do. */
+const char *boot_line_without_defaults(struct setup_files *files, const char *options);
+
 /* Returns the value of the last option of that name, which is "" for a flag, or NULL. */
 const char *boot_line_option(struct setup_files *files, const char *options, const char *name);
 

@@ -204,11 +204,17 @@ static bool is_wanted_source(struct boot *boot, const char *source)
     return strcmp(with_slash(boot, source), with_slash(boot, boot->wanted.source)) == 0;
 }
 
+static bool has_wanted_options(struct boot *boot, const struct fstab_line *line)
+{
+    return strcmp(boot_line_without_defaults(&boot->files, line->options),
+                  boot_line_without_defaults(&boot->files, boot->wanted.options)) == 0;
+}
+
 static int check_lines(struct boot *boot)
 {
     const struct fstab_line *line = boot->present;
     if (!line || (!line->next && fstab_is_cairn(line) && is_wanted_source(boot, line->source) &&
-                  strcmp(line->options, boot->wanted.options) == 0)) {
+                  has_wanted_options(boot, line))) {
         return 0;
     }
     int exit_code =

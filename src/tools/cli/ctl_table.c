@@ -909,16 +909,16 @@ const struct ctl_command ctl_commands[] = {
             "  --boot      mount now and at every boot; needs root and systemd\n"
             "  -o OPTIONS  mount options, separated by commas, such as ro or allow_other\n\n"
             "--boot creates and protects the directory, adds a line to /etc/fstab, and has systemd "
-            "mount it. The line has hard, inplace, allow_other, the options for booting, and those "
+            "mount it. The line has nowait, allow_other, the options for booting, and those "
             "of -o. `cairn umount --boot` reverses that.\n\n"
-            "A crash under -o recover can stop the mount, which then refuses all changes. Read its "
+            "A crash that loses bytes stops the mount, which then refuses all changes. Read its "
             "log, and run `cairn mount --accept-losses MOUNTPOINT` to go on with the files as they "
             "are stored. After that, no earlier crash stops the mount.\n\n"
             "`cairn-fuse --help` lists all mount options and their defaults.",
         .examples = {
             "sudo cairn mount --boot :/app /mnt/app",
-            "mkdir -p mnt && cairn mount -o hard,inplace,nowait,recover mnt",
-            "cairn mount -o hard,ro 127.0.0.1:7401/config /mnt/config",
+            "mkdir -p mnt && cairn mount mnt",
+            "cairn mount -o ro 127.0.0.1:7401/config /mnt/config",
         },
     },
     {

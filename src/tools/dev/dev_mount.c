@@ -1,6 +1,6 @@
 /* A local cluster's mount: cairn-fuse on DIR/mnt. A call on a mount can hang, so only a child
  * process makes one. The pid file stays until `dev down`, and so marks a mount that should work.
- * With `-o recover` it names the keeper, which outlives a crash of the worker. DIR/run/mount.options
+ * It names the keeper, which outlives a crash of the worker. DIR/run/mount.options
  * stays as long, so that a failed mount is started again with the same options. */
 #include <errno.h>
 #include <signal.h>

@@ -77,7 +77,7 @@ static void test_as_mount_calls_it(void **state)
     assert_true(parse("/sbin/mount.cairn n1:7400 /mnt -o "
                       "rw,_netdev,nofail,x-systemd.automount,allow_other,nosuid,noatime"));
     assert_false(options.is_foreground);
-    assert_string_equal(options.kernel, ",allow_other,nosuid,noatime");
+    assert_string_equal(options.kernel, ",allow_other,nosuid");
     assert_true(parse("/sbin/mount.fuse.cairn n1:7400 /mnt -sfnv -t fuse.cairn -o ro"));
     assert_true(options.is_fake);
     assert_string_equal(options.kernel, ",ro");
@@ -109,13 +109,33 @@ static void test_quoted_commas(void **state)
     assert_false(parse("cairn-fuse /mnt -o context=\"u:r:t:s0:c1,c2"));
 }
 
-static void test_inplace(void **state)
+static void test_defaults(void **state)
 {
-    assert_true(parse("cairn-fuse /mnt -o inplace"));
-    assert_true(options.is_inplace);
-    assert_string_equal(options.kernel, "");
-    assert_true(parse("cairn-fuse /mnt"));
-    assert_false(options.is_inplace);
+    static const struct {
+        const char *line;
+        bool is_hard, waits_to_mount, recovers;
+    } cases[] = {
+        { "cairn-fuse /mnt", true, false, true },
+        { "cairn-fuse /mnt -d -o inplace,noatime,strictatime,ro", true, false, true },
+        { "cairn-fuse /mnt -o hard,inplace,nowait,recover", true, true, true },
+        { "cairn-fuse /mnt -o soft", false, false, true },
+        { "cairn-fuse /mnt -o norecover", true, false, false },
+        { "cairn-fuse /mnt -o hard,recover -o soft,norecover", false, false, false },
+        { "cairn-fuse /mnt -o soft,norecover,hard,recover", true, true, true },
+        { "cairn-fuse /mnt -o stale", false, false, true },
+        { "cairn-fuse /mnt -o hard,soft,stale", false, false, true },
+        { "cairn-fuse /mnt -o at=10m", true, false, false },
+        { "cairn-fuse /mnt -o recover,at=10m,norecover", true, false, false },
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        assert_true(parse(cases[i].line));
+        assert_int_equal(options.is_hard, cases[i].is_hard);
+        assert_int_equal(options.waits_to_mount, cases[i].waits_to_mount);
+        assert_int_equal(options.recovers, cases[i].recovers);
+    }
+    assert_false(parse("cairn-fuse /mnt -o hard,stale"));
+    assert_false(parse("cairn-fuse /mnt -o stale,soft,hard"));
+    assert_false(parse("cairn-fuse /mnt -o recover,at=10m"));
     assert_false(parse("cairn-fuse /mnt -o inplace=0"));
 }
 
@@ -191,7 +211,7 @@ int main(void)
         cmocka_unit_test(test_as_mount_calls_it),
         cmocka_unit_test(test_usual_options_are_taken),
         cmocka_unit_test(test_quoted_commas),
-        cmocka_unit_test(test_inplace),
+        cmocka_unit_test(test_defaults),
         cmocka_unit_test(test_wrong_ones_are_named),
         cmocka_unit_test(test_what_is_mounted),
         cmocka_unit_test(test_rescue),
