@@ -48,7 +48,7 @@ $db1->must('sudo systemctl stop holder');
 
 # --- A mount that root has started from a login
 
-$db1->must('sudo mkdir /mnt/manual; sudo cairn mount -o hard,recover :/app /mnt/manual', new_login => 1);
+$db1->must('sudo mkdir /mnt/manual; sudo cairn mount :/app /mnt/manual', new_login => 1);
 $db1->must("sudo kill -KILL \$(pgrep --newest $processes)");
 $db1->prints('sudo cat /mnt/manual/signal', qr/\AABRT\z/, 'a mount without a line in fstab recovers too');
 unlike($db1->must("for pid in \$(pgrep $processes); do cat /proc/\$pid/cgroup; done"), qr/session|user\.slice/,

@@ -59,7 +59,7 @@ $db1->prints('cat /mnt/app/blocked', qr/\Anew$/, 'a service that has waited sinc
 # --- The majority goes while services have their logs open.
 
 my @mounts = qw(app old manual);
-$db1->must('sudo cairn mount -o hard,allow_other :/manual /mnt/manual; sudo systemctl start logger@{app,old,manual}');
+$db1->must('sudo cairn mount -o allow_other :/manual /mnt/manual; sudo systemctl start logger@{app,old,manual}');
 $db3->prints("sudo cairn get $_/$_.log", qr/\Astarted$/, "a service logs to /mnt/$_") for @mounts;
 $db3->pull_plug;
 sleep 15;    # until no lease covers the mounts' caches

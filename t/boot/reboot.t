@@ -51,7 +51,7 @@ sudo mkdir /mnt/job/cron
 echo '* * * * * root rm /etc/cron.d/once; exec /usr/local/bin/saver /mnt/job/cron/state >/dev/null 2>&1' |
     sudo tee /etc/cron.d/once
 sudo mount /mnt/old
-sudo cairn mount -o hard,allow_other :/manual /mnt/manual
+sudo cairn mount -o allow_other :/manual /mnt/manual
 sudo systemctl start mnt-auto.automount
 SH
 $db2->must('sudo cairn put auto/needle found');

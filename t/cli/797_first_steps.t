@@ -3,8 +3,6 @@
 # as an upload, etcd's commands, and `dev up` with a mount that fails. Scripts keep their output and exit
 # codes.
 #
-# Without the recipe: its only mount is meant to fail at the start.
-#
 # Tier: short
 use strict;
 use warnings;

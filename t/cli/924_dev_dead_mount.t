@@ -3,8 +3,6 @@
 # `dev up` replaces it. One cairn-fuse is killed. Another is a stand-in that fails after mounting.
 # A mount keeps the options of --mount-options until `dev down`.
 #
-# With the recipe: through `dev up --mount-options`.
-#
 # Tier: short
 use strict;
 use warnings;
@@ -83,9 +81,9 @@ sub up {
     return ($pid, read_bytes("/proc/$pid/cmdline") =~ /\0-o\0([^\0]*)/ ? $1 : 'none');
 }
 
-my $recipe = join ',', @Cairn::Mount::RECIPE;
-my ($keeper, $options) = up('--mount-options', $recipe);
-is($options, $recipe, '--mount-options mounts with those options');
+my $given = 'nowait,ac';
+my ($keeper, $options) = up('--mount-options', $given);
+is($options, $given, '--mount-options mounts with those options');
 like(dev(qw(up --mount-options noac)), qr/\A0 .*keeps its options/s, 'a running mount does not take others');
 kill 'KILL', must_run([ qw(pgrep --parent), $keeper ]) =~ /(\d+)/;
 wait_until('the recovery', sub { read_bytes("$dir/log/mount.log") =~ /the mount has recovered/ });
@@ -94,7 +92,7 @@ for my $words (['--mount'], []) {
     kill 'KILL', $keeper;
     wait_until('the failure', sub { dev('status') =~ /^  mount .* failed$/m });
     ($keeper, $options) = up(@$words);
-    is($options, $recipe, "after its keeper is killed, dev up @$words keeps the options");
+    is($options, $given, "after its keeper is killed, dev up @$words keeps the options");
     is(write_bytes("$dir/mnt/file", 'again'), 1, 'and the mount works');
 }
 dev(qw(kill n1));

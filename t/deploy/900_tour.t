@@ -3,8 +3,6 @@
 # It runs the tour in a scratch directory, and compares its commands and output with the guide. Later
 # tours must keep the reader's work, and `make stop` must leave nothing running.
 #
-# With the recipe: through the tour.
-#
 # Tier: short
 use strict;
 use warnings;
@@ -137,9 +135,6 @@ is(as_reader("psql -XAtc 'TABLE tour.mine'"), "7\n", "the reader's view stays to
 like(tour('third'), qr{^\$ cairn undo tour2/}m, 'it replaces what a tour has made, if that is unchanged');
 as_reader("psql -Xc 'CREATE VIEW public.names AS SELECT name FROM tour2.users'");
 like(tour('fourth'), qr{^\$ cairn undo tour3/}m, 'but not a table that a view needs');
-
-like(read_page('/proc/' . (read_page("$dir/run/mount.pid") =~ /(\d+)/)[0] . '/cmdline'), qr/\0hard,inplace,nowait,recover\0/,
-    'the mount has the recommended options');
 
 my ($exit, $status) = run_command([bin('cairn'), 'dev', 'status', '--dir', $dir], timeout => 30);
 is($exit, 0, 'dev status');

@@ -6,8 +6,6 @@
 #
 # A command in the running text of a procedure must also be in a block of some guide.
 #
-# With the recipe: through `cairn mount --boot`.
-#
 # Tier: slow
 use strict;
 use warnings;
@@ -105,7 +103,7 @@ is_refused('db1', 'sudo cairn init --set data=/home/data', qr/cannot write below
 my $psql = 'sudo -iu postgres psql -At';
 $guide->follow('2. Form the cluster', 'invite' => is_healthy(3));
 $guide->follow('3. Mount the keys as files',
-    '--boot' => prints('findmnt --fstab -no OPTIONS /mnt/app; stat -c %U /mnt/app', qr/\Ahard,inplace,.*nofail.*\nreader$/));
+    '--boot' => prints('findmnt --fstab -no OPTIONS /mnt/app; stat -c %U /mnt/app', qr/\Anowait,.*nofail.*\nreader$/));
 $guide->follow('4. Check the cluster');
 $guide->follow('5. Query the keys with SQL',
     'apt'       => prints("$psql -c 'TABLE pg_available_extensions'; dpkg -l 'postgresql-*-cairn'", qr/^cairn_fdw.*^ii/ms),

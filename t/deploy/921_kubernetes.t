@@ -6,8 +6,6 @@
 # kubelet and DNS; t/boot/kubernetes.t has the real ones. The pod with the mount as a sidecar is
 # tested here too.
 #
-# Without the recipe: the sidecar has the manifest's options, and the kubelet restarts it.
-#
 # Tier: slow
 use strict;
 use warnings;

@@ -2,8 +2,6 @@
 # Runs `cairn mount --boot` and `cairn umount --boot` with the real mount(8) and a stand-in for
 # systemctl: on untidy fstabs, with settings that a boot lacks, and with a failure at each step.
 #
-# With the recipe: through `cairn mount --boot`.
-#
 # Tier: short
 use strict;
 use warnings;
@@ -94,7 +92,7 @@ subtest 'refusals' => sub {
     is_refused("cairn mount --boot $_", 2, 'mount point') for '', ':/app', "$address/app", ':/app ""', 'loop', 'a b c', '"a "';
     is_refused("cairn mount --boot $_ app", 2, 'SOURCE') for qw(app /app "");
     is_refused('cairn mount --boot ' . 'a-' x 60, 2, 'too long');
-    is_refused("$mount $_", 2, 'cannot be used') for '-f', '-o noauto', '-o stale', '-o x-systemd.after=cairnd.service';
+    is_refused("$mount $_", 2, 'cannot be used') for '-f', '-o noauto', '-o hard,stale', '-o x-systemd.after=cairnd.service';
     is_refused("$mount -o token=secret", 2, 'unknown option');
     is_refused("$mount -o $_", 2, 'next boot') for qw(credentials=/dev/stdin rescue=/tmp rescue=app/saved);
     is_refused("$mount -o client_file=/etc/absent", 2, '/etc/absent');
@@ -114,13 +112,20 @@ subtest 'mounts that depend on it, and a dead one' => sub {
     must("$umount; rmdir app");
 };
 
-subtest 'recover is set unless notify excludes it' => sub {
-    like(must("$mount; $umount"), qr/,nowait,recover,allow_other,/, 'the usual line has it');
-    like(must("$mount -o notify; $umount; rmdir app"), qr/,nowait,allow_other,\S*,notify 0 0/, 'this one mounts without');
+subtest 'the defaults' => sub {
+    my $released = $line =~ s/nowait,/hard,inplace,nowait,recover,/r;
+    write_bytes('/etc/fstab', $released);
+    like(sh("$mount; cat app/f"), qr/\A0 .*hello\z/s, 'the line of 0.7.0 counts as the same, and mounts');
+    is(fstab(), $released, 'it stays as it is');
+    is_refused("$mount -o soft", 4, 'different line');
+    like(must($umount), qr/again: sudo $mount$/, 'the printed command repeats no default');
+    like(must("$mount -o $_; $umount"), qr/,$_ 0 0.*again: sudo cairn mount --boot -o $_ /s, "-o $_ is kept")
+        for 'notify', 'stale', 'soft,norecover', 'soft,hard';
+    must('rmdir app');
 };
 
 subtest 'a quoted comma' => sub {
-    # Without SELinux, mount(8) drops the label. The recipe has `hard` too.
+    # Without SELinux, mount(8) drops the label.
     my $quoted = 'context="system_u:object_r:fusefs_t:s0:c1,c2",fsname="a,hard,b"';
     must(must("$mount -o '$quoted' >/dev/null; $umount") =~ /again: sudo (.*)/);
     is(fstab(), ":/app /mnt/app cairn $recipe,$quoted 0 0\n", 'the line and the printed command keep it');

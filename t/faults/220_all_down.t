@@ -18,7 +18,7 @@ plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
 my $cluster = Cairn::Cluster->new(nodes => 3);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '500ms', commit_timeout '500ms'");
-my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=500ms', without => 'hard: calls must time out');
+my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'soft,timeout=500ms');
 my $session = $postgres->session;
 
 # Runs the code; it must be done within the timeout of 500 ms, and some more for a loaded machine.

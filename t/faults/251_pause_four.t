@@ -16,7 +16,7 @@ use Cairn::Timing qw(timing_ok);
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
 my $cluster = Cairn::Cluster->new(nodes => 4, args => ['--partitions', '32']);
-my $mount = Cairn::Mount->new(source => $cluster->endpoints, without => 'hard: no call may reach the default timeout');
+my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'soft');    # no call may reach the default timeout
 my $number = 0;
 
 # Returns the steps of one round. Each has a name, for reporting a failure.

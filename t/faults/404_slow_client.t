@@ -23,7 +23,7 @@ write_bytes("$directory/value", $value);
 subtest 'a slow network' => sub {
     my $cluster = Cairn::Cluster->new(nodes => 1, delay => 0, timeout => '30s');
     my $mount = Cairn::Mount->new(source => $cluster->endpoints, launcher => $cluster->host_launcher(1),
-        without => 'hard: a transfer that makes progress must not time out');
+        options => 'soft');    # a transfer that makes progress must not time out
     $cluster->cairn(qw(put photo --file), "$directory/value");
     open my $lock, '>', $mount->path('lock') or die "lock: $!";
     flock $lock, LOCK_EX or die "flock: $!";

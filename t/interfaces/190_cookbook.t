@@ -2,8 +2,6 @@
 # Runs the recipes of docs/guides/cookbook.md in one shell, beside a cluster from `cairn dev up`.
 # It adds what the page only describes: clients during the migration, and the death of a server.
 #
-# With the recipe: the page prints it.
-#
 # Tier: slow
 use strict;
 use warnings;

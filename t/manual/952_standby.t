@@ -2,8 +2,6 @@
 # Follows docs/guides/standby.md as printed, on two clusters of three machines that `init` and `join`
 # have built: a drill, a planned switch, and the promotion of a standby that was stopped earlier.
 #
-# With the recipe: through `cairn mount --boot`.
-#
 # Tier: slow
 use strict;
 use warnings;

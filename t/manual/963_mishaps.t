@@ -4,8 +4,6 @@
 # again. The calls of `printed` show what is replaced, mostly names and addresses. MISHAPS is a
 # pattern that selects mishaps. t/lib/Cairn/Recipe.pm explains the options of a recipe.
 #
-# With the recipe: the cookbook prints it.
-#
 # Tier: slow
 use strict;
 use warnings;
@@ -111,7 +109,7 @@ recipe('worker', lose => '>JOB%', command => 'task',
     intact   => '! cairn get mail/failed/$R');
 
 recipe('producer', lose => '>figures%', command => 'make-report', files => { 'worker.py' => printed('db.queue') },
-    mount    => 'mkdir -p top && cairn mount -o hard,inplace,nowait,recover :/ top',
+    mount    => 'mkdir -p top && cairn mount :/ top',
     services => ["$PYTHON worker.py"],
     work     => "cd top\n" . printed('make-report', 'make-report' => 'make-report figures$N', '/report' => '/$R'),
     done     => '[ "$(cairn get results/$R)" = FIGURES$N ]');

@@ -9,8 +9,6 @@
 # By default this runs three pairs of faults. MINUTES=n goes on for that long (`make soak`). A failed
 # run keeps its logs, records and data. t/soak/README.md describes the rules and those files.
 #
-# With the recipe: on two of the three hosts.
-#
 # Tier: slow
 use strict;
 use warnings;

@@ -125,7 +125,7 @@ for my $page ('README.md', @guides) {
         ok($code =~ /\b\Q$name\E\b/ && $code =~ /->done\b/, "test $test runs its examples of $page");
     }
     my @mounts = map { $_->{text} =~ /^.*\bcairn(?: mount|-fuse) .*/mg } @examples;
-    is(join("\n", grep { !/-o hard,inplace\b|--boot|--accept-losses|journalctl/ } @mounts), '', "every mount of $page has hard,inplace");
+    is(join("\n", grep {/-o \S*\b(?:hard|inplace|recover|noatime)\b/} @mounts), '', "no mount of $page repeats a default");
 }
 note "$run examples run, and $not_run do not";
 

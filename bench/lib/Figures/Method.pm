@@ -29,8 +29,8 @@ of each. [Benchmark programs](README.md#running-the-measurement) says how to mea
 - **The peers are the versions in Debian 12.** Its etcd 3.4 is not the latest release series, and
   newer ones may be faster.
 - **TLS and users are off** in all systems, except in "TLS and users" and "Several users".
-- **Mounts have the recommended options**, `hard,inplace,nowait,recover`, unless their section names
-  others.
+- **Mounts have the default options**, unless their section names others. Figures of 0.7.0 were
+  measured with `hard,inplace,nowait,recover`.
 - **A virtual machine's speed varies.** The systems therefore take turns within each round, and a
   table that needs a baseline measures its own. Ratios within a table are more reliable than
   absolute values.
@@ -231,7 +231,7 @@ them.
 All three copies go to one disk, which can limit both systems.
 
 == recover
-`bench/files --pair recover` runs each command on one mount and then on the other, in
+`bench/files --pair norecover` runs each command on one mount and then on the other, in
 separate directories. The order changes with each round. The speed is the median of the pairs'
 ratios.
 

@@ -11,22 +11,21 @@ use Figures::Common qw(balanced_cairn chosen median output_of progress write_fil
 use Figures::Mount;
 use Figures::Results qw(number paragraph range table);
 
-my $OPTIONS             = join ',', grep { $_ ne 'recover' } @Cairn::Mount::RECIPE;
 my $FILES_PER_DIRECTORY = 1000;
 my $KILLS               = 3;    # the fifth in a minute would end the mount
 
 sub speed {
     my ($run) = @_;
     my $pairs = 2 * $run->{rounds};
-    my $found = Figures::Mount::run_files({ %$run, rounds => $pairs }, qw(--pair recover),
+    my $found = Figures::Mount::run_files({ %$run, rounds => $pairs }, qw(--pair norecover),
         $run->{smoke} ? '--short' : ());
     my @rows  = map {
-        my ($without, $with) = @{ $_->{rounds} };
+        my ($with, $without) = @{ $_->{rounds} };
         my @speeds = map { $without->[$_] / $with->[$_] } keys @$with;
         [$_->{name}, (map { number(median(@$_)) } $without, $with, \@speeds), range(@speeds)];
     } @{ $found->{rows} };
-    return paragraph("Two mounts of one cluster have `-o $OPTIONS`, and one of them also has",
-        "`-o recover`. Medians of $pairs pairs.")
+    return paragraph("Two mounts of one cluster differ in that one of them has `-o norecover`.",
+        "Medians of $pairs pairs.")
         . table(1, ['Command', 'Without, ms', 'With, ms', 'Speed, with ÷ without', 'Range of pairs'], @rows);
 }
 

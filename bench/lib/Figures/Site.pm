@@ -26,9 +26,9 @@ sub ms_of {
 sub median_ms { my ($code, @items) = @_; return number(median(map { ms_of($code, $_) } @items)) }
 
 sub mount {
-    my ($site, $options, @more) = @_;
+    my ($site, $options) = @_;
     push @{ $site->{to_destroy} },
-        Cairn::Mount->new(source => $site->{cluster}->endpoints, options => $options, @more);
+        Cairn::Mount->new(source => $site->{cluster}->endpoints, options => $options);
     return $site->{to_destroy}[-1];
 }
 
@@ -107,7 +107,7 @@ sub crowd_rows {
 
 sub loss_rows {
     my ($site, @files) = @_;
-    my $mount = mount($site, undef, without => 'hard: a file that cannot be read must be counted');
+    my $mount = mount($site, 'soft');    # a file that cannot be read must be counted
     my ($lost) = lose_two_nodes($site->{cluster}, 1);
     sleep 2;    # elections
     my @up   = reachable_files($site->{cluster}, @files);

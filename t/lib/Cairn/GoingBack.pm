@@ -451,8 +451,8 @@ sub check_fstab {
     my ($line) = (read_bytes('mk/man/cairn-fuse.1') =~ s/\\-/-/gr) =~ /^(\S+ \S+ cairn \S+) 0 0$/m or die 'no line';
     my $options = (split ' ', $line)[3] . ',disk_cache=2GiB,uid=7';
     local $ENV{BUILD} = $released;
-    my $old = Cairn::Mount->new(source => $cluster->endpoints, options => $options,
-        without => 'hard,inplace,nowait,recover: it must have only the options of the line');
+    my $old = Cairn::Mount->new(source => $cluster->endpoints, options => $options, is_verbatim => 1);
+    wait_until('the cluster to accept the mount', sub { $old->is_accepted });
     is((stat $old->root)[4], 7, 'the old release mounts the line');
     is($old->unmount, 0, 'umount');
 }

@@ -13,7 +13,6 @@ use Cairn::Cluster;
 use Cairn::Mount ();
 use Cairn::Shell;
 
-my $RECIPE = join ',', @Cairn::Mount::RECIPE;
 
 sub new {
     my ($class, %variables) = @_;
@@ -44,7 +43,7 @@ ln sub/file hard; ln -s sub/file soft; mkfifo fifo; truncate -s 9M sparse; echo 
 SH
     $self->run('/mnt/nfs/app', check => sub {
         my $describe = q(find . -mindepth 1 -printf '%p %y %m %U:%G %Ts %l' -type f -printf ' %n ' -exec cksum {} \; -o -printf '\n' | sort);
-        my $copy     = $self->must("mkdir copy; cairn mount -o $RECIPE :/volumes/app copy >/dev/null; (cd copy; $describe); umount copy");
+        my $copy     = $self->must("mkdir copy; cairn mount :/volumes/app copy >/dev/null; (cd copy; $describe); umount copy");
         is($copy, $self->must("(cd share; $describe)"), 'a mount shows the same tree as the share');
         like($copy, qr{^\./hard f 640 12:34 \d+  2 }m, 'with its owners and hard links');
     });
@@ -53,7 +52,7 @@ SH
     $self->must("install -m 600 /dev/null $local/empty/secret; setfacl -m u:56:rw $local/empty/secret; touch share/empty/other");
     my ($exit, $output) = $self->shell->run('cairn import --prefix acl/ share/empty');
     like("$exit $output", qr/\A1 (?=.*secret)(?!.*\/other\b).*ACL/si, 'the import names a file with an ACL, and fails');
-    is($self->must("cairn mount -o $RECIPE :/acl copy >/dev/null; stat -c %a copy/secret; umount copy"), "600\n", 'its group gains no access');
+    is($self->must("cairn mount :/acl copy >/dev/null; stat -c %a copy/secret; umount copy"), "600\n", 'its group gains no access');
 }
 
 1;

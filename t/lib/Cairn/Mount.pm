@@ -6,16 +6,11 @@ package Cairn::Mount;
 #   write_bytes($mount->path('42'), 'Ada');
 #   is($mount->unmount, 0);                       # exit code of the daemon
 #
-# A mount has the options that the guides recommend, @RECIPE, and then those of `options`. A test that
-# needs a mount without some of them says which and why, for one mount or for all later ones:
+# A mount has no options but those of `options`. A test of timeouts passes `soft`, and one of a dead
+# mount `norecover`. `pid` is the worker, and `signal` reaches all of the mount's processes.
 #
-#   Cairn::Mount->new(source => $cluster->endpoints, without => 'hard: a call must time out');
-#   Cairn::Mount::all_without('inplace: the subject is drafts');
-#
-# No reason is needed where cairn-fuse itself excludes an option. Unless `options` has nowait, `new`
-# returns when the cluster has accepted the mount.
-#
-# `program` names another cairn-fuse, and `launcher` is a command that runs it, such as unshare.
+# `program` names another cairn-fuse, and `launcher` is a command that runs it, such as unshare. The
+# cairn-fuse of 0.7.0 also gets the options that are defaults now, unless `is_verbatim` is set.
 #
 # MOUNT_OPTIONS=… in the environment goes to all mounts, before their own: prove any of these tests with it.
 #
@@ -35,10 +30,7 @@ our @EXPORT_OK = qw(can_mount read_bytes write_bytes names error_of xattr);
 
 use constant EXIT_UNAVAILABLE => 5;
 
-our @RECIPE = qw(hard inplace nowait recover);
-my %EXCLUDED_BY = (hard => qr/^(?:soft|stale)$/, nowait => qr/^at=/, recover => qr/^(?:at=|notify\b)/);
-
-my (@mounts, @all_without);
+my (@mounts, %has_defaults);
 my $owner = $$;
 
 # A mount that a test starts by itself must not save files in the host's rescue directory either.
@@ -65,23 +57,12 @@ sub hide_others {
     run_command([ qw(umount --lazy --no-canonicalize --internal-only --no-mtab), s/\\(\d{3})/chr oct $1/ger ]) for reverse @points;
 }
 
-sub left_out {
-    my ($without) = @_;
-    my $option = join '|', @RECIPE;
-    my ($names) = $without =~ /^((?:$option)(?:,(?:$option))*): \S/ or croak "not 'OPTION,…: reason': $without";
-    return split /,/, $names;
-}
-
-sub all_without { return push @all_without, left_out(@_) }
-
-# The options of the recipe that go with the mount's own ones.
-sub recipe {
-    my ($self, @own) = @_;
-    my %is_out = map { $_ => 1 } @own, @all_without, $self->{without} ? left_out($self->{without}) : ();
-    return grep {
-        my ($name, $rival) = ($_, $EXCLUDED_BY{$_});
-        !$is_out{$name} && !($rival && grep {/$rival/} @own);
-    } @RECIPE;
+# The options that make the cairn-fuse of 0.7.0 behave as a later one does with @own.
+sub old_options {
+    my (@own) = @_;
+    my $has = sub { grep {/^(?:$_[0])/} @own };
+    return ($has->('soft|stale') ? () : 'hard'), 'inplace', ($has->('norecover|at=|notify') ? () : 'recover'),
+        grep { $_ ne 'norecover' } @own;
 }
 
 sub new {
@@ -95,19 +76,21 @@ sub new {
 
 sub mount {
     my ($self) = @_;
-    my @own     = map { split /,/ } $ENV{MOUNT_OPTIONS} // '', $self->{options} // '';
-    my @recipe  = $self->recipe(@own);
-    my $options = join ',', @recipe, @own;
-    $self->{has_keeper} = grep { $_ eq 'recover' } @recipe, @own;
+    my $program = $self->{program} // bin('cairn-fuse');
+    my @options = map { split /,/ } $ENV{MOUNT_OPTIONS} // '', $self->{options} // '';
+    $has_defaults{$program} //= (run_command([ $program, '--help' ]))[1] =~ /norecover/;
+    @options = old_options(@options) unless $has_defaults{$program} || $self->{is_verbatim};
+    my $options = join ',', @options;
+    $self->{has_keeper} = $has_defaults{$program} ? !grep {/^(?:norecover$|at=|notify)/} @options : grep { $_ eq 'recover' } @options;
     if ($ENV{CAIRN_TIME_SCALE}) {
         $options = join ',', 'timeout=5s', $options || () if $options !~ /\btimeout=/;    # the default
         $options =~ s/\btimeout=\K(\d+)/scaled($1)/ge;
     }
-    my @command = (@{ $self->{launcher} // [] }, $self->{program} // bin('cairn-fuse'), '-f', @{ $self->{flags} // [] }, length $options ? ('-o', $options) : (), $self->{source}, $self->root);
-    # A short timeout is meant for an outage that comes later. If it ends the start, this tries again.
-    my $retries = $options =~ /\btimeout=[1-3]s/ ? 5 : 0;
+    my @command = (@{ $self->{launcher} // [] }, $program, '-f', @{ $self->{flags} // [] }, length $options ? ('-o', $options) : (), $self->{source}, $self->root);
+    # A stall or an election can outlast the timeout. If that ends the start, this tries again.
+    my $retries = 10;
     $self->spawn(@command);
-    my $awaits_cluster = grep { $_ eq 'nowait' } @recipe;
+    my $awaits_cluster = !grep { $_ eq 'nowait' } @options;    # the worker has connections of its own
     wait_until('the mount to stand', sub {
         return is_mounted($self->root) && (!$awaits_cluster || $self->is_accepted) if waitpid($self->{pid}, WNOHANG) != $self->{pid};
         $self->{pid} = undef;
@@ -153,7 +136,7 @@ sub detach {
 sub root { my ($self) = @_; return "$self->{folder}/mnt"; }
 sub path { my ($self, @names) = @_; return join '/', $self->root, @names; }
 
-# The process that the test has started, and can wait for. Without recover, it is the same as `pid`.
+# The process that the test has started, and can wait for. With norecover, it is the same as `pid`.
 sub keeper { return $_[0]{pid} }
 
 # The keeper's children, oldest first. This must not fork: a child would close the test's open files,
@@ -164,7 +147,7 @@ sub workers {
     return grep {/^\d+$/} split ' ', read_bytes("/proc/$self->{pid}/task/$self->{pid}/children");
 }
 
-# The process that serves the mount: with recover, the keeper's newest child. A dead worker can remain
+# The process that serves the mount: normally the keeper's newest child. A dead worker can remain
 # for a while beside its successor.
 sub pid {
     my ($self) = @_;

@@ -1,9 +1,7 @@
 #!/usr/bin/perl
 # Shows how the daemon starts under mount(8). It is named cairn-fuse. It stays in its caller's
 # process group until the mount stands, which autofs needs, and then has a session of its own.
-# The mount has no nowait, so that it waits for a stopped node while the test looks at it.
-#
-# Without the recipe: the mount must wait for a stopped node, so it has no nowait.
+# The mount has -o hard, so that it waits for a stopped node while the test looks at it.
 #
 # Tier: short
 use strict;
@@ -30,7 +28,7 @@ sub process {
 $cluster->stop(1);
 my $helper = fork // die "fork: $!";
 if ($helper == 0) {
-    open STDERR, '>', "$top/log" and exec "$top/mount.cairn", $cluster->endpoints, "$top/mnt", '-o', 'hard,inplace,recover,timeout=1s';
+    open STDERR, '>', "$top/log" and exec "$top/mount.cairn", $cluster->endpoints, "$top/mnt", '-o', 'hard,timeout=1s';
     POSIX::_exit(127);
 }
 END { kill KILL => $helper if $helper }

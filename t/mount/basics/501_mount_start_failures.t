@@ -2,8 +2,6 @@
 # Shows that cairn-fuse either reports success and serves the mount, or fails and leaves none. Each
 # start may open one more descriptor than the last, so the failure moves through all of its steps.
 #
-# With the recipe: in the first series of starts.
-#
 # Tier: short
 use strict;
 use warnings;
@@ -23,7 +21,7 @@ END {
     rmdir $point if $point;
 }
 
-for my $options ('hard,inplace,nowait,recover', 'inplace,nowait') {
+for my $options ('nowait', 'nowait,norecover') {
     my ($limit, $exit, @left);
     for ($limit = 5; $limit < 64; $limit++) {
         ($exit) = run_command([ 'prlimit', "--nofile=$limit:", bin('cairn-fuse'), '-o', $options, $cluster->endpoints, $point ]);

@@ -1,6 +1,6 @@
 #!/usr/bin/perl
 # Shows a mount with a directory of 3,000 files, and then without its cluster: calls that wait can be
-# interrupted, they fail after the timeout without -o hard, and the mount works again when the cluster is back.
+# interrupted, they fail after the timeout with -o soft, and the mount works again when the cluster is back.
 #
 # Tier: slow
 use strict;
@@ -55,7 +55,7 @@ is(write_bytes("$root/f", "newer\n"), 1, 'a file is stored');
 }
 
 # --- The cluster goes. The timeout outlasts a stall and an election.
-my $hasty = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=6s', without => 'hard: its calls must time out');
+my $hasty = Cairn::Mount->new(source => $cluster->endpoints, options => 'soft,timeout=6s');
 wait_until('the mount to have read the file', sub { names($hasty->root) !~ /^error/ && read_bytes($hasty->path('f')) eq "newer\n" });
 $cluster->kill9($_) for $cluster->nodes;
 sleep 1;    # until its leases end, the mount rightly answers from its cache

@@ -31,7 +31,7 @@ sub is_blocked_or_done { return read_bytes("/proc/$_[0]/stat") =~ /\) [DSZ] / }
 sub is_notifying { return grep { read_bytes($_) =~ /\) D / } glob "/proc/$_[0]/task/*/stat" }
 
 for my $how ('mounted', 'detached') {
-    my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'ac,timeout=1s', without => 'hard: each operation must take the timeout');
+    my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'ac,soft,timeout=1s');
     my $pid   = $mount->pid;
 
     # The kernel caches a name for less than a second, so a slow machine may need several attempts.

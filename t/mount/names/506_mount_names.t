@@ -62,8 +62,7 @@ sub first_line { open my $file, '<', $_[0] or return ''; return scalar(<$file>) 
 # A caller that is killed while the cluster does not answer exits at once, even if it received
 # another signal before.
 {
-    my $patient = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=60s',
-        without => 'hard: a signal must also end a wait that has a timeout');
+    my $patient = Cairn::Mount->new(source => $cluster->endpoints, options => 'soft,timeout=60s');
     $cluster->pause($_) for $cluster->nodes;
     for my $signal (qw(KILL TERM QUIT)) {
         local $SIG{USR1} = sub { };    # the child inherits the handler

@@ -22,8 +22,8 @@ my @as_nobody = qw(setpriv --reuid 65534 --regid 65534 --clear-groups);
 $ENV{LC_ALL} = 'C';
 
 sub mount {
-    my ($prefix, $options, @more) = @_;
-    my $mount = Cairn::Mount->new(source => $cluster->endpoints . "/$prefix", options => join(',', 'nowait,allow_other', $options // ()), @more);
+    my ($prefix, $options) = @_;
+    my $mount = Cairn::Mount->new(source => $cluster->endpoints . "/$prefix", options => join(',', 'nowait,allow_other', $options // ()));
     chmod 0755, $mount->{folder};
     return $mount;
 }
@@ -65,7 +65,7 @@ my %mounts = (
     private => mount('private'),
     missing => mount('missing', 'notify'),
     refused => mount('public',  "credentials=$local/gone"),
-    soft    => mount('public',  'timeout=500ms', without => 'hard: a call must time out'),
+    soft    => mount('public',  'soft,timeout=500ms'),
     idle    => mount('public'),
     stopped => mount('public'),
 );

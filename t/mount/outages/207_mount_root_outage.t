@@ -20,10 +20,9 @@ my $all     = Cairn::Mount->new(source => $cluster->endpoints, options => 'noac,
 must_run([ qw(install -d -m 751 -o 7), $all->path('app') ]);
 write_bytes($all->path('app/file'), 'text');
 
-my %options = (unused => '', cached => ',ac', uncached => ',noac', counting => ',nlink', soft => ',timeout=5m');
+my %options = (unused => '', cached => ',ac', uncached => ',noac', counting => ',nlink', soft => ',soft,timeout=5m');
 my %mounts = map {
-    $_ => Cairn::Mount->new(source => $cluster->endpoints . '/app', options => "allow_other$options{$_}",
-        without => $_ eq 'soft' && 'hard: a long timeout must not delay these calls either')
+    $_ => Cairn::Mount->new(source => $cluster->endpoints . '/app', options => "allow_other$options{$_}")
 } keys %options;
 chmod 0755, map { $_->{folder} } values %mounts;
 my @nobody = qw(setpriv --reuid 65534 --regid 65534 --clear-groups);

@@ -79,7 +79,7 @@ subtest 'with a cluster' => sub {
     must_run([ 'install', bin('cairn-fuse'), '/run' ]);
     must_run([ qw(install -d -o 65534), '/run/a user' ]);
     for my $user (\@nobody, []) {
-        must_run([ @nobody, '/run/cairn-fuse', '-o', join(',', @Cairn::Mount::RECIPE), $cluster->endpoints, '/run/a user' ]);
+        must_run([ @nobody, '/run/cairn-fuse', $cluster->endpoints, '/run/a user' ]);
         is(transcript([ @$user, 'umount', '/run/a user' ]), '', "a user's mount is unmounted by " . (@$user ? 'that user' : 'root'));
     }
     like(transcript([ bin('cairn'), qw(umount /run/absent) ]), qr/^fusermount3: .*exit 1$/s, 'a wrong path is an error');

@@ -15,10 +15,10 @@ plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
 my $cluster = Cairn::Cluster->new(nodes => 5, args => [qw(--partitions 16)]);
 $cluster->wait_settled;
-sub mount { return Cairn::Mount->new(source => $cluster->endpoints, options => $_[0], without => $_[1]) }
+sub mount { return Cairn::Mount->new(source => $cluster->endpoints, options => $_[0]) }
 
 # The cluster's hash seed is random, so it takes many trees to be sure that some survive.
-my ($patient, $hasty) = (mount('timeout=60s'), mount('timeout=3s', 'hard: calls for lost keys must time out'));
+my ($patient, $hasty) = (mount('timeout=60s'), mount('soft,timeout=3s'));
 my @files = map { make_tree($patient, "t$_", 1, 3) } 1 .. 16;
 read_bytes($patient->path($_)) for @files;
 

@@ -65,8 +65,7 @@ wait_for_n3('etc/large', $large);
 
 is($mount->unmount, 0, 'unmounted');
 $mount = Cairn::Mount->new(source => $cluster->endpoints, options => $options);
-my $plain = Cairn::Mount->new(source => $cluster->endpoints, options => "timeout=1s,noac,credentials=$tokens/ada",
-    without => 'hard: a call must time out');
+my $plain = Cairn::Mount->new(source => $cluster->endpoints, options => "soft,timeout=1s,noac,credentials=$tokens/ada");
 
 # A mount that has never written does not know the nodes' clock, so it cannot prove that a put is its own.
 is(write_bytes($mount->path('etc/app/9'), 'value 9'), 1, 'the mount writes');
@@ -110,8 +109,7 @@ is(error_of(sub { open my $file, '>', $mount->path('etc/new') }), 'EROFS', 'or c
 is(error_of(sub { unlink $mount->path('etc/app/7') }), 'EROFS', 'or removed');
 ok(wait_until('figures from df', sub { space()->{size} }), 'df answers');
 
-my $late = Cairn::Mount->new(source => $cluster->address(3) . '/etc', options => $options,
-    without => 'nowait: with it, any mount starts during an outage');
+my $late = Cairn::Mount->new(source => $cluster->address(3) . '/etc', options => $options);
 is(read_bytes($late->path('app/8')), 'value 8', 'a mount can start during the outage');
 like($late->log_text, qr/no majority/, 'and says so');
 unlike($late->log_text, qr/no such key/, 'with the error of the read that failed');

@@ -19,7 +19,7 @@ plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 my $seconds = $ENV{FAULTS_SECONDS} // 12;
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
 my $mount = Cairn::Mount->new(source => $cluster->endpoints);
-my $soft    = Cairn::Mount->new(source => $cluster->endpoints, without => 'hard: no failover may outlast the default timeout');
+my $soft    = Cairn::Mount->new(source => $cluster->endpoints, options => 'soft');    # no failover may outlast the default timeout
 my $end = time + $seconds;
 
 # The calls in the life of one file. Each returns true if its result is correct.

@@ -17,7 +17,7 @@ use Cairn::Mount qw(error_of read_bytes write_bytes);
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
 my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 16)]);
-my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'noac,timeout=2s', without => 'hard: an fsync must time out');
+my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'noac,soft,timeout=2s');
 my $other = Cairn::Mount->new(source => $cluster->endpoints, options => 'noac,timeout=60s');
 
 sub append { write_bytes($other->path($_[0]), $_[1], O_WRONLY | O_APPEND) eq '1' or die "append: $!" }

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
-# Shows that under -o hard an outage of all nodes is only a delay. git, make, rsync, SQLite and flock
+# Shows that an outage of all nodes is only a delay. git, make, rsync, SQLite and flock
 # loops run on two mounts without an error, while the nodes are first killed and then paused. A lock
-# stays with its holder although a rival waits for it. Mounting waits too, and only a fatal signal
+# stays with its holder although a rival waits for it. With -o hard, mounting waits too, and only a fatal signal
 # ends a waiting call.
 #
 # OUTAGE_SECONDS=120 lengthens each outage. The default exceeds the 12 seconds after which a silent
@@ -30,7 +30,7 @@ my $local          = $ENV{LOCAL} = tempdir(CLEANUP => 1);
 write_bytes("$local/gitconfig", "[user]\nname = T\nemail = t\@example.com\n[init]\ndefaultBranch = main\n");
 delete @ENV{qw(MAKEFLAGS MFLAGS MAKELEVEL)};
 
-# A mount that is started, and not waited for. It has no nowait, because mounting must wait.
+# A mount that is started, and not waited for. Only an explicit `hard` makes mounting wait.
 package StartingMount {
     our @ISA = 'Cairn::Mount';
     sub mount { $_[0]->spawn(::bin('cairn-fuse'), qw(-f -o hard), $_[0]{source}, $_[0]->root) }

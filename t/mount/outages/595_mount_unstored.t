@@ -55,7 +55,7 @@ sub saved {
 }
 
 subtest 'an outage' => sub {
-    my $mount = mount('timeout=1s', without => 'hard: the closes must time out');
+    my $mount = mount('soft,timeout=1s');
     put($_, 'old') for qw(rewritten raced removed log);
     my %files = map { $_ => open_and_write($mount, $_, O_TRUNC, 'mine') } qw(rewritten raced removed);
     $files{log} = open_and_write($mount, 'log', O_APPEND, '');

@@ -13,7 +13,6 @@ use Cairn::Cluster qw(wait_until);
 use Cairn::Mount qw(read_bytes write_bytes);
 use Cairn::Standby qw(must);
 
-Cairn::Mount::all_without('inplace: a rewrite must stay unstored until its close');
 my $MiB     = 1 << 20;
 my $bytes   = join '', map { pack('N', $_) x ($MiB / 4) } 1 .. 30;
 my $cluster = Cairn::Cluster->new(standalone => 1, shims => 1, args => [qw(--partitions 16 --keep-replaced 100ms)]);
@@ -65,7 +64,7 @@ subtest 'a quota refuses the close' => sub {
 };
 
 subtest 'the mount ends in an outage' => sub {
-    $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=3s', without => 'hard: the close must time out');
+    $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'soft,timeout=3s');
     my $file = rewrite('last');
     $cluster->kill9(1);
     ok(!close $file, 'the close fails');

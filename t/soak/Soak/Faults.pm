@@ -114,7 +114,7 @@ my @HOSTS    = qw(a b c);
 my @COMMANDS = qw(backup follower);
 
 # `kills` faults spare some targets. `waits` faults need the cluster, so they end last, and those
-# with `is_first` also begin first. `excuses` faults may cause errors on mount a, which has -o hard.
+# with `is_first` also begin first. `excuses` faults may cause errors on mount a, which has no -o soft.
 my %FAULTS = (
     'kill node'     => { targets => \@NODES, kills => 1, begin => sub { kill_nodes(@_[ 0, 1 ]) } },
     'kill zone'     => { targets => [ '1 4', '2 5' ], kills => 1, begin => sub { kill_nodes($_[0], split ' ', $_[1]) } },

@@ -25,8 +25,7 @@ use Soak::Protect;
 
 our @HOSTS = qw(a b c);
 
-my %MOUNT_OPTIONS = (a => '', b => ',writeback,defer_unlink,notify=queue', c => ',noac');
-my %WITHOUT       = (b => 'hard,inplace,nowait: one host keeps drafts and timeouts, as a default mount does');
+my %MOUNT_OPTIONS = (a => '', b => ',soft,writeback,defer_unlink,notify=queue', c => ',noac');
 my @ZONES = qw(x y z x y);
 
 # Everything that grows has a limit that it reaches within about six minutes.
@@ -154,11 +153,11 @@ sub credentials_of { return sprintf 'tls_ca=%s,tls_cert=%s,tls_key=%s', (files("
 sub start_mount {
     my ($self, $host, $program, $options) = @_;
     $self->{mounts}{$host} = Cairn::Mount->new(source => $self->live->endpoints . '/site',
-        program => $program, options => credentials_of($host) . ",$options", without => $WITHOUT{$host},
+        program => $program, options => credentials_of($host) . ",$options",
         launcher => [ 'env', $EXACT_MEMORY, @{ $self->live->host_launcher($self->link_of($host)) } ]);
 }
 
-# Mounts again at the same place, with this build. A mount without -o hard may give up at first.
+# Mounts again at the same place, with this build. Mounting may give up at first.
 sub remount {
     my ($self, $host) = @_;
     my $mount = $self->mount($host);

@@ -5,7 +5,7 @@ copy stays in RUN/copies if there is a violation.
 
     copies  A copy has the directories and files that every workload needs, and at the end each
             mount shows the same files as an export.
-    errors  Mount a, which has -o hard, gives no error, unless it is killed or space is short.
+    errors  Mount a, which has no -o soft, gives no error, unless it is killed or space is short.
 """
 import base64
 import json
