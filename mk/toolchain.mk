@@ -97,7 +97,7 @@ export HARDENING_LDFLAGS  := -Wl,-z,relro,-z,now
 $(BUILD)/bin/%: HARDENING_LDFLAGS += -pie
 endif
 
-ALL_CPPFLAGS = -D_GNU_SOURCE $(HARDENING_CPPFLAGS) -Isrc -I$(BUILD) $(LIBS_CPPFLAGS) $(CPPFLAGS)
+ALL_CPPFLAGS = -D_GNU_SOURCE -DCAIRN_INTERNAL $(HARDENING_CPPFLAGS) -Isrc -I$(BUILD) $(LIBS_CPPFLAGS) $(CPPFLAGS)
 ALL_CFLAGS   = -std=gnu11 $(OPT) $(DEBUG_INFO) -pthread -fPIC -fno-semantic-interposition $(MACHINE) -MMD -MP -Wall -Wextra -Wshadow \
                -Wmissing-prototypes -Wvla -Wno-unused-parameter $(WERROR) $(SANFLAGS) $(HARDENING_CFLAGS) $(STAGE_CFLAGS) $(CFLAGS)
 ALL_LDFLAGS  = -pthread $(SANFLAGS) $(HARDENING_CFLAGS) $(HARDENING_LDFLAGS) $(STAGE_LDFLAGS) $(CFLAGS) $(LDFLAGS)

@@ -28,7 +28,7 @@ endif
 # exist or work here. Only its include directories are used, and after the system's: they supply the
 # headers that PostgreSQL's own need (ICU), but must not hide those of the libraries that we link.
 PG_INCLUDES := $(shell $(PG_CONFIG) --includedir) $(patsubst -I%,%,$(filter -I/%,$(shell $(PG_CONFIG) --cppflags)))
-OWN_CPPFLAGS := -D_GNU_SOURCE -iquote ../src -iquote .. -isystem $(PG_SERVER_HEADERS) $(addprefix -idirafter ,$(PG_INCLUDES) $(OBJ))
+OWN_CPPFLAGS := -D_GNU_SOURCE -DCAIRN_INTERNAL -iquote ../src -iquote .. -isystem $(PG_SERVER_HEADERS) $(addprefix -idirafter ,$(PG_INCLUDES) $(OBJ))
 OWN_CPPFLAGS += $(shell $(PKG_CONFIG) --cflags zlib)
 # Minor releases added this, so compat.h cannot tell it from the version number.
 OWN_CPPFLAGS += $(shell grep -qs WCO_VIEW_CONFLICT_CHECK $(PG_SERVER_HEADERS)/nodes/parsenodes.h && \

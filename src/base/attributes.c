@@ -35,6 +35,9 @@ void attributes_pack(const struct attributes *attributes, uint8_t *at)
         put_u64(at + 40, attributes->id);
         put_u64(at + 48, attributes->ctime_us);
     }
+    if (mask & ATTRIBUTE_STAMP) {
+        put_u32(at + attributes_packed_size(mask) - ATTRIBUTES_STAMP_BYTES, attributes->stamp);
+    }
 }
 
 bool attributes_unpack(struct reader *reader, struct attributes *out)
@@ -51,7 +54,9 @@ bool attributes_unpack(struct reader *reader, struct attributes *out)
     out->expires_at_us = reader_u64(reader);
     out->id = mask & ATTRIBUTE_IDENTITY ? reader_u64(reader) : 0;
     out->ctime_us = mask & ATTRIBUTE_IDENTITY ? reader_u64(reader) : 0;
-    uint32_t known = ATTRIBUTE_ALL | (out->id != 0 || out->ctime_us != 0 ? ATTRIBUTE_IDENTITY : 0);
+    out->stamp = mask & ATTRIBUTE_STAMP ? reader_u32(reader) : 0;
+    uint32_t known = ATTRIBUTE_ALL | (out->stamp != 0 ? ATTRIBUTE_STAMP : 0) |
+                     (out->id != 0 || out->ctime_us != 0 ? ATTRIBUTE_IDENTITY : 0);
     return out->form <= FORM_MOVED && out->ttl < 2u * ATTRIBUTES_TTL_SECONDS && mask != 0 &&
            (mask & ~(known | ATTRIBUTE_REPLACES)) == 0 &&
            (mask & ATTRIBUTE_MODE || out->mode == 0) &&

@@ -11,7 +11,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum { ATTRIBUTES_PACKED_BYTES = 40, ATTRIBUTES_IDENTITY_BYTES = 16 };
+enum { ATTRIBUTES_PACKED_BYTES = 40, ATTRIBUTES_IDENTITY_BYTES = 16, ATTRIBUTES_STAMP_BYTES = 4 };
 
 enum attribute_mask {
     ATTRIBUTE_MODE = 1,
@@ -25,6 +25,8 @@ enum attribute_mask {
     ATTRIBUTE_IDENTITY = 128,
     /* Only in a transaction's put: the record keeps no old mode or owner. */
     ATTRIBUTE_REPLACES = 256,
+    /* `stamp` is not 0. From LEVEL_0_8 on. */
+    ATTRIBUTE_STAMP = 512,
 };
 
 enum record_flags { RECORD_DIRECTORY = 1 };
@@ -48,6 +50,7 @@ struct attributes {
      * write (decode with attributes_ttl_us). 0 means that expires_at_us is an absolute time. */
     uint32_t ttl;
     uint32_t form; /* enum record_form */
+    uint32_t stamp; /* base/stamp.h; 0: none. Set by attributes_set_stamp */
     uint64_t mtime_us; /* without ATTRIBUTE_MTIME, this is hlc_to_us of the record's time */
     uint64_t expires_at_us;
     uint64_t id, ctime_us; /* file id and change time; 0: none. Set by attributes_set_identity */
@@ -58,8 +61,15 @@ static inline void attributes_set_identity(struct attributes *attributes, uint64
 {
     attributes->id = id;
     attributes->ctime_us = ctime_us;
-    attributes->mask &= ATTRIBUTE_ALL;
+    attributes->mask &= ATTRIBUTE_ALL | ATTRIBUTE_STAMP;
     attributes->mask |= id != 0 || ctime_us != 0 ? ATTRIBUTE_IDENTITY : 0;
+}
+
+static inline void attributes_set_stamp(struct attributes *attributes, uint32_t stamp)
+{
+    attributes->stamp = stamp;
+    attributes->mask &= ~(uint32_t)ATTRIBUTE_STAMP;
+    attributes->mask |= stamp != 0 ? ATTRIBUTE_STAMP : 0;
 }
 
 /* A TTL is encoded in 32 bits: as milliseconds up to about 12 days, and above that as seconds,
@@ -91,16 +101,17 @@ static inline void attributes_carry_reference(struct attributes *attributes)
 #define ATTRIBUTE_END_KEPT UINT64_MAX
 
 /* Copies into `to` the attributes that are present in `from` and named in `mask`. An expiry of 0
- * removes the expiry. The TTL, the form and the identity are not copied. */
+ * removes the expiry. The TTL, the form, the identity and the stamp are not copied. */
 void attributes_merge(struct attributes *to, const struct attributes *from, uint32_t mask);
 
 /* The packed form that commands use, with sizes in bytes: mask 2, form 2, mode 4, uid 4, gid 4,
  * flags 4, TTL 4, mtime 8, expiry 8. Fields that the mask does not name are zero. With
- * ATTRIBUTE_IDENTITY, id 8 and change time 8 follow. attributes_unpack returns false if the bytes
- * are not a valid packing or the mask is empty. */
+ * ATTRIBUTE_IDENTITY, id 8 and change time 8 follow, and then with ATTRIBUTE_STAMP the stamp 4.
+ * attributes_unpack returns false if the bytes are not a valid packing or the mask is empty. */
 static inline size_t attributes_packed_size(uint32_t mask)
 {
-    return ATTRIBUTES_PACKED_BYTES + (mask & ATTRIBUTE_IDENTITY ? ATTRIBUTES_IDENTITY_BYTES : 0);
+    return ATTRIBUTES_PACKED_BYTES + (mask & ATTRIBUTE_IDENTITY ? ATTRIBUTES_IDENTITY_BYTES : 0) +
+           (mask & ATTRIBUTE_STAMP ? ATTRIBUTES_STAMP_BYTES : 0);
 }
 struct reader; /* base/bytes.h */
 void attributes_pack(const struct attributes *attributes, uint8_t *at);

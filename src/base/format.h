@@ -53,7 +53,8 @@ enum {
     /* The identity alone, from LEVEL_0_4 on: the store may have chunk files. */
     FORMAT_IDENTITY = 4,
     FORMAT_IDENTITY_SUMS = 5, /* from LEVEL_0_7 on: their references may have sums of grains */
-    FORMAT_IDENTITY_READ = FORMAT_IDENTITY_SUMS + FORMAT_STEP,
+    FORMAT_IDENTITY_STAMPS = 6, /* from LEVEL_0_8 on: records and commands may have stamps */
+    FORMAT_IDENTITY_READ = FORMAT_IDENTITY_STAMPS + FORMAT_STEP,
     FORMAT_SESSION = 1,
     FORMAT_SESSION_READ = FORMAT_SESSION + FORMAT_STEP,
     FORMAT_RECORD = 1,
@@ -84,7 +85,8 @@ enum {
 /* Bits of a record's mask in addition to those of enum attribute_mask (store/record.h). */
 enum {
     FORMAT_RECORD_HAS_FENCE = 64, /* reserved: 8 bytes, the greatest fencing number seen */
-    /* a 4-byte size, then that many bytes: from LEVEL_0_2, the file id and the change time */
+    /* a 4-byte size, then that many bytes: from LEVEL_0_2, the file id and the change time;
+     * from LEVEL_0_8, also the stamp */
     FORMAT_RECORD_HAS_MORE = 128,
 };
 

@@ -26,7 +26,8 @@
 
 enum {
     LEVEL_FLOOR = 18, /* release 0.7.0; base/level_stored.h has the earlier ones */
-    LEVEL_0_8 = 19,   /* release 0.8.0: the times of removed users and nodes (base/issuance.h) */
+    LEVEL_0_8 = 19,   /* release 0.8.0: the times of removed users and nodes (base/issuance.h),
+                       * and the stamps of records (base/stamp.h) */
     LEVEL_KNOWN = LEVEL_0_8 + FORMAT_STEP,
 };
 

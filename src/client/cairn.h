@@ -314,6 +314,9 @@ enum {
     /* In writes: expires_at_us is a TTL in microseconds from the write, not an absolute time. Nodes
      * measure a TTL with monotonic clocks. */
     CAIRN_ATTR_TTL = 64,
+    /* In results, without a field: a mount stored the file before its writer closed it, so the
+     * value may be incomplete (see "Unfinished files"). Writes ignore this bit. */
+    CAIRN_ATTR_UNFINISHED = 128,
 };
 
 /* Bits of cairn_attributes.flags. CAIRN_FLAG_DIRECTORY marks the key that stands for a
@@ -325,11 +328,17 @@ enum { CAIRN_LARGE = 0x4c524731, CAIRN_NAME = 0x4e414d45 };
 
 /* The file metadata and expiry of a key. Only the fields named in `mask` are valid. */
 struct cairn_attributes {
+#ifdef CAIRN_INTERNAL /* Cairn's own code uses the upper halves of the first two fields */
+    uint16_t mask, stamp_high, mode, stamp_low;
+#else
     uint32_t mask;
     /* `mode` holds the permission bits and, unless the key is a regular file, its type as in
      * stat(2): S_IFLNK, S_IFIFO, S_IFSOCK, S_IFCHR or S_IFBLK. The value of a symbolic link is its
-     * target, and that of a device is "MAJOR:MINOR". `flags` holds CAIRN_FLAG_ bits. */
-    uint32_t mode, uid, gid, flags;
+     * target, and that of a device is "MAJOR:MINOR". */
+    uint32_t mode;
+#endif
+    uint32_t uid, gid;
+    uint32_t flags; /* CAIRN_FLAG_ bits */
     /* How the value is stored: CAIRN_LARGE (see "Large values"), CAIRN_NAME (see "Hard links"), or
      * 0. It is not an attribute that a write can set. */
     uint32_t form;
@@ -967,6 +976,28 @@ int cairn_step(struct cairn *cairn);
 /* Like cairn_step, but first waits up to wait_us microseconds for work. It suits a thread that
  * waits for nothing else. */
 int cairn_run(struct cairn *cairn, uint64_t wait_us);
+
+/* --- Unfinished files
+ *
+ * A mount stores a new or rewritten file after five seconds, even if its writer has not closed it.
+ * The record then has CAIRN_ATTR_UNFINISHED until that close, or until another client puts a value.
+ * If the mount dies first, the mark stays. Every ten seconds, a mount tells the nodes which such
+ * files it still has open.
+ *
+ * The writer is gone if both of these have lasted for CAIRN_WRITER_SILENT_MS: the record has had
+ * the same version, and no mount has reported the file. Nodes set the mark from feature level 19
+ * on. */
+enum { CAIRN_WRITER_SILENT_MS = 35 * 1000 };
+
+/* Blocking. Sets *silence_ms to the time for which no mount has reported that it writes the file
+ * with this cairn_file_id. The time before the end of the last outage does not count. Any user may
+ * ask. It is safe to retry. */
+int cairn_check_writer(struct cairn *cairn, uint64_t file_id, uint64_t *silence_ms);
+
+/* Event-driven. Like cairn_check_writer; the time is the result's staleness_ms. `id`, which may be
+ * NULL, is for cairn_cancel. */
+int cairn_submit_check_writer(struct cairn *cairn, uint64_t file_id, cairn_done done, void *arg,
+                              uint64_t *id);
 
 /* --- Path lookups
  *

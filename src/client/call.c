@@ -79,7 +79,7 @@ static int request_check(const struct cairn_request *request)
          (!request->snapshot || !(is_read || asks_time))) ||
         (is_read && request->condition != CAIRN_ALWAYS) ||
         (request->value_size && (!request->value || request->verb != CAIRN_PUT)) ||
-        request->attributes.mask >= 2 * CAIRN_ATTR_TTL) {
+        request->attributes.mask >= 2 * RECORD_STAMP_STATED) {
         return ERR_USAGE;
     }
     return 0;

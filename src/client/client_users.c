@@ -116,6 +116,21 @@ void file_access_separate_links(struct cairn *cairn)
     core_separate_links(cairn->core);
 }
 
+void file_access_show_stamps(struct cairn *cairn)
+{
+    core_show_stamps(cairn->core);
+}
+
+bool file_access_has_stamps(const struct cairn *cairn)
+{
+    return core_has_stamps(cairn->core);
+}
+
+uint32_t file_access_new_stamp(struct cairn *cairn)
+{
+    return core_new_stamp(cairn->core);
+}
+
 void file_access_remove(struct cairn *cairn, const struct cairn_meta *file, const char *claim)
 {
     uint32_t number = side_records_number(file);

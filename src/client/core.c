@@ -19,6 +19,7 @@
 
 #include "base/hash.h"
 #include "base/heap.h"
+#include "base/level.h"
 #include "base/reference.h"
 #include "base/units.h"
 #include "client/core_private.h"
@@ -536,6 +537,21 @@ const char *core_last_error(const struct core *core)
 void core_stats(const struct core *core, struct cairn_stats *out)
 {
     *out = core->stats;
+}
+
+void core_show_stamps(struct core *core)
+{
+    core->shows_stamps = true;
+}
+
+bool core_has_stamps(const struct core *core)
+{
+    return core->topology && core->topology->feature_level >= LEVEL_0_8;
+}
+
+uint32_t core_new_stamp(struct core *core)
+{
+    return stamp_from_number(core_random(core));
 }
 
 void core_separate_links(struct core *core)

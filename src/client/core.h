@@ -229,6 +229,10 @@ int core_want_topology(struct core *core, core_asked done, void *arg, uint32_t t
 const struct topology *core_topology(const struct core *core);
 /* As client_read_stale. */
 void core_read_stale(struct core *core, bool is_on);
+/* As file_access_show_stamps, file_access_has_stamps and file_access_new_stamp. */
+void core_show_stamps(struct core *core);
+bool core_has_stamps(const struct core *core);
+uint32_t core_new_stamp(struct core *core);
 /* As file_access_separate_links. */
 void core_separate_links(struct core *core);
 bool core_separates_links(const struct core *core);

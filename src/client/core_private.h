@@ -38,6 +38,7 @@
 #include "base/name.h"
 #include "base/slots.h"
 #include "client/core.h"
+#include "client/files/record_stamp.h"
 #include "client/large/slice_pool.h"
 #include "proto/client.pb-c.h"
 #include "wire/frame.h"
@@ -94,18 +95,24 @@ enum {
 #define CORE_FIRST_ASK (1ull << 63)
 
 /* The library's attributes and the caller's: cairn.h stands alone. */
-static inline struct cairn_attributes attributes_for_caller(const struct attributes *from)
+static inline struct cairn_attributes attributes_for_caller(const struct attributes *from,
+                                                            bool shows_stamp)
 {
-    return (struct cairn_attributes){ from->mask & ATTRIBUTE_ALL,
-                                      from->mode,
-                                      from->uid,
-                                      from->gid,
-                                      from->flags,
-                                      attributes_are_name(from)  ? CAIRN_NAME
-                                      : from->form == FORM_INLINE ? 0
-                                                                  : CAIRN_LARGE,
-                                      from->mtime_us,
-                                      from->expires_at_us };
+    struct cairn_attributes to = { .mask = from->mask & ATTRIBUTE_ALL,
+                                   .mode = (uint16_t)from->mode,
+                                   .uid = from->uid,
+                                   .gid = from->gid,
+                                   .flags = from->flags,
+                                   .form = attributes_are_name(from)   ? CAIRN_NAME
+                                           : from->form == FORM_INLINE ? 0
+                                                                       : CAIRN_LARGE,
+                                   .mtime_us = from->mtime_us,
+                                   .expires_at_us = from->expires_at_us };
+    to.mask |= from->stamp & STAMP_UNFINISHED ? CAIRN_ATTR_UNFINISHED : 0;
+    if (shows_stamp && stamp_rewrites(from->stamp) != 0) {
+        record_stamp_set(&to, from->stamp);
+    }
+    return to;
 }
 
 /* The caller's meta was filled. A name's own version is told apart from its content's. */
@@ -626,7 +633,7 @@ void exchange_send_queue(struct core *core, struct link *link);
 /* An answer for operations. ERR_PROTOCOL: malformed; ERR_NO_MEMORY. */
 int exchange_answered(struct core *core, struct flight *flight, const struct frame *frame);
 void exchange_lost(struct core *core, struct flight *flight);
-void exchange_take_meta(const Cairn__V1__Meta *from, struct cairn_meta *to);
+void exchange_take_meta(const Cairn__V1__Meta *from, bool shows_stamp, struct cairn_meta *to);
 /* Unpacks the ErrorInfo of a refused frame (in the core's arena; NULL: malformed): its hint is
  * learned, its text becomes core->trouble. Only operations pass `link`. Their ordinary answers, such
  * as ERR_NOT_FOUND, are no trouble. */
@@ -834,6 +841,7 @@ struct core {
     bool reads_stale; /* see client_read_stale */
     bool checks_lease_reads; /* see cairn_check_lease_reads */
     bool separates_links; /* see file_access_separate_links */
+    bool shows_stamps;    /* see file_access_show_stamps */
     uint64_t look_pause_us, look_again_us; /* none is tried before */
     struct read_quorum *quorum;            /* NULL: no node has reported its terms */
     uint64_t quorum_pause_us, quorum_again_us; /* until then the nodes confirm all reads */

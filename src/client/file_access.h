@@ -40,6 +40,13 @@ uint64_t file_access_idle_us(const struct cairn *cairn);
  * hard link's own record. */
 void file_access_separate_links(struct cairn *cairn);
 
+/* From now on, the handle's results have the stamps of their records (files/record_stamp.h). */
+void file_access_show_stamps(struct cairn *cairn);
+/* Returns whether the cluster is known to store stamps. It does not block. */
+bool file_access_has_stamps(const struct cairn *cairn);
+/* Returns random counters, for a put that does not know the record that it replaces. */
+uint32_t file_access_new_stamp(struct cairn *cairn);
+
 /* From now on, a change of attributes alone calls `outdated` instead of dropping the entry. The
  * entry is invalid until it is filled again, but its name still leads to the same file, and any
  * other change still drops it. The callback must not forget entries. */

@@ -23,7 +23,8 @@ static bool is_partial(const Operation *from)
            from->condition == CAIRN__V1__CONDITION__PATCH;
 }
 
-/* Returns 0, ERR_NO_MEMORY, or ERR_BAD_REQUEST if the operation has parts that its kind cannot. */
+/* Returns 0, ERR_NO_MEMORY, ERR_BUSY, or ERR_BAD_REQUEST if the operation has parts that its kind
+ * cannot. */
 static int make_command(struct operation *operation, const Operation *from, struct span value)
 {
     static const uint8_t types[] = {
@@ -68,6 +69,9 @@ static int make_command(struct operation *operation, const Operation *from, stru
         command.attributes.form = FORM_INLINE;
     } else if (command.attributes.form != FORM_INLINE) {
         attributes_carry_reference(&command.attributes);
+    }
+    if (command.attributes.stamp != 0 && command.feature_level < LEVEL_0_8) {
+        return ERR_BUSY; /* the client has learnt of the new level before this node */
     }
     if (!command_is_sound(&command)) {
         return ERR_BAD_REQUEST;

@@ -28,7 +28,8 @@ enum {
     COMMAND_FLAGS_BEFORE_ANCESTORS =
         COMMAND_HAS_SESSION | COMMAND_HAS_CONDITION | COMMAND_HAS_FENCE,
     COMMAND_FLAGS_ALL = COMMAND_FLAGS_BEFORE_ANCESTORS | COMMAND_HAS_ANCESTORS |
-                        COMMAND_HAS_ATTRIBUTES | COMMAND_HAS_IDENTITY | COMMAND_HAS_AUTHOR,
+                        COMMAND_HAS_ATTRIBUTES | COMMAND_HAS_IDENTITY | COMMAND_HAS_AUTHOR |
+                        COMMAND_HAS_STAMP,
 };
 
 static size_t author_size(const struct command *command)
@@ -47,6 +48,7 @@ static uint32_t command_flags(const struct command *command)
            (command->condition != CONDITION_NONE ? COMMAND_HAS_CONDITION : 0) |
            (command->attributes.mask != 0 ? COMMAND_HAS_ATTRIBUTES : 0) |
            (command->attributes.mask & ATTRIBUTE_IDENTITY ? COMMAND_HAS_IDENTITY : 0) |
+           (command->attributes.mask & ATTRIBUTE_STAMP ? COMMAND_HAS_STAMP : 0) |
            (command->ancestors.size > 0 ? COMMAND_HAS_ANCESTORS : 0) |
            (has_author(command) ? COMMAND_HAS_AUTHOR : 0) |
            (command->fence != 0 ? COMMAND_HAS_FENCE : 0);
@@ -60,6 +62,7 @@ static size_t optional_size(uint32_t flags)
            (flags & COMMAND_HAS_FENCE ? COMMAND_FENCE_BYTES : 0) +
            (flags & COMMAND_HAS_ANCESTORS ? ANCESTORS_SIZE_BYTES : 0) +
            (flags & COMMAND_HAS_IDENTITY ? ATTRIBUTES_IDENTITY_BYTES : 0) +
+           (flags & COMMAND_HAS_STAMP ? ATTRIBUTES_STAMP_BYTES : 0) +
            (flags & COMMAND_HAS_ATTRIBUTES ? ATTRIBUTES_PACKED_BYTES : 0);
 }
 
@@ -124,7 +127,7 @@ bool command_is_sound(const struct command *command)
         return false;
     }
     uint32_t of_put = command->type == COMMAND_PUT ? ATTRIBUTE_REPLACES : 0;
-    if (command->attributes.mask & ~(ATTRIBUTE_ALL | ATTRIBUTE_IDENTITY | of_put)) {
+    if (command->attributes.mask & ~(ATTRIBUTE_ALL | ATTRIBUTE_IDENTITY | ATTRIBUTE_STAMP | of_put)) {
         return false;
     }
     if (command->ancestors.size > 0 &&
@@ -448,7 +451,8 @@ static int unpack(struct span bytes, const uint32_t *whole, struct command *out,
     if (flags & COMMAND_HAS_ATTRIBUTES) {
         sound = sound && attributes_unpack(&reader, &command.attributes);
     }
-    if (flags & (COMMAND_HAS_ANCESTORS | COMMAND_HAS_IDENTITY | COMMAND_HAS_AUTHOR)) {
+    if (flags &
+        (COMMAND_HAS_ANCESTORS | COMMAND_HAS_IDENTITY | COMMAND_HAS_STAMP | COMMAND_HAS_AUTHOR)) {
         unpack_variable(&reader, flags, ancestor_bytes, &command);
         sound = sound && command_flags(&command) == flags;
     }

@@ -17,7 +17,7 @@
  *        …    1 condition, 7 zero, 8 version       only with COMMAND_HAS_CONDITION
  *        …    8 fence                              only with COMMAND_HAS_FENCE
  *        …    2 size of the ancestors              only with COMMAND_HAS_ANCESTORS
- *        …   40 attributes, 56 with an identity    only with COMMAND_HAS_ATTRIBUTES:
+ *        …   40 attributes, more with id or stamp  only with COMMAND_HAS_ATTRIBUTES:
  *               as base/attributes.h packs them; an expiry that follows from a time to live is set with the command's time
  *        …    1 size of the user, 1 of the claim, 8 date      only with COMMAND_HAS_AUTHOR
  *        …      ancestors (base/file_id.h)
@@ -76,6 +76,7 @@ enum command_flags {
     COMMAND_HAS_IDENTITY = 16, /* the attributes have ATTRIBUTE_IDENTITY */
     COMMAND_HAS_ANCESTORS = 32,
     COMMAND_HAS_AUTHOR = 64, /* and the date; the author may be empty */
+    COMMAND_HAS_STAMP = 128, /* the attributes have ATTRIBUTE_STAMP. From LEVEL_0_8 on */
 };
 
 enum condition_kind {

@@ -10,8 +10,9 @@
  *       16    8 time (HLC)
  *       24    … mode 4, uid 4, gid 4, flags 4, mtime 8, expiry 8: each only if the mask names it
  *        …      fence 8: reserved, with FORMAT_RECORD_HAS_FENCE
- *        …      with FORMAT_RECORD_HAS_MORE: the size of the further fields 4, file id 8, and the
- *               change time 8 unless it is 0. Other sizes are left to later versions
+ *        …      with FORMAT_RECORD_HAS_MORE: the size of the further fields 4, file id 8, the
+ *               change time 8 unless it is 0, and the stamp 4 unless it is 0. Other sizes are left
+ *               to later versions
  *        …      value, to the end
  *
  * Checksum, version and time keep their places in all kinds and formats, and the mask says where the head ends. So a record can be
@@ -34,16 +35,16 @@ enum {
     MORE_HEAD_BYTES = 4,
     MORE_ID_BYTES = 8,
 };
-_Static_assert((int)ATTRIBUTE_IDENTITY == (int)FORMAT_RECORD_HAS_MORE, "the mask is stored as is");
+_Static_assert((ATTRIBUTE_ALL & FORMAT_RECORD_HAS_MORE) == 0, "they share the stored mask");
 
 uint32_t record_content_checksum(struct span key, struct span value)
 {
     return hash_crc32c(hash_crc32c(0, key.data, key.size), value.data, value.size);
 }
 
-/* head, four times 4, twice 8, identity */
-_Static_assert(RECORD_HEAD_BYTES_MAX ==
-                   RECORD_HEAD_BYTES + 16 + 16 + MORE_HEAD_BYTES + ATTRIBUTES_IDENTITY_BYTES,
+/* head, four times 4, twice 8, identity, stamp */
+_Static_assert(RECORD_HEAD_BYTES_MAX == RECORD_HEAD_BYTES + 16 + 16 + MORE_HEAD_BYTES +
+                                            ATTRIBUTES_IDENTITY_BYTES + ATTRIBUTES_STAMP_BYTES,
                "all attributes");
 
 static size_t head_size(uint32_t mask)
@@ -60,15 +61,21 @@ static uint32_t head_checksum(uint32_t content_checksum, const uint8_t *head, si
     return hash_crc32c(crc, head + RECORD_CHECKSUM_OFFSET + 4, size - RECORD_CHECKSUM_OFFSET - 4);
 }
 
+static bool has_more(const struct attributes *attributes)
+{
+    return attributes->mask & (ATTRIBUTE_IDENTITY | ATTRIBUTE_STAMP);
+}
+
 static uint32_t more_size(const struct attributes *attributes)
 {
-    return attributes->ctime_us != 0 ? ATTRIBUTES_IDENTITY_BYTES : MORE_ID_BYTES;
+    return (attributes->ctime_us != 0 ? ATTRIBUTES_IDENTITY_BYTES : MORE_ID_BYTES) +
+           (attributes->stamp != 0 ? ATTRIBUTES_STAMP_BYTES : 0);
 }
 
 size_t record_packed_size(const struct record *record)
 {
     const struct attributes *attributes = &record->attributes;
-    size_t more = attributes->mask & ATTRIBUTE_IDENTITY ? MORE_HEAD_BYTES + more_size(attributes) : 0;
+    size_t more = has_more(attributes) ? MORE_HEAD_BYTES + more_size(attributes) : 0;
     return head_size(attributes->mask) + more + record->value.size;
 }
 
@@ -94,12 +101,12 @@ void record_pack(const struct record *record, uint32_t content_checksum, void *o
 {
     const struct attributes *attributes = &record->attributes;
     uint32_t mask = attributes->mask;
-    CHECK((mask & ~(uint32_t)(ATTRIBUTE_ALL | ATTRIBUTE_IDENTITY)) == 0 &&
+    CHECK((mask & ~(uint32_t)(ATTRIBUTE_ALL | ATTRIBUTE_IDENTITY | ATTRIBUTE_STAMP)) == 0 &&
           attributes->form <= FORM_REFERENCE);
     uint8_t *head = out;
     head[0] = attributes->form == FORM_REFERENCE ? FORMAT_RECORD_REFERENCE : FORMAT_RECORD_INLINE;
     head[1] = FORMAT_RECORD;
-    head[2] = (uint8_t)mask;
+    head[2] = (uint8_t)((mask & ATTRIBUTE_ALL) | (has_more(attributes) ? FORMAT_RECORD_HAS_MORE : 0));
     head[3] = 0;
     put_u64(head + 8, record->version);
     put_u64(head + 16, record->time);
@@ -110,11 +117,12 @@ void record_pack(const struct record *record, uint32_t content_checksum, void *o
     at = pack_u32_if(at, mask & ATTRIBUTE_FLAGS, attributes->flags);
     at = pack_u64_if(at, mask & ATTRIBUTE_MTIME, attributes->mtime_us);
     at = pack_u64_if(at, mask & ATTRIBUTE_EXPIRES, attributes->expires_at_us);
-    if (mask & ATTRIBUTE_IDENTITY) {
+    if (has_more(attributes)) {
         put_u32(at, more_size(attributes));
         put_u64(at + MORE_HEAD_BYTES, attributes->id);
         at += MORE_HEAD_BYTES + MORE_ID_BYTES;
         at = pack_u64_if(at, attributes->ctime_us != 0, attributes->ctime_us);
+        at = pack_u32_if(at, attributes->stamp != 0, attributes->stamp);
     }
     put_u32(head + RECORD_CHECKSUM_OFFSET,
             head_checksum(content_checksum, head, (size_t)(at - head)));
@@ -132,10 +140,11 @@ static void unpack_attributes(struct reader *reader, struct attributes *out)
     out->flags = mask & ATTRIBUTE_FLAGS ? reader_u32(reader) : 0;
     out->mtime_us = mask & ATTRIBUTE_MTIME ? reader_u64(reader) : 0;
     out->expires_at_us = mask & ATTRIBUTE_EXPIRES ? reader_u64(reader) : 0;
-    if (mask & ATTRIBUTE_IDENTITY) {
+    if (mask & FORMAT_RECORD_HAS_MORE) {
         uint32_t size = reader_u32(reader);
-        out->id = reader_u64(reader);
-        out->ctime_us = size > MORE_ID_BYTES ? reader_u64(reader) : 0;
+        uint64_t id = reader_u64(reader);
+        attributes_set_identity(out, id, size >= ATTRIBUTES_IDENTITY_BYTES ? reader_u64(reader) : 0);
+        attributes_set_stamp(out, size & ATTRIBUTES_STAMP_BYTES ? reader_u32(reader) : 0);
     }
 }
 
@@ -156,7 +165,7 @@ static bool find_head_end(struct span bytes, size_t *out)
 /* The head has no fence, and find_head_end has checked its size. */
 static bool is_more_known(const uint8_t *head)
 {
-    uint32_t size = get_u32(head + head_size(head[2]));
+    uint32_t size = get_u32(head + head_size(head[2])) & ~(uint32_t)ATTRIBUTES_STAMP_BYTES;
     return size == MORE_ID_BYTES || size == ATTRIBUTES_IDENTITY_BYTES;
 }
 

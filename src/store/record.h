@@ -30,7 +30,7 @@ struct record {
 uint32_t record_content_checksum(struct span key, struct span value);
 
 /* What record_pack writes before the value, at most. */
-enum { RECORD_HEAD_BYTES_MAX = 76 };
+enum { RECORD_HEAD_BYTES_MAX = 80 };
 
 /* Bytes that record_pack will write. */
 size_t record_packed_size(const struct record *record);

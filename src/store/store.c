@@ -10,6 +10,7 @@
 #include "base/level_stored.h"
 #include "base/limits.h"
 #include "base/name.h"
+#include "base/stamp.h"
 #include "raft/members.h"
 #include "store/compact/store_compact.h"
 #include "store/history/store_history.h"
@@ -377,6 +378,33 @@ static uint64_t written_id(const struct command *command, const struct present *
     return stores_derived ? present_id(present, command->key) : old->id;
 }
 
+/* Returns the stamp that a put or setattr stores beside the attributes `written`, or 0
+ * (base/stamp.h). A primary may lag in its level, so a stamp that exists proves LEVEL_0_8 too. */
+static uint32_t written_stamp(const struct command *command, const struct present *present,
+                              const struct attributes *written)
+{
+    const struct attributes *old = &present->attributes;
+    uint32_t stated = command->attributes.stamp;
+    if ((command->feature_level < LEVEL_0_8 && stated == 0 && old->stamp == 0) ||
+        (written->flags & RECORD_DIRECTORY) || attributes_are_name(written)) {
+        return 0;
+    }
+    struct stamped before = {
+        .stamp = old->stamp,
+        .size = record_size(&(struct record){ .attributes = *old, .value = present->value }),
+        .mtime_us = old->mtime_us != 0 ? old->mtime_us : hlc_to_us(present->time),
+    };
+    if (command->type == COMMAND_SETATTR) {
+        return stamp_after_setattr(before, stated, written->mtime_us);
+    }
+    /* A record without attributes must not count, because another replica may not read it (I5). */
+    bool keeps_id = old->mask != 0 && written->id == present_id(present, command->key);
+    if (keeps_id && stated == 0 && command->condition == CONDITION_APPEND) {
+        return stamp_of(before) | STAMP_APPENDED;
+    }
+    return stamp_after_put(keeps_id ? before : (struct stamped){ 0 }, stated, keeps_id);
+}
+
 /* Computes the attributes that a put or setattr leaves. */
 static void written_attributes(const struct command *command, const struct present *present,
                                struct attributes *out)
@@ -397,6 +425,7 @@ static void written_attributes(const struct command *command, const struct prese
                        command->attributes.ctime_us == 0 && command->feature_level >= LEVEL_0_2;
     attributes_set_identity(out, written_id(command, present),
                             stores_date ? command_date_us(command) : command->attributes.ctime_us);
+    attributes_set_stamp(out, written_stamp(command, present, out));
 }
 
 static int check_condition(const struct command *command, const struct present *present)

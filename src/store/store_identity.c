@@ -27,6 +27,9 @@ static uint32_t identity_sum(struct span identity)
 
 static uint32_t format_at(uint32_t level)
 {
+    if (level >= LEVEL_0_8) {
+        return level_format(level, FORMAT_STORE_FIRST, FORMAT_IDENTITY_STAMPS);
+    }
     if (level >= LEVEL_0_7) {
         return level_format(level, FORMAT_STORE_FIRST, FORMAT_IDENTITY_SUMS);
     }

@@ -24,6 +24,7 @@ static inline void attributes_message_pack(const struct attributes *from, Cairn_
     to->form = from->form;
     to->id = from->id;
     to->ctime_us = from->ctime_us;
+    to->stamp = from->stamp;
 }
 
 /* Ignores attributes that this build does not know. If `from` is NULL, *to is unchanged. */
@@ -43,6 +44,7 @@ static inline void attributes_message_unpack(const Cairn__V1__Attributes *from,
             .form = from->form == FORM_REFERENCE ? FORM_REFERENCE : FORM_INLINE,
         };
         attributes_set_identity(to, from->id, from->ctime_us);
+        attributes_set_stamp(to, from->stamp);
     }
 }
 

@@ -4,11 +4,13 @@
 #include "base/check.h"
 #include "base/limits.h"
 #include "base/reference.h"
+#include "base/stamp.h"
 
 enum {
     HEAD_BYTES = 4,
     META_BYTES = 24,
     ATTRIBUTES_BYTES = 40,
+    MASK_UNFINISHED = 1 << 16,
     FLAGS_ALL = SCAN_PAGE_META | SCAN_PAGE_OPTIONAL | SCAN_PAGE_VALUE,
 };
 
@@ -17,7 +19,8 @@ static size_t head_size(uint8_t flags)
 {
     return HEAD_BYTES + (flags & SCAN_PAGE_META ? META_BYTES : 0) +
            (flags & SCAN_PAGE_ATTRIBUTES ? ATTRIBUTES_BYTES : 0) +
-           (flags & SCAN_PAGE_IDENTITY ? ATTRIBUTES_IDENTITY_BYTES : 0);
+           (flags & SCAN_PAGE_IDENTITY ? ATTRIBUTES_IDENTITY_BYTES : 0) +
+           (flags & SCAN_PAGE_STAMP ? ATTRIBUTES_STAMP_BYTES : 0);
 }
 
 static bool flags_are_sound(uint8_t flags)
@@ -46,7 +49,8 @@ size_t scan_page_entry_size(const struct scan_page_entry *entry)
 
 static uint8_t *pack_attributes(uint8_t *at, const struct scan_page_entry *entry)
 {
-    put_u32(at, entry->attributes.mask & ATTRIBUTE_ALL);
+    put_u32(at, (entry->attributes.mask & ATTRIBUTE_ALL) |
+                    (entry->attributes.stamp & STAMP_UNFINISHED ? MASK_UNFINISHED : 0));
     put_u32(at + 4, entry->attributes.mode);
     put_u32(at + 8, entry->attributes.uid);
     put_u32(at + 12, entry->attributes.gid);
@@ -80,6 +84,10 @@ void scan_page_add(struct buf *page, const struct scan_page_entry *entry)
         put_u64(at + 8, entry->attributes.ctime_us);
         at += ATTRIBUTES_IDENTITY_BYTES;
     }
+    if (entry->flags & SCAN_PAGE_STAMP) {
+        put_u32(at, entry->attributes.stamp);
+        at += ATTRIBUTES_STAMP_BYTES;
+    }
     memcpy(at, entry->key.data, entry->key.size);
     if (entry->flags & SCAN_PAGE_VALUE && entry->size > 0) {
         CHECK(entry->value.size == entry->size);
@@ -109,7 +117,8 @@ struct span scan_page_subdirectory(struct span key, size_t fold_from)
 
 static void unpack_attributes(const uint8_t *at, struct scan_page_entry *out)
 {
-    out->attributes.mask = get_u32(at);
+    out->attributes.mask = get_u32(at) & ATTRIBUTE_ALL;
+    attributes_set_stamp(&out->attributes, get_u32(at) & MASK_UNFINISHED ? STAMP_UNFINISHED : 0);
     out->attributes.mode = get_u32(at + 4);
     out->attributes.uid = get_u32(at + 8);
     out->attributes.gid = get_u32(at + 12);
@@ -144,6 +153,10 @@ bool scan_page_next(struct span *page, struct scan_page_entry *out)
     if (out->flags & SCAN_PAGE_IDENTITY) {
         attributes_set_identity(&out->attributes, get_u64(at), get_u64(at + 8));
         at += ATTRIBUTES_IDENTITY_BYTES;
+    }
+    if (out->flags & SCAN_PAGE_STAMP) {
+        attributes_set_stamp(&out->attributes, get_u32(at));
+        at += ATTRIBUTES_STAMP_BYTES;
     }
     out->key = span_of(at, key_size);
     if (out->flags & SCAN_PAGE_VALUE) {

@@ -9,10 +9,12 @@
  *        …   40 attributes                                    only with SCAN_PAGE_ATTRIBUTES:
  *               mask 4, mode 4, uid 4, gid 4, flags 4, form 4, mtime 8, expiry 8
  *        …    8 file id, 8 change time                        only with SCAN_PAGE_IDENTITY
+ *        …    4 stamp (base/stamp.h)                          only with SCAN_PAGE_STAMP
  *        …      key
  *        …      value                                         only with SCAN_PAGE_VALUE
  *
- * Attributes and value come with META only. A node sends the identity only if ScanRequest.wants_ids is set. */
+ * Attributes and value come with META only. A node sends the identity only if ScanRequest.wants_ids is set,
+ * and the stamp only with wants_stamps. Bit 16 of the mask always says whether the file is unfinished. */
 #ifndef WIRE_SCAN_PAGE_H
 #define WIRE_SCAN_PAGE_H
 
@@ -26,7 +28,9 @@ enum scan_page_flags {
     SCAN_PAGE_ATTRIBUTES = 2,
     SCAN_PAGE_VALUE = 4,
     SCAN_PAGE_IDENTITY = 8,
-    SCAN_PAGE_OPTIONAL = SCAN_PAGE_ATTRIBUTES | SCAN_PAGE_IDENTITY, /* these depend on the record */
+    SCAN_PAGE_STAMP = 16,
+    /* These depend on the record. */
+    SCAN_PAGE_OPTIONAL = SCAN_PAGE_ATTRIBUTES | SCAN_PAGE_IDENTITY | SCAN_PAGE_STAMP,
 };
 
 struct scan_page_entry {

@@ -817,7 +817,7 @@ static void link_again(struct linking *linking)
     struct cairn_request ask = { .verb = linking->number ? CAIRN_GET_META : CAIRN_GET,
                                  .key = linking->key.data,
                                  .key_size = linking->key.size,
-                                 .attributes.form = CAIRN_NAME,
+                                 .attributes = { .mask = RECORD_STAMP_STATED, .form = CAIRN_NAME },
                                  .timeout_ms = link_left_ms(linking) };
     int status = core_submit(linking->core, &ask, on_found, linking, linking->core->now_us,
                              &linking->request);

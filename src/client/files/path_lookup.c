@@ -182,12 +182,12 @@ static void take(struct lookup_part *part, const Cairn__V1__LookResponse *respon
     found->has_more = response->has_more;
     if (response->key) {
         found->has_key = true;
-        exchange_take_meta(response->key, &found->key);
+        exchange_take_meta(response->key, lookup->core->shows_stamps, &found->key);
         tickets_note_meta(lookup->core, span_of(lookup->key, lookup->key_size), response->key, 0);
     }
     if (response->marker) {
         found->has_marker = true;
-        exchange_take_meta(response->marker, &found->marker);
+        exchange_take_meta(response->marker, false, &found->marker);
         struct span marker = span_of(lookup->key, lookup->key_size + 1);
         tickets_note_meta(lookup->core, marker, response->marker, 0);
     }

@@ -2,8 +2,8 @@
  * forwarding note. The mount's rename, SQL's key change, the first hard link of a file and undo use
  * it. Not part of the public interface.
  *
- *   a plain record   moves with its id, times and attributes; its flags hold the number of its
- *                    extended attributes
+ *   a plain record   moves with its id, times, stamp and attributes; its flags hold the number of
+ *                    its extended attributes
  *   a large value    the reference moves, and the chunks stay
  *   a hard link      the link's own record moves; the linked inode and its link count stay
  *
@@ -16,9 +16,11 @@
 #define CLIENT_RECORD_MOVE_H
 
 #include "client/cairn.h"
+#include "client/files/record_stamp.h"
 
 /* Returns the put that creates `from` at the absent key `to`. Read `from` with the form CAIRN_NAME
- * or a scan with `references`, so that it is the key's own record. */
+ * or a scan with `references`, so that it is the key's own record, and with its stamp
+ * (record_stamp.h). */
 static inline struct cairn_request record_move_put(const struct cairn_entry *from, const void *to,
                                                    size_t to_size)
 {
@@ -36,6 +38,7 @@ static inline struct cairn_request record_move_put(const struct cairn_entry *fro
         put.attributes.mask |= CAIRN_ATTR_MTIME;
         put.attributes.mtime_us = from->meta.time_us;
     }
+    record_stamp_keep(&put.attributes);
     return put;
 }
 

@@ -147,6 +147,7 @@ static int prepare_copy(struct cairn *cairn, const struct versioned_key *wanted,
                                         .attributes = meta->attributes,
                                         .id = meta->id,
                                         .ctime_us = meta->ctime_us };
+    record_stamp_keep(&writes[0].attributes);
     return 0;
 }
 

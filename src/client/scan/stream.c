@@ -658,6 +658,7 @@ static void source_send(struct core *core, struct question *question, uint64_t r
     request.keys_only = scan->keys_only;
     request.meta_only = scan->meta_only;
     request.wants_ids = !scan->keys_only;
+    request.wants_stamps = request.wants_ids && core->shows_stamps && core_has_stamps(core);
     request.consistency = (Cairn__V1__Consistency)scan_consistency(scan);
     request.max_staleness_ms = scan->max_staleness_ms;
     if (scan->shape) {
@@ -1408,13 +1409,13 @@ static void merge_move_on(struct core_scan *scan, struct source *source)
     }
 }
 
-static void entry_meta(const struct scan_page_entry *from, struct cairn_meta *to)
+static void entry_meta(const struct scan_page_entry *from, bool shows_stamp, struct cairn_meta *to)
 {
     to->version = from->version;
     to->time_us = hlc_to_us(from->time);
     to->size = from->size;
     if (from->flags & SCAN_PAGE_ATTRIBUTES) {
-        to->attributes = attributes_for_caller(&from->attributes);
+        to->attributes = attributes_for_caller(&from->attributes, shows_stamp);
         to->id = from->attributes.id;
         to->ctime_us = from->attributes.ctime_us;
         meta_note_name(to);
@@ -1427,7 +1428,7 @@ static void entry_for_caller(struct core_scan *scan, const struct scan_page_entr
     memset(entry, 0, sizeof *entry);
     entry->key = from->key.data;
     entry->key_size = from->key.size;
-    entry_meta(from, &entry->meta);
+    entry_meta(from, scan->cursor.core->shows_stamps, &entry->meta);
     tickets_note_record(scan->cursor.core, from->key, &entry->meta.attributes,
                         (uint8_t)scan->consistency == CORE_PAST ? scan->max_staleness_ms : 0);
     if (from->flags & SCAN_PAGE_VALUE) {

@@ -55,6 +55,8 @@ static void pack_write(struct core *core, struct operation *operation, struct pa
     struct attributes attributes = attributes_of_caller(&operation->attributes);
     if (operation->verb != CAIRN_DELETE) {
         attributes_set_identity(&attributes, operation->id, operation->ctime_us);
+        attributes_set_stamp(&attributes,
+                             core_has_stamps(core) ? record_stamp_stated(&operation->attributes) : 0);
     }
     if (operation->is_reference) {
         attributes_carry_reference(&attributes);
@@ -519,7 +521,7 @@ struct outcome {
     const char *text; /* NULL: nothing beyond the status */
 };
 
-void exchange_take_meta(const Cairn__V1__Meta *from, struct cairn_meta *to)
+void exchange_take_meta(const Cairn__V1__Meta *from, bool shows_stamp, struct cairn_meta *to)
 {
     memset(to, 0, sizeof *to);
     to->version = from->version;
@@ -527,7 +529,7 @@ void exchange_take_meta(const Cairn__V1__Meta *from, struct cairn_meta *to)
     to->size = from->size;
     struct attributes attributes = { 0 };
     attributes_message_unpack(from->attributes, &attributes);
-    to->attributes = attributes_for_caller(&attributes);
+    to->attributes = attributes_for_caller(&attributes, shows_stamp);
     to->id = attributes.id;
     to->ctime_us = attributes.ctime_us;
     meta_note_name(to);
@@ -600,7 +602,8 @@ static bool operation_answer(struct core *core, struct operation *operation,
         tentative_note_get(core, operation, outcome->staleness_ms);
     }
     if (outcome->meta) {
-        exchange_take_meta(outcome->meta, &result->meta);
+        bool shows_stamp = core->shows_stamps || (operation->attributes.mask & RECORD_STAMP_STATED);
+        exchange_take_meta(outcome->meta, shows_stamp, &result->meta);
         tickets_note_meta(core, operation->key, outcome->meta, operation_past_time(operation));
     } else if (outcome->status == 0 && operation->is_write) {
         tickets_note_stored(core, operation);

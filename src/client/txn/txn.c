@@ -791,11 +791,11 @@ static int add_write(struct core_txn *txn, const struct cairn_request *request)
              ? !replaced || request->verb != CAIRN_PUT
              : (unsigned)request->condition > CAIRN_IF_ID && !gives_number) ||
         !identity_is_sound(request) ||
-        request->attributes.mask >= 2 * CAIRN_ATTR_TTL ||
+        request->attributes.mask >= 2 * RECORD_STAMP_STATED ||
         (request->verb != CAIRN_PUT && request->value_size > 0 && !is_moved) ||
         (request->verb == CAIRN_DELETE && request->attributes.mask != 0 && !is_moved) ||
-        (request->verb == CAIRN_SETATTR && request->attributes.mask == 0 && request->id == 0 &&
-         request->ctime_us == 0)) {
+        (request->verb == CAIRN_SETATTR && request->id == 0 && request->ctime_us == 0 &&
+         (request->attributes.mask & ~CAIRN_ATTR_UNFINISHED) == 0)) {
         return ERR_USAGE;
     }
     struct batch_item item = { .kind = kinds[request->verb],
@@ -809,6 +809,9 @@ static int add_write(struct core_txn *txn, const struct cairn_request *request)
                                .ancestors = ancestors_of_caller(request) };
     if (request->verb != CAIRN_DELETE && !gives_number) {
         attributes_set_identity(&item.attributes, request->id, request->ctime_us);
+        attributes_set_stamp(&item.attributes, core_has_stamps(txn->core)
+                                                   ? record_stamp_stated(&request->attributes)
+                                                   : 0);
     }
     if (request->verb == CAIRN_PUT) {
         announce_note(txn->core, &txn->definitions, item.key, item.value);

@@ -1158,7 +1158,7 @@ static void give(const struct change_page_entry *from, struct cairn_change *to)
                                            .size = entry->size },
                                  .has_expired = from->kind == CHANGE_PAGE_EXPIRE };
     if (entry->flags & SCAN_PAGE_ATTRIBUTES) {
-        to->meta.attributes = attributes_for_caller(&entry->attributes);
+        to->meta.attributes = attributes_for_caller(&entry->attributes, false);
         meta_note_name(&to->meta);
     }
     if (has_value && entry->attributes.form != FORM_INLINE) {

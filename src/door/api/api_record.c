@@ -90,7 +90,7 @@ bool api_take_attributes(struct api_call *call, const Cairn__V1__KeyAttributes *
             .gid = from->gid,
             .mtime_us = from->mtime_us,
         };
-        mistake = to->mode > MODE_MAX ? "mode must be at most 65535 (octal 177777)"
+        mistake = from->mode > MODE_MAX ? "mode must be at most 65535 (octal 177777)"
                                       : take_expiry(from, write);
     }
     if (write->verb == CAIRN_DELETE && from) {

@@ -29,8 +29,8 @@ _Static_assert((int)CAIRN__V1__CONSISTENCY__STALE == (int)CAIRN_STALE &&
  * read. Without one, all fields that are set count. */
 static uint32_t mask_of(const Cairn__V1__Attributes *from)
 {
-    if (from->mask != 0) {
-        return from->mask;
+    if (from->mask != 0) { /* the library refuses unknown bits, unless they are cut off or its own */
+        return from->mask < 2 * CAIRN_ATTR_UNFINISHED ? from->mask : UINT16_MAX;
     }
     return (from->mode ? CAIRN_ATTR_MODE : 0) | (from->uid ? CAIRN_ATTR_UID : 0) |
            (from->gid ? CAIRN_ATTR_GID : 0) | (from->mtime_us ? CAIRN_ATTR_MTIME : 0) |

@@ -391,7 +391,7 @@ struct filling {
     size_t count, limit;     /* entries: now, at most */
     uint8_t wanted;
     size_t value_bytes_max; /* 0: any */
-    bool wants_ids;
+    bool wants_ids, wants_stamps;
     bool folds;
     size_t fold_from, skips;
     size_t subdirectory_size; /* that of the last entry; 0: none */
@@ -410,6 +410,7 @@ static void filling_init(struct filling *filling, struct request *request, struc
         .wanted = wanted_flags(asked),
         .value_bytes_max = asked->value_bytes_max,
         .wants_ids = asked->wants_ids,
+        .wants_stamps = asked->wants_stamps,
         .folds = asked->folds,
         .fold_from = asked->fold_from,
     };
@@ -443,6 +444,9 @@ static int filling_add(struct filling *filling, const struct scan_source *source
         if (filling->wants_ids && (entry.flags & SCAN_PAGE_ATTRIBUTES) &&
             (entry.attributes.mask & ATTRIBUTE_IDENTITY)) {
             entry.flags |= SCAN_PAGE_IDENTITY;
+        }
+        if (filling->wants_stamps && (entry.attributes.mask & ATTRIBUTE_STAMP)) {
+            entry.flags |= SCAN_PAGE_STAMP;
         }
         if (subdirectory_size > 0 && subdirectory_size < source->key.size) {
             entry.flags &= (uint8_t)~SCAN_PAGE_OPTIONAL;

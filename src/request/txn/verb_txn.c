@@ -161,6 +161,9 @@ static int judge_item(struct request *request, const struct batch_item *item)
     if (must_await_check(request->host->groups->topology, item)) {
         return ERR_BUSY;
     }
+    if (item->attributes.stamp != 0 && request->host->groups->topology->feature_level < LEVEL_0_8) {
+        return ERR_BUSY; /* the client has learnt of the new level before this node */
+    }
     sampler_note(request, batch_writes(item) ? TOP_WRITE : TOP_READ, item->key, item->value.size);
     bool reads = !batch_writes(item) || item->condition == BATCH_IF_VALUE;
     int status = reads ? request_judge_read(request, item->key) : 0;
@@ -848,11 +851,12 @@ static void txn_start(struct request *request, const struct frame *frame)
         "the transaction has more than 8 MiB for one partition; split it into smaller transactions";
     status = status ? status : take_txn(request, message, batch, &limit);
     if (status != 0) {
+        bool is_checking = status == ERR_BUSY && topology_needs_check(request->host->groups->topology);
         request_fail(request, status,
                      status == ERR_BAD_REQUEST
                          ? "the transaction has a malformed item or claim, or writes a key twice"
                      : status == ERR_LIMIT ? limit
-                     : status == ERR_BUSY  ? checking_text
+                     : is_checking         ? checking_text
                                            : NULL);
         return;
     }

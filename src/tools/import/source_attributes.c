@@ -99,7 +99,10 @@ bool source_attributes_read(const struct source_file *file, struct misfits *misf
         .mtime_us = read_time(file, misfits),
     };
     buf_clear(xattrs);
-    if (read_xattrs(file, misfits, &out->mode, xattrs)) {
+    uint32_t narrowed = out->mode;
+    bool is_read = read_xattrs(file, misfits, &narrowed, xattrs);
+    out->mode = (uint16_t)narrowed;
+    if (is_read) {
         return true;
     }
     misfits_add(misfits, MISFIT_UNREADABLE, span_of_string(file->path),

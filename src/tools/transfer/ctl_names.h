@@ -16,7 +16,7 @@
 /* A file that would be replaced is locked. names_put has printed the error. */
 enum { NAMES_LOCKED = INT_MAX };
 /* In the mask of a put's attributes: the key loses the mode and the owner that the put lacks. */
-enum { NAMES_REPLACES = 1 << 30 };
+enum { NAMES_REPLACES = 1 << 15 };
 
 /* Writes the keys in one transaction that also updates the link count of each affected inode.
  *

@@ -119,6 +119,7 @@ void table_write(const struct table_writer *writer, struct buf *out,
     ctl_json_bytes(row, "key", entry->key, entry->key_size);
     ctl_json_bytes(row, "value", entry->value, entry->value_size);
     ctl_json_meta(row, &entry->meta);
+    json_object_del(row, "unfinished"); /* an import is a rewrite, and cannot set it */
     if (xattrs) {
         json_object_set(row, "xattrs", xattrs);
     }
@@ -429,12 +430,14 @@ int table_take_attributes(const json_t *row, struct cairn_attributes *out, json_
     out->mask = (mode ? CAIRN_ATTR_MODE : 0) | (uid ? CAIRN_ATTR_UID : 0) |
                 (gid ? CAIRN_ATTR_GID : 0) | (find_field(row, mtime) ? CAIRN_ATTR_MTIME : 0) |
                 (find_field(row, "expires_at") ? CAIRN_ATTR_EXPIRES : 0);
-    if (mode && (!take_number(mode, 8, &out->mode) || out->mode > 07777)) {
+    uint32_t bits = out->mode;
+    if (mode && (!take_number(mode, 8, &bits) || bits > 07777)) {
         return err_set(err, ERR_USAGE, "mode is not an octal number such as 0644");
     }
-    if (type && !take_type(type, &out->mode)) {
+    if (type && !take_type(type, &bits)) {
         return err_set(err, ERR_USAGE, "unknown type; omit it for a regular file");
     }
+    out->mode = (uint16_t)bits;
     out->mask |= type ? CAIRN_ATTR_MODE : 0;
     if ((uid && !take_number(uid, 10, &out->uid)) || (gid && !take_number(gid, 10, &out->gid))) {
         return err_set(err, ERR_USAGE, "uid or gid is not a number");

@@ -151,7 +151,7 @@ def keys() -> None:
         "value": (b"new", lambda _: read().value == b"new"),
         "attributes.mask": (1, lambda _: (read().attributes.mode, read().ttl_ms) == (0o600, 0),
                             {**a, "attributes": {"mode": 0o600, "expires_at_us": DATE_US}}),
-        **{f"attributes.{name}": (1, REFUSED) for name in ("form", "id", "ctime_us")}})
+        **{f"attributes.{name}": (1, REFUSED) for name in ("form", "id", "ctime_us", "stamp")}})
     table("KV/Delete", a, {**native, **change, "guards_xattrs": (True, REFUSED),
                            "key": (b"$b", lambda _: not read(b"$b").exists)})
     table("KV/Scan", {"prefix": b"$"}, {
