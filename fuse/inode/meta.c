@@ -6,11 +6,15 @@
 #include <sys/sysmacros.h>
 
 #include "base/file_time.h"
+#include "client/file_access.h"
+#include "client/files/record_stamp.h"
 
 enum {
     YIELD_US = 3 * 1000 * 1000,
     /* A mount writes a directory's time at most so long after the change of its entries. */
     WRITTEN_LATE_US = 5 * 1000 * 1000,
+    /* The counters of a file that an append has created. */
+    NEW_LOG = 1 << STAMP_REWRITES_SHIFT,
 };
 
 bool key_is_marker(const struct cairn_meta *meta)
@@ -88,6 +92,61 @@ bool meta_sets_time(const struct cairn_meta *before, const struct cairn_meta *af
     return late_us > WRITTEN_LATE_US || late_us < -WRITTEN_LATE_US;
 }
 
+enum meta_change meta_change_since(const struct cairn_meta *before, const struct cairn_meta *after)
+{
+    if (before == NULL) {
+        uint32_t stamp = stamp_marked(record_stamp(&after->attributes), false);
+        return stamp == stamp_appended(NEW_LOG) ? META_APPENDED : META_REWRITTEN;
+    }
+    if (record_stamp(&after->attributes) == 0) {
+        bool is_same = after->size == before->size && meta_mtime_us(after) == meta_mtime_us(before);
+        return is_same ? META_SAME : META_REWRITTEN;
+    }
+    uint32_t old = stamp_of(record_stamped(before)), now = record_stamp(&after->attributes);
+    if (after->size < before->size || stamp_rewrites(now) != stamp_rewrites(old)) {
+        return META_REWRITTEN;
+    }
+    if (stamp_edits(now) != stamp_edits(old)) {
+        return META_EDITED;
+    }
+    return after->size > before->size ? META_APPENDED : META_SAME;
+}
+
+bool meta_is_log(const struct cairn_meta *meta)
+{
+    return record_stamp(&meta->attributes) & STAMP_APPENDED;
+}
+
+bool meta_is_unfinished(const struct cairn_meta *meta)
+{
+    return record_stamp(&meta->attributes) & STAMP_UNFINISHED;
+}
+
+static uint32_t stamp_after(struct cairn *cairn, const struct cairn_meta *before,
+                            enum meta_change change)
+{
+    if (before == NULL) {
+        return change == META_SAME       ? STAMP_MARK_ONLY
+               : change == META_APPENDED ? stamp_appended(NEW_LOG)
+                                         : file_access_new_stamp(cairn);
+    }
+    uint32_t old = stamp_of(record_stamped(before));
+    return change == META_SAME       ? old
+           : change == META_APPENDED ? stamp_appended(old)
+           : change == META_EDITED   ? stamp_edited(old)
+                                     : stamp_rewritten(old);
+}
+
+void meta_describe_change(struct cairn *cairn, struct cairn_attributes *attributes,
+                          const struct cairn_meta *before, enum meta_change change,
+                          bool is_unfinished)
+{
+    if (file_access_has_stamps(cairn)) {
+        uint32_t stamp = stamp_after(cairn, before, change);
+        record_stamp_state(attributes, stamp_marked(stamp, is_unfinished));
+    }
+}
+
 uint64_t meta_device(const void *value, size_t size)
 {
     char text[32] = "";
@@ -124,7 +183,13 @@ size_t meta_format_xattr(const struct cairn_meta *meta, const char *name,
 
 void data_merge_attributes(struct cairn_attributes *to, const struct cairn_attributes *from)
 {
-    to->mask |= from->mask;
+    uint32_t stated = record_stamp_stated(from), old = record_stamp(to);
+    if (stamp_rewrites(stated) != 0) {
+        record_stamp_set(to, stated);
+    } else if (stated != 0 && old != 0) {
+        record_stamp_set(to, stamp_marked(old, stated & STAMP_UNFINISHED));
+    }
+    to->mask |= from->mask & ~(CAIRN_ATTR_UNFINISHED | RECORD_STAMP_STATED);
     to->mode = from->mask & CAIRN_ATTR_MODE ? from->mode : to->mode;
     to->uid = from->mask & CAIRN_ATTR_UID ? from->uid : to->uid;
     to->gid = from->mask & CAIRN_ATTR_GID ? from->gid : to->gid;

@@ -1,4 +1,4 @@
-/* What the metadata of a record means for a file. Pure functions. */
+/* What the metadata of a record means for a file. All but meta_describe_change are pure. */
 #ifndef FUSE_RECORD_H
 #define FUSE_RECORD_H
 
@@ -36,6 +36,27 @@ bool meta_sets_time(const struct cairn_meta *before, const struct cairn_meta *af
 /* The device number in the value of a device's record. */
 uint64_t meta_device(const void *value, size_t size);
 
+enum meta_change { META_SAME, META_APPENDED, META_EDITED, META_REWRITTEN };
+/* What happened to the bytes of one file between two of its records (base/stamp.h). A shorter file
+ * is rewritten. Without stamps, so is one with another size or modification time. The caller
+ * compares the file ids. A `before` of NULL is an absent file: the result is META_APPENDED if
+ * appends alone have created and changed the file, and otherwise META_REWRITTEN. */
+enum meta_change meta_change_since(const struct cairn_meta *before, const struct cairn_meta *after);
+/* Whether the last put was an append. */
+bool meta_is_log(const struct cairn_meta *meta);
+/* Whether a mount stored the file before its writer closed it. */
+bool meta_is_unfinished(const struct cairn_meta *meta);
+/* Adds the stamp to the attributes of a PUT or patch, or with META_SAME also of a SETATTR. Call it
+ * after the other attributes are set. `before` is the record on whose version the write is
+ * conditional. Below feature level 19 it adds nothing. If `before` is NULL:
+ *
+ *   META_SAME       is a SETATTR that sets or clears only the mark
+ *   META_APPENDED   is a PUT with CAIRN_IF_ABSENT
+ *   the others      count as a rewrite */
+void meta_describe_change(struct cairn *cairn, struct cairn_attributes *attributes,
+                          const struct cairn_meta *before, enum meta_change change,
+                          bool is_unfinished);
+
 enum { META_XATTR_BYTES = sizeof "18446744073709551615" };
 /* Whether an extended attribute's name is one of "user.cairn.*", which describe the record. */
 bool meta_is_xattr(const char *name);
@@ -43,7 +64,8 @@ bool meta_is_xattr(const char *name);
 size_t meta_format_xattr(const struct cairn_meta *meta, const char *name,
                          char out[META_XATTR_BYTES]);
 
-/* Copies the attributes that `from` sets. */
+/* Copies the attributes that `from` sets, and the stamp that it states. So a record's attributes,
+ * merged with those of a write that meta_describe_change has filled in, are what the nodes store. */
 void data_merge_attributes(struct cairn_attributes *to, const struct cairn_attributes *from);
 /* Adds the modification time to a SETATTR if the write would otherwise move it, which happens when
  * the record says "the time of the last write". Returns whether it did. */

@@ -106,6 +106,8 @@ static int submit_put(struct job *job)
         .claim = claim_make(&claim, op->mount, op->uid, op_label(op)),
         .timeout_ms = op->mount->timeout_ms,
     };
+    meta_describe_change(op->mount->cairn, &put.attributes, &job->meta, META_SAME,
+                         meta_is_unfinished(&job->meta));
     write_guard_use(op->mount->cairn, &op->guard);
     int status = cairn_content_submit(job->content, &put, stored, job);
     write_guard_use(op->mount->cairn, NULL);

@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "base/patch.h"
 #include "client/file_access.h"
+#include "client/files/record_stamp.h"
 
 enum { RENAME_WRITES_MAX = 3 };
 
@@ -68,6 +69,9 @@ static bool predict_record(const struct cairn_request *request, const struct cai
         meta.attributes.mtime_us = meta.time_us;
     }
     data_merge_attributes(&meta.attributes, &given);
+    if (!record_stamp_predict(request, old, &meta)) {
+        return false;
+    }
     meta.ctime_us = request->ctime_us;
     *out = meta;
     return true;

@@ -34,6 +34,7 @@ void mount_init(struct mount *mount, struct cairn *cairn, const struct mapping *
     knode_table_init(mount);
     list_init(&mount->dir_times);
     file_access_separate_links(mount->cairn);
+    file_access_show_stamps(mount->cairn);
     mount->cache = cache_new(mount);
     list_init(&mount->revocations);
     list_init(&mount->protections);

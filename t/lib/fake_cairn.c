@@ -17,6 +17,7 @@
 #include "base/patch.h"
 #include "client/large/content_expect.h"
 #include "client/file_access.h"
+#include "client/files/record_stamp.h"
 #include "client/lock/lock_name.h"
 #include "client/mounts/reporter.h"
 #include "client/capacity.h"
@@ -482,7 +483,7 @@ static bool take_failure(struct cairn *cairn)
 
 static void set_attributes(struct cairn_attributes *to, const struct cairn_attributes *from)
 {
-    to->mask |= from->mask;
+    to->mask |= from->mask & ~(CAIRN_ATTR_UNFINISHED | RECORD_STAMP_STATED);
     if (from->mask & CAIRN_ATTR_MODE) {
         to->mode = from->mode;
     }
@@ -575,6 +576,7 @@ static void touch(struct store *store, struct item *item, struct cairn_result *r
 static void apply_put(struct store *store, struct item *item, const struct cairn_request *request,
                       struct cairn_result *result)
 {
+    const struct cairn_meta old = item != NULL ? item->meta : (struct cairn_meta){ 0 };
     if (item == NULL) {
         item = store_insert(store, request->key, request->key_size);
     }
@@ -593,6 +595,7 @@ static void apply_put(struct store *store, struct item *item, const struct cairn
     item->meta.attributes.mask &=
         CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID | CAIRN_ATTR_FLAGS;
     set_attributes(&item->meta.attributes, &request->attributes);
+    record_stamp_predict(request, &old, &item->meta);
     touch(store, item, result);
 }
 
@@ -634,12 +637,14 @@ static void apply_verb(struct cairn *cairn, const struct cairn_request *request,
             result->status = CAIRN_NOT_FOUND;
             return;
         }
+        const struct cairn_meta old = item->meta;
         set_identity(item, request);
         if (!(item->meta.attributes.mask & CAIRN_ATTR_MTIME)) {
             item->meta.attributes.mask |= CAIRN_ATTR_MTIME;
             item->meta.attributes.mtime_us = item->meta.time_us;
         }
         set_attributes(&item->meta.attributes, &request->attributes);
+        record_stamp_predict(request, &old, &item->meta);
         touch(store, item, result);
         return;
     case CAIRN_FOLLOW:
@@ -822,6 +827,20 @@ void file_access_separate_links(struct cairn *cairn)
 
 static void ignore_result(void *arg, struct cairn_result *result)
 {
+}
+
+void file_access_show_stamps(struct cairn *cairn)
+{
+}
+
+bool file_access_has_stamps(const struct cairn *cairn)
+{
+    return true;
+}
+
+uint32_t file_access_new_stamp(struct cairn *cairn)
+{
+    return stamp_from_number(cairn->store->version + (uintptr_t)cairn);
 }
 
 void file_access_remove(struct cairn *cairn, const struct cairn_meta *file, const char *claim)
