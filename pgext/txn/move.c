@@ -86,9 +86,10 @@ static void involve(struct write_key *key)
 
 static struct cairn_request own_record(enum cairn_verb verb, const struct write_key *key)
 {
-    return (struct cairn_request){
-        .verb = verb, .key = key->bytes, .key_size = key->size, .attributes.form = CAIRN_NAME
-    };
+    return (struct cairn_request){ .verb = verb,
+                                   .key = key->bytes,
+                                   .key_size = key->size,
+                                   .attributes = { .mask = RECORD_STAMP_STATED, .form = CAIRN_NAME } };
 }
 
 static void look_up(struct connection *connection)
@@ -193,7 +194,7 @@ static void take_attributes(struct write_key *key)
     *to = record_move_put(&from, key->bytes, key->size).attributes;
     to->form = 0;
     to->mask &= CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID | CAIRN_ATTR_FLAGS |
-                (key->newest->is_intact ? CAIRN_ATTR_MTIME : 0);
+                (key->newest->is_intact ? CAIRN_ATTR_MTIME | RECORD_STAMP_STATED : 0);
 }
 
 /* Returns false if the row has changed at its origin. */

@@ -4,6 +4,7 @@
  * of the client library, and stores it on condition that the version is unchanged. After a conflict
  * it starts again, until the call's timeout. For a large value, only the last chunk is
  * transferred. */
+#include "client/files/record_stamp.h"
 #include "door/api/api.h"
 #include "door/door_private.h"
 
@@ -119,6 +120,9 @@ static void append_found(void *arg, struct cairn_result *result)
         appending->put.attributes.mask = CAIRN_ATTR_EXPIRES;
         appending->put.attributes.expires_at_us = CAIRN_END_KEPT;
     }
+    if (exists) {
+        record_stamp_append(&appending->put.attributes, &result->meta);
+    }
     if (api_stops(call, cairn_content_open(call->cairn, request->key.data, request->key.len,
                                            exists ? result : NULL, &appending->content))) {
         return;
@@ -136,7 +140,7 @@ static void append_read(struct appending *appending)
     struct cairn_request get = { .verb = CAIRN_GET,
                                  .key = request->key.data,
                                  .key_size = request->key.len,
-                                 .attributes.form = CAIRN_LARGE,
+                                 .attributes = { .mask = RECORD_STAMP_STATED, .form = CAIRN_LARGE },
                                  .timeout_ms = call->timeout_ms };
 
     api_submitted(call, door_submit(call->exchange, &get, append_found, appending));

@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "base/name.h"
+#include "client/files/record_stamp.h"
 #include "client/files/names.h"
 #include "tools/backup/backup_io.h"
 #include "tools/transfer/local_file.h"
@@ -32,7 +33,7 @@ enum {
 
 static const uint64_t hole_bit = 1ULL << 63;
 
-enum { KIND_MAX = LAYER_BROKEN };
+enum { KIND_MAX = LAYER_STAMPED };
 enum { HEAD_FULL = 1, HEAD_FOLLOWED = 2 };
 enum { END_COMPLETE = 1, END_PAST = 2, END_COUNTS = 8, END_LACKS_KEYS = 16, END_BROKEN = 32 };
 
@@ -79,7 +80,7 @@ bool layer_is_count(struct span key)
 
 static bool has_ranges(unsigned kind)
 {
-    return kind == LAYER_PATCH || kind == LAYER_SPARSE;
+    return kind == LAYER_PATCH || kind == LAYER_SPARSE || kind == LAYER_STAMPED;
 }
 
 static uint8_t flags_of(unsigned kind)
@@ -167,7 +168,7 @@ int layer_add(struct layer_writer *writer, enum layer_kind kind, struct span key
 
 static struct attributes attributes_of(const struct cairn_attributes *from)
 {
-    return (struct attributes){ .mask = from->mask,
+    return (struct attributes){ .mask = from->mask & ATTRIBUTE_ALL,
                                 .mode = from->mode,
                                 .uid = from->uid,
                                 .gid = from->gid,
@@ -195,18 +196,23 @@ int layer_add_written(struct layer_writer *writer, struct span key, const struct
                       const struct layer_range *ranges, size_t range_count, struct err *err)
 {
     struct attributes attributes = attributes_of(&meta->attributes);
-    bool has_identity = ranges || meta->id != 0 || meta->ctime_us != 0;
-    size_t size = VALUE_BYTES + (has_identity ? IDENTITY_BYTES : 0) + range_count * RANGE_BYTES;
+    struct cairn_attributes kept = meta->attributes;
+    record_stamp_keep(&kept);
+    uint32_t stamp = record_stamp(&kept);
+    bool has_identity = ranges || meta->id != 0 || meta->ctime_us != 0 || stamp != 0;
+    size_t ranges_at =
+        VALUE_BYTES + (has_identity ? IDENTITY_BYTES : 0) + (stamp ? ATTRIBUTES_STAMP_BYTES : 0);
+    size_t size = ranges_at + range_count * RANGE_BYTES;
     uint64_t stored = ranges ? 0 : meta->size;
     enum layer_kind kind = meta->attributes.form == CAIRN_NAME ? LAYER_NAME : LAYER_VALUE;
     kind = ranges ? LAYER_PATCH : kind;
     for (size_t i = 0; ranges && i < range_count; i++) {
         kind = ranges[i].is_hole ? LAYER_SPARSE : kind;
     }
-    begin_record(writer, kind, key, size);
+    begin_record(writer, ranges && stamp ? LAYER_STAMPED : kind, key, size);
     uint8_t *body = buf_extend(&writer->record, size);
     for (size_t i = 0; ranges && i < range_count; i++) {
-        uint8_t *at = body + VALUE_BYTES + IDENTITY_BYTES + i * RANGE_BYTES;
+        uint8_t *at = body + ranges_at + i * RANGE_BYTES;
         put_u64(at, ranges[i].offset);
         put_u64(at + 8, ranges[i].size | (ranges[i].is_hole ? hole_bit : 0));
         stored += ranges[i].is_hole ? 0 : ranges[i].size;
@@ -221,6 +227,9 @@ int layer_add_written(struct layer_writer *writer, struct span key, const struct
     if (has_identity) {
         put_u64(body + VALUE_BYTES, meta->id);
         put_u64(body + VALUE_BYTES + 8, meta->ctime_us);
+    }
+    if (stamp != 0) {
+        put_u32(body + VALUE_BYTES + IDENTITY_BYTES, stamp);
     }
     int code = stream_write(&writer->keys, writer->record.data, writer->record.size, err);
     return code || stored == 0 ? code : pad_block(writer, err);
@@ -505,7 +514,8 @@ static bool take_ranges(struct layer_record *record)
     return record->ranges.size % RANGE_BYTES == 0 && record->meta.size < hole_bit;
 }
 
-static bool take_value(const struct layer_reader *reader, struct layer_record *record)
+static bool take_value(const struct layer_reader *reader, enum layer_kind stored_kind,
+                       struct layer_record *record)
 {
     struct reader body = reader_of(record->body);
     struct attributes attributes = { 0 };
@@ -518,8 +528,12 @@ static bool take_value(const struct layer_reader *reader, struct layer_record *r
         record->meta.id = reader_u64(&body);
         record->meta.ctime_us = reader_u64(&body);
     }
+    bool has_stamp = record->is_patch
+                         ? stored_kind == LAYER_STAMPED
+                         : record->body.size >= VALUE_BYTES + IDENTITY_BYTES + ATTRIBUTES_STAMP_BYTES;
+    uint32_t stamp = has_stamp ? reader_u32(&body) : 0;
     if (record->is_patch && !body.bad) {
-        record->ranges = reader_span(&body, record->body.size - VALUE_BYTES - IDENTITY_BYTES);
+        record->ranges = reader_span(&body, body.left);
     }
     if (body.bad || record->key.size == 0 || !take_ranges(record) ||
         record->value_at > reader->values_size ||
@@ -538,6 +552,7 @@ static bool take_value(const struct layer_reader *reader, struct layer_record *r
                                    .flags = attributes.flags,
                                    .mtime_us = attributes.mtime_us,
                                    .expires_at_us = attributes.expires_at_us };
+    record_stamp_set(&record->meta.attributes, stamp);
     if (record->kind == LAYER_NAME) {
         record->meta.attributes.form = CAIRN_NAME;
         return attributes_are_name(&attributes) && record->meta.size == 0;
@@ -583,7 +598,7 @@ static int take_record(struct layer_reader *reader, const uint8_t *head,
     if (key_size > 0 && span_compare(buf_span(&reader->before), record->key) >= 0) {
         return damaged(reader, "its keys are out of order", err);
     }
-    if (!has_fitting_key(record) || (layer_is_key(record) && !take_value(reader, record))) {
+    if (!has_fitting_key(record) || (layer_is_key(record) && !take_value(reader, head[0], record))) {
         return damaged(reader, "it contains an invalid record", err);
     }
     return 1;

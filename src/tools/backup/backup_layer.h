@@ -36,14 +36,16 @@
  *
  * The body of a value, with sizes in bytes: version 8, write time (µs) 8, offset in the values
  * stream 8, size 8, attributes 40 (mask 4, mode 4, uid 4, gid 4, flags 4, zero 4, mtime 8, expiry
- * 8). The file id 8 and the change time 8 follow unless both are 0. More fields may follow.
+ * 8). The file id 8 and the change time 8 follow unless both are 0 and there is no stamp. The
+ * stamp 4 (base/stamp.h) follows unless it is 0. More fields may follow.
  *
  * A patch is a value of which only some byte ranges are stored. All other bytes are those of the
  * key's previous value, at the same offsets. Its body is that of a value with the file id and the
  * change time, then for each range its offset 8 and size 8, in ascending order. The ranges' bytes
  * are adjacent in the values stream. In a sparse record, a range whose size has the highest bit set
  * is a hole: it reads as zeroes, and stores nothing. Its ranges may cover the whole value, so that
- * it can be part of any layer.
+ * it can be part of any layer. A patch or sparse record with a stamp has a kind of its own, and the
+ * stamp before its ranges.
  *
  * Zeroes between two values are padding, which limits the number of keys that one block can cost.
  *
@@ -91,6 +93,7 @@ enum layer_kind {
     LAYER_COUNT_GONE = 9, /* it may be skipped */
     LAYER_PATCH = 10,
     LAYER_SPARSE = 11, /* a patch with holes */
+    LAYER_STAMPED = 13, /* a patch with a stamp, with or without holes; from feature level 19 */
 };
 
 /* Releases 0.3.0 to 0.7.0 have left an empty layer with this number in some directories. It is part

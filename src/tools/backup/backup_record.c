@@ -1,6 +1,7 @@
 /* See backup_record.h. */
 #include "tools/backup/backup_record.h"
 
+#include "client/files/record_stamp.h"
 #include "client/lock/lock.h"
 
 enum { LOCK_BYTES_MAX = 1 << 20 };
@@ -20,6 +21,7 @@ struct cairn_request record_make_put(const struct layer_record *record)
                                  .id = record->meta.id,
                                  .ctime_us = record->meta.ctime_us };
     put.attributes.form = 0;
+    record_stamp_keep(&put.attributes);
     if (!(put.attributes.mask & CAIRN_ATTR_MTIME)) {
         put.attributes.mask |= CAIRN_ATTR_MTIME;
         put.attributes.mtime_us = record->meta.time_us;
@@ -57,6 +59,7 @@ bool record_has_attributes(const struct cairn_meta *there, const struct layer_re
            is_same_field(has, &wanted, CAIRN_ATTR_MTIME, has->mtime_us == wanted.mtime_us) &&
            is_same_field(has, &wanted, CAIRN_ATTR_EXPIRES,
                          has->expires_at_us == wanted.expires_at_us) &&
+           is_same_field(has, &wanted, CAIRN_ATTR_UNFINISHED, true) &&
            flags_of(has) == flags_of(&wanted) &&
            (record->meta.id == 0 || record->meta.id == there->id);
 }

@@ -8,6 +8,7 @@
 #include "base/internal_key.h"
 #include "base/units.h"
 #include "base/version.h"
+#include "client/file_access.h"
 #include "tools/cli/ctl_memory.h"
 #include "tools/history/ctl_past.h"
 #include "tools/history/ctl_path.h"
@@ -258,6 +259,9 @@ int ctl_open_handle(const struct ctl *ctl, const struct cairn_options *options, 
         snprintf(error_text, sizeof err.text, "%s", err.text);
         cairn_close(*out);
         *out = NULL;
+    }
+    if (status == 0) {
+        file_access_show_stamps(*out);
     }
     return status;
 }

@@ -73,6 +73,9 @@ void ctl_json_meta(json_t *object, const struct cairn_meta *meta)
     if (attributes->mask & CAIRN_ATTR_FLAGS && attributes->flags & CAIRN_FLAG_DIRECTORY) {
         json_object_set_new(object, "directory", json_true());
     }
+    if (attributes->mask & CAIRN_ATTR_UNFINISHED) {
+        json_object_set_new(object, "unfinished", json_true());
+    }
 }
 
 void ctl_json_staleness(json_t *object, const struct ctl *ctl, uint64_t staleness_ms)

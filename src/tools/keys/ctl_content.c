@@ -14,6 +14,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "client/files/record_stamp.h"
 #include "client/large/content_expect.h"
 #include "tools/cli/ctl.h"
 #include "tools/cli/ctl_warnings.h"
@@ -132,6 +133,9 @@ static int read_present(struct ctl *ctl, struct cairn_request *put, struct cairn
     put->condition = status == 0 ? CAIRN_IF_VERSION : CAIRN_IF_ABSENT;
     put->version = status == 0 ? present->meta.version : 0;
     put->attributes = ctl_end_of(status == 0 ? &present->meta : NULL);
+    if (status == 0) {
+        record_stamp_append(&put->attributes, &present->meta);
+    }
     return status == CAIRN_NOT_FOUND ? 0 : status;
 }
 

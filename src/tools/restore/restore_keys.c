@@ -21,6 +21,7 @@
 #include "base/internal_key.h"
 #include "base/name.h"
 #include "client/files/names.h"
+#include "client/files/record_stamp.h"
 #include "client/history/sequence_key.h"
 #include "client/repair/references.h"
 #include "tools/backup/backup_record.h"
@@ -143,6 +144,7 @@ static int make_put(struct pass *pass, struct span key, struct cairn_request *pu
     put->value = source->value.data;
     put->value_size = source->record.meta.size;
     put->id = put->ctime_us = 0;
+    record_stamp_keep_mark(&put->attributes); /* old counters would hide the change from readers */
     if (!keeps_xattrs(pass->restore)) {
         put->attributes.flags &= ~xattr_id(&source->record.meta);
     }
