@@ -1,9 +1,12 @@
 /* See mount_report.h. A file counts as unstored if its changes are overdue (file/backlog.h), if its
- * last commit has failed, or if the rescue directory cannot take it. */
+ * last commit has failed, or if the rescue directory cannot take it. The report also lists the
+ * unfinished files that are still being written, so that a job queue waits for them. */
 #include "mount_report.h"
 
+#include "base/bytes.h"
 #include "client/mounts/reporter.h"
 #include "fuse/file/data.h"
+#include "fuse/inode/meta.h"
 #include "fuse/keeper/ledger.h"
 #include "fuse/sys/host.h"
 #include "fuse/sys/rescuer.h"
@@ -51,6 +54,7 @@ static void send_report(struct mount_report *report, uint64_t now_us)
     struct reporter_facts facts = facts_of(report, rescue_tally());
     bool has_undated = facts.unstored_files > 0;
     uint64_t since_us = now_us;
+    struct buf unfinished = { 0 };
     if (report->mount->ledger != NULL) {
         ledger_totals(report->mount->ledger)->unsaved_files = facts.unstored_files;
     }
@@ -64,11 +68,17 @@ static void send_report(struct mount_report *report, uint64_t now_us)
             facts.unstored_files++;
             has_undated = true;
         }
+        if (meta_is_unfinished(&data->meta) && (data->writers > 0 || data_is_dirty(data))) {
+            buf_append(&unfinished, &data->meta.id, sizeof data->meta.id);
+        }
     }
     report->failing_us = !has_undated ? 0 : report->failing_us != 0 ? report->failing_us : now_us;
     since_us = has_undated && report->failing_us < since_us ? report->failing_us : since_us;
     facts.unstored_s = (uint32_t)((now_us - since_us) / 1000000);
+    facts.unfinished = (const uint64_t *)(const void *)unfinished.data;
+    facts.unfinished_count = unfinished.size / sizeof *facts.unfinished;
     reporter_send(report->reporter, &facts);
+    buf_fini(&unfinished);
 }
 
 void mount_report_tick(struct mount_report *report, uint64_t now_us)

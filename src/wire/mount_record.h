@@ -12,6 +12,7 @@ enum {
     MOUNT_TEXT_BYTES_MAX = 255,
     MOUNT_SILENT_MS = 35 * 1000, /* three reports are missing */
     MOUNT_FORGET_MAX = 256,      /* ids in one request */
+    MOUNT_UNFINISHED_MAX = 256,  /* file ids in one record */
 };
 
 /* Compares two records of one mount. A tombstone hides the report that it was made from and all

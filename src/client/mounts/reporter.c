@@ -76,6 +76,9 @@ static void pack(struct reporter *reporter, const struct reporter_facts *facts, 
     record.lost_files = facts->lost_files;
     record.lost_s = facts->lost_s;
     record.is_stopped = facts->is_stopped && !has_ended;
+    record.has_more_unfinished = facts->unfinished_count > MOUNT_UNFINISHED_MAX;
+    record.n_unfinished = record.has_more_unfinished ? 0 : facts->unfinished_count;
+    record.unfinished = (uint64_t *)(uintptr_t)facts->unfinished;
     record.has_ended = has_ended;
     request.report = &record;
     size_t size = cairn__v1__mounts_request__get_packed_size(&request);

@@ -16,6 +16,8 @@ struct reporter_facts {
     uint32_t recoveries, lost_files, lost_s; /* a report overrides all with fewer recoveries */
     uint64_t earlier_ms;                     /* the mount's age when the reporter was opened */
     bool is_stopped;
+    const uint64_t *unfinished; /* the ids of the unfinished files that it still writes */
+    size_t unfinished_count;
 };
 
 /* `id` is random, and stays after a recovery. Close the reporter before its handle. */

@@ -13,7 +13,7 @@ struct entry {
     uint64_t place;      /* a hash of the host and the mount point */
     int64_t heard_ms;    /* monotonic; negative if that was before this host started */
     int64_t started_ms;  /* likewise */
-    MountRecord *record; /* one allocation with its texts */
+    MountRecord *record; /* one allocation with its ids and texts */
 };
 
 struct mount_owner {
@@ -69,6 +69,7 @@ static struct entry *find_entry(const struct mount_owner *owner, uint64_t id)
 static bool is_valid(const MountRecord *record)
 {
     return record->id != 0 && record->uptime_ms <= INT64_MAX / 2 &&
+           record->n_unfinished <= MOUNT_UNFINISHED_MAX &&
            strlen(record->user) <= LIMIT_NAME_BYTES &&
            strlen(record->host) <= MOUNT_TEXT_BYTES_MAX &&
            strlen(record->mount_point) <= MOUNT_TEXT_BYTES_MAX &&
@@ -134,7 +135,8 @@ static int put_entry(struct mount_owner *owner, struct entry *entry, const Mount
 {
     size_t host = strlen(record->host) + 1, point = strlen(record->mount_point) + 1;
     size_t rescue = strlen(record->rescue_directory) + 1;
-    MountRecord *copy = mem_try_alloc(gate, sizeof *copy + host + point + rescue);
+    size_t ids = record->n_unfinished * sizeof *record->unfinished;
+    MountRecord *copy = mem_try_alloc(gate, sizeof *copy + ids + host + point + rescue);
     entry = copy && !entry ? append_entry(owner, gate) : entry;
     if (!copy || !entry) {
         mem_free(copy);
@@ -143,7 +145,8 @@ static int put_entry(struct mount_owner *owner, struct entry *entry, const Mount
     *copy = *record;
     copy->base = (ProtobufCMessage){ .descriptor = record->base.descriptor }; /* no unknown field */
     copy->user = owner->user;
-    copy->host = memcpy(copy + 1, record->host, host);
+    copy->unfinished = ids > 0 ? memcpy(copy + 1, record->unfinished, ids) : NULL;
+    copy->host = memcpy((char *)(copy + 1) + ids, record->host, host);
     copy->mount_point = memcpy(copy->host + host, record->mount_point, point);
     copy->rescue_directory = memcpy(copy->mount_point + point, record->rescue_directory, rescue);
     mem_free(entry->record);

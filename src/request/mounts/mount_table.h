@@ -18,7 +18,7 @@
 #include "wire/mount_record.h"
 
 enum {
-    MOUNT_TABLE_USER_RECORDS = 1024, /* about 1 MiB with the longest texts */
+    MOUNT_TABLE_USER_RECORDS = 1024, /* about 3 MiB with the longest texts and lists */
     MOUNT_TABLE_KEEP_MS = 24 * 3600 * 1000,
 };
 

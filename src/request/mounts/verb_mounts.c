@@ -5,7 +5,12 @@
  * Every second, a node that has records sends a page of them to one other node, and after the last
  * page it turns to the next node. This gossip is not answered, because the next round repeats it.
  * It fills the table of a restarted node, and corrects that of a node that was paused or cut off.
- * It also covers mounts that reach only some nodes. */
+ * It also covers mounts that reach only some nodes.
+ *
+ * A report lists the unfinished files that the mount still writes, and any user may ask for how
+ * long no report has listed a file id (cairn_check_writer). The answer reveals nothing to a user who
+ * cannot read the file's id. A false report can only make others wait. Silence counts only while
+ * this node runs and reaches a majority, because otherwise it may have missed the reports. */
 #include "request/mounts/verb_mounts.h"
 
 #include <inttypes.h>
@@ -16,7 +21,8 @@
 
 enum {
     TEND_US = 1000 * 1000,
-    GOSSIP_RECORDS = 256, /* usually 30 KiB, and at most 230 KiB */
+    PAUSED_US = 5 * TEND_US, /* without a call of mounts_tend */
+    GOSSIP_RECORDS = 256,    /* usually 30 KiB, and at most 810 KiB */
     GOSSIP_QUEUED_BYTES_MAX = 1 << 20,
 };
 
@@ -24,6 +30,7 @@ struct mounts {
     struct mount_table table;
     struct mount_counts counts;
     uint64_t tended_us;
+    uint64_t listened_us; /* for how long it has run and reached a majority, until tended_us */
     uint64_t turn; /* selects the node that gets the gossip */
     size_t sent;   /* the records that it has got in this turn */
 };
@@ -111,8 +118,14 @@ static void send_gossip(struct mounts *mounts, const struct request_host *host, 
 void mounts_tend(struct requests *requests, uint64_t now_us)
 {
     struct mounts *mounts = requests->mounts;
-    if (mounts && mounts->table.owners && now_us - mounts->tended_us >= TEND_US) {
-        mounts->tended_us = now_us;
+    if (!mounts || now_us - mounts->tended_us < TEND_US) {
+        return;
+    }
+    uint64_t passed_us = now_us - mounts->tended_us;
+    bool has_listened = passed_us < PAUSED_US && request_has_majority(&requests->host, 0);
+    mounts->listened_us = has_listened ? mounts->listened_us + passed_us : 0;
+    mounts->tended_us = now_us;
+    if (mounts->table.owners) {
         mounts->counts = mount_table_tend(&mounts->table, now_us);
         send_gossip(mounts, &requests->host, now_us);
     }
@@ -193,6 +206,35 @@ static void forget_and_list(struct request *request, const Cairn__V1__MountsRequ
     buf_fini(&page.packed);
 }
 
+struct writer_search {
+    uint64_t file_id, silence_ms;
+};
+
+static bool search_record(void *arg, MountRecord *record)
+{
+    struct writer_search *search = arg;
+    bool is_listed = record->has_more_unfinished;
+    for (size_t i = 0; i < record->n_unfinished; i++) {
+        is_listed |= record->unfinished[i] == search->file_id;
+    }
+    if (is_listed && record->age_ms < search->silence_ms) {
+        search->silence_ms = record->age_ms;
+    }
+    return true;
+}
+
+static void answer_writer(struct request *request, uint64_t file_id)
+{
+    struct mounts *mounts = request_owner(request)->mounts;
+    bool was_paused = request->started_us >= mounts->tended_us + PAUSED_US;
+    struct writer_search search = { .file_id = file_id,
+                                    .silence_ms = was_paused ? 0 : mounts->listened_us / 1000 };
+    mount_table_visit(&mounts->table, NULL, request->started_us, search_record, &search);
+    Cairn__V1__MountsResponse response = CAIRN__V1__MOUNTS_RESPONSE__INIT;
+    response.silence_ms = search.silence_ms;
+    request_answer(request, 0, 0, &response.base, NULL, 0);
+}
+
 static void mounts_start(struct request *request, const struct frame *frame)
 {
     const Cairn__V1__MountsRequest *asked =
@@ -205,6 +247,8 @@ static void mounts_start(struct request *request, const struct frame *frame)
         request_fail(request, ERR_BAD_REQUEST, NULL);
     } else if (asked->report) {
         take_report(request, *asked->report);
+    } else if (asked->writer_of != 0) {
+        answer_writer(request, asked->writer_of);
     } else {
         forget_and_list(request, asked);
     }
