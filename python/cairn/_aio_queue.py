@@ -2,23 +2,23 @@
 
 import asyncio
 import inspect
-import io
 from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
+from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
 from . import _native as c
-from ._aio_driver import outlast_cancellations
+from ._aio_driver import copier, outlast_cancellations
 from ._aio_transaction import Transaction
 from ._aio_watch import Watch
 from ._errors import (
     ConditionError, Error, LimitError, LockHeldError, LockLostError, NotFoundError, UnknownOutcome,
 )
 from ._queue_rules import (
-    COUNT_TTL, RETRY_S, SETTLE_S, Attempt, Chooser, Layout, Options, is_transient, warn_or_raise,
-    with_version,
+    COUNT_TTL, RETRY_S, SETTLE_S, Attempt, Chooser, Job, Layout, Options, is_transient, job_of,
+    warn_or_raise, with_version,
 )
-from ._values import Duration, Key, Value, encode
+from ._values import Duration, Key, Value, encode, write_request
 from ._watch import Feed
 
 if TYPE_CHECKING:
@@ -148,15 +148,17 @@ class _Worker:
 
     async def _claim(self, name: str) -> None:
         db, layout = self._db, self._layout
+        key = layout.jobs + name
         try:
-            async with db.reader(layout.jobs + name) as file:  # does not fetch a large value
-                if not self._chooser.admits(name, file.seek(0, io.SEEK_END)):
-                    return
+            request = write_request(c.GET_META, key)
+            found = await db._drivers.current().call("get", key, request, partial(job_of, key))
+            if not self._chooser.admits(name, found, await self._writer_silence_ms(found)):
+                return
             if pause := self._chooser.outdated_pause(name):
                 await db.delete(pause.key, if_version=pause.version)
             async with db.lock(layout.claims + name, ttl=self._options.ttl, wait=0) as lock:
-                job = await db.entry(layout.jobs + name)
-                if job is None or not job.value:
+                job = await db._record(key, job_of)
+                if job is None or not self._chooser.still_admits(found, job):
                     self._chooser.missed()
                     return
                 self._close_watch()
@@ -168,6 +170,14 @@ class _Worker:
                 await asyncio.sleep(rest_s)
         except (ConditionError, NotFoundError, LockHeldError, LockLostError):
             self._chooser.missed()
+
+    async def _writer_silence_ms(self, job: Job) -> int:
+        if not job.unfinished_id:
+            return 0
+        driver = self._db._drivers.current()
+        copy = copier(lambda result: result.staleness_ms)
+        check = driver.submit(c.submit_check_writer, copy, job.unfinished_id)
+        return int(await driver.result(check, "check the writer of", job.key))
 
     async def _perform(self, attempt: Attempt) -> None:
         async def give_back() -> None:

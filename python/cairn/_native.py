@@ -13,9 +13,10 @@ from typing import Any
 NO_MEMORY, KEY_EMPTY, KEY_TOO_LONG = -3, -20, -21
 NOT_FOUND, EXISTS, CONDITION_FAILED, LIMIT, TIMEOUT, BUSY = -23, -24, -25, -26, -41, -42
 CANCELLED, UNKNOWN_OUTCOME, ABORTED, FENCED = -46, -47, -51, -53
-GET, PUT, DELETE, SETATTR = 0, 2, 3, 4
+GET, GET_META, PUT, DELETE, SETATTR = 0, 1, 2, 3, 4
 IF_ABSENT, IF_VERSION = 1, 2
 ATTR_MODE, ATTR_UID, ATTR_GID, ATTR_EXPIRES, ATTR_TTL = 1, 2, 4, 32, 64
+ATTR_UNFINISHED, WRITER_SILENT_MS = 128, 35_000
 CHANGE_DELETE, CHANGE_READY = 2, 5
 SNAPSHOT = 3
 END_KEPT = -1  # as an unsigned number
@@ -98,7 +99,7 @@ def _load() -> CDLL:
         except OSError as error:
             problems.append(str(error))
             continue
-        if hasattr(library, "cairn_watch_reference"):  # the newest function that is used
+        if hasattr(library, "cairn_check_writer"):  # the newest function that is used
             return library
         problems.append(f"{path} is too old")
     advice = ("cairn needs libcairn 0.8.0 or later: install the package libcairn1, run "
@@ -134,6 +135,8 @@ delay_hook = _function("delay_hook", None, c_void_p, c_uint32)
 silence_ms = _function("silence_ms", c_uint64, c_void_p, POINTER(c_char_p))
 call_many = _function("call_many", c_int, c_void_p, Request, c_size_t, Result)
 check_listing = _function("check_listing", c_int, c_void_p, c_char_p, c_size_t)
+check_writer = _function("check_writer", c_int, c_void_p, c_uint64, POINTER(c_uint64))
+file_id = _function("file_id", c_uint64, c_char_p, c_size_t, Meta)
 snapshot_open = _function("snapshot_open", c_int, c_void_p, c_uint32, _Out)
 snapshot_close = _function("snapshot_close", None, c_void_p)
 transact = _function("transact", c_int, c_void_p, Transaction, Outcome)
@@ -166,6 +169,7 @@ cancel = _function("cancel", None, c_void_p, c_uint64)
 submit_many = _function("submit_many", c_int, c_void_p, Request, c_size_t, *_Callback, _Id)
 submit_check_listing = _function("submit_check_listing", c_int, c_void_p, c_char_p, c_size_t,
                                  *_Callback, _Id)
+submit_check_writer = _function("submit_check_writer", c_int, c_void_p, c_uint64, *_Callback, _Id)
 submit_txn_outcome = _function("submit_txn_outcome", c_int, c_void_p, c_char_p, *_Callback, _Id)
 transact_begin = _function("transact_begin", c_int, c_void_p, Transaction, *_Callback, _Out)
 transact_cancel = _function("transact_cancel", None, c_void_p, c_void_p)

@@ -1,13 +1,14 @@
 """The job queue of the blocking client: its calls, waits and signals. See _queue_rules.py."""
 
 import inspect
-import io
 import os
 import signal
 import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from ctypes import c_uint64
+from functools import partial
 from types import FrameType
 from typing import TYPE_CHECKING, TypeAlias
 
@@ -17,10 +18,10 @@ from ._errors import (
 )
 from ._lock import unpatched
 from ._queue_rules import (
-    COUNT_TTL, RETRY_S, SETTLE_S, Attempt, Chooser, Layout, Options, is_transient, warn_or_raise,
-    with_version,
+    COUNT_TTL, RETRY_S, SETTLE_S, Attempt, Chooser, Job, Layout, Options, is_transient, job_of,
+    warn_or_raise, with_version,
 )
-from ._values import Duration, Key, Value, encode
+from ._values import Duration, Key, Value, encode, write_request
 
 if TYPE_CHECKING:
     from . import Client, Watch
@@ -218,17 +219,19 @@ class _Worker:
 
     def _claim(self, name: str) -> None:
         db, layout = self._db, self._layout
+        key = layout.jobs + name
         try:
-            with db.reader(layout.jobs + name) as file:  # does not fetch a large value
-                if not self._chooser.admits(name, file.seek(0, io.SEEK_END)):
-                    return
+            request = write_request(c.GET_META, key)
+            found = db._pool.call("get", key, request, partial(job_of, key))
+            if not self._chooser.admits(name, found, self._writer_silence_ms(found)):
+                return
             if pause := self._chooser.outdated_pause(name):
                 db.delete(pause.key, if_version=pause.version)
             # An interrupt while the lock is acquired or released would leave it until it expires.
             claim = db.lock(layout.claims + name, ttl=self._options.ttl, wait=0)
             with self._signals.deferring(True), claim as lock, self._signals.deferring(False):
-                job = db.entry(layout.jobs + name)
-                if job is None or not job.value:
+                job = db._record(key, job_of)
+                if job is None or not self._chooser.still_admits(found, job):
                     self._chooser.missed()
                     return
                 self._close_watch()
@@ -240,6 +243,17 @@ class _Worker:
                 time.sleep(rest_s)
         except (ConditionError, NotFoundError, LockHeldError, LockLostError):
             self._chooser.missed()
+
+    def _writer_silence_ms(self, job: Job) -> int:
+        silence_ms = c_uint64()
+        if job.unfinished_id:
+            handle = self._db._pool.take()
+            try:
+                status = c.check_writer(handle.pointer, job.unfinished_id, silence_ms)
+                handle.check(status, "check the writer of", job.key)
+            finally:
+                self._db._pool.give(handle)
+        return silence_ms.value
 
     def _perform(self, attempt: Attempt) -> None:
         self._signals.has_come = False

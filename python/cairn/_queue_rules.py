@@ -15,6 +15,8 @@ Invariants:
       unless those are paused: each listing reads them all.
   Q5  A pause is a holder of the claim that nobody renews. So it needs no clock. It names the
       job's version, and does not apply to another one.
+  Q6  `work` never gets an unfinished file (cairn.h). Such a job waits while its writer lives, and
+      then fails.
 """
 
 import logging
@@ -26,13 +28,15 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
 
+from . import _native as c
 from ._clock import now
 from ._errors import (
     ConflictError, LimitError, TooOldError, UnavailableError, UnknownOutcome, UsageError,
 )
 from ._transaction import BaseTransaction
 from ._values import (
-    Duration, Entry, Key, OwnedEntry, Value, decode, encode, positive, seconds, version_of,
+    Duration, Entry, Key, OwnedEntry, Value, decode, encode, positive, seconds, value_of,
+    version_of,
 )
 
 log = logging.getLogger("cairn")
@@ -107,6 +111,23 @@ def with_version(key: str, record: Any) -> tuple[str, int]:
     return key, version_of(record)
 
 
+@dataclass(frozen=True)
+class Job:
+    """The record of a job. `value` is empty if only the metadata was read."""
+    key: str
+    value: bytes
+    size: int
+    version: int
+    unfinished_id: int  # the file's id if its writer has not closed it, or else 0
+
+
+def job_of(key: str, record: Any) -> Job:
+    meta, name = record.meta, encode(key)
+    is_unfinished = meta.attributes.mask & c.ATTR_UNFINISHED
+    return Job(key, value_of(record), meta.size, meta.version,
+               c.file_id(name, len(name), meta) if is_unfinished else 0)
+
+
 def _directory(prefix: Key) -> str:
     if not prefix:
         raise UsageError("a queue's directories need names, such as 'queue/'")
@@ -155,7 +176,7 @@ class Layout:
 class Attempt:
     """One claim of a job. Unless it `is_decided` at once, put `count` and then call `work`."""
 
-    def __init__(self, layout: Layout, job: Entry, old_count: bytes | None, fence: int,
+    def __init__(self, layout: Layout, job: Job, old_count: bytes | None, fence: int,
                  options: Options) -> None:
         self.job = job
         self.has_raised = False
@@ -169,7 +190,10 @@ class Attempt:
         self.count_key = layout.attempts + self._name
         self.count = b"%d %d %d" % (job.version, self._number, fence)
         self._pause_s = options.pause_s(self._number)
-        if self._number > self._most:
+        if job.unfinished_id:
+            self.give_up("it may be incomplete: its writer's mount ended, or lost contact with the "
+                         "cluster, before the file was closed")
+        elif self._number > self._most:
             self.give_up(f"its worker died or lost the claim in attempt {self._number - 1}")
 
     @property
@@ -251,7 +275,9 @@ class Chooser:
         self._layout, self._options = layout, options
         self._names: list[str] = []
         self._claims: dict[str, Entry] = {}
-        self._unfit: set[str] = set()  # empty, or beyond a limit
+        self._unfit: set[str] = set()  # empty, unfinished, or beyond a limit
+        self._unfinished: dict[str, tuple[int, float]] = {}  # the version, and when it was seen
+        self._unreported: set[str] = set()  # unfinished, and no mount says that it writes them
         self._reported: set[str] = set()
         self._arrived: set[str] = set()
         self._place = self._misses = 0
@@ -272,6 +298,8 @@ class Chooser:
         pause = _PAUSED_VERSION.match(claim.value) if claim else None
         if claim and (not pause or int(pause[1]) == version):
             self.has_claimed_jobs = True
+        elif name in self._unfit and name in self._unreported:
+            self.has_claimed_jobs = True  # it soon gets a writer, or fails
         elif is_job_name(name) and name not in self._unfit:
             self._names.append(name)
             self._listed_at = now()
@@ -290,15 +318,33 @@ class Chooser:
         """Return the claim to delete before this name is tried, if the job has been replaced."""
         return self._claims.get(name)
 
-    def admits(self, name: str, size: int) -> bool:
-        """Return whether the job can run. A mount may still be filling an empty one."""
-        problem = self._layout.excess(name, size)
+    def admits(self, name: str, job: Job, silence_ms: int) -> bool:
+        """Return whether to claim the job. An unfinished one needs its writer's `silence_ms`."""
+        problem = self._layout.excess(name, job.size)
         if problem and name not in self._reported:
             self._reported.add(name)
             log.error("skipping job %r: %s", self._layout.jobs + name, problem)
-        if problem or size == 0:
+        is_ready = self._is_abandoned(name, job, silence_ms) if job.unfinished_id else job.size > 0
+        if problem or not is_ready:
             self._unfit.add(name)
+        if problem or not job.unfinished_id or silence_ms < c.WRITER_SILENT_MS:
+            self._unreported.discard(name)
+        else:
+            self._unreported.add(name)
         return name not in self._unfit
+
+    def _is_abandoned(self, name: str, job: Job, silence_ms: int) -> bool:
+        """A new file is in no report yet, so its version must be as old as the silence."""
+        version, seen_at = self._unfinished.get(name, (0, 0))
+        if version != job.version:
+            seen_at = now()
+            self._unfinished[name] = job.version, seen_at
+        return min(silence_ms, (now() - seen_at) * 1000) >= c.WRITER_SILENT_MS
+
+    @staticmethod
+    def still_admits(admitted: Job, job: Job) -> bool:
+        """Return whether to attempt the job, as it was read under its claim."""
+        return job.version == admitted.version if job.unfinished_id else job.size > 0
 
     def missed(self) -> None:
         self._misses += 1
@@ -323,11 +369,13 @@ class Chooser:
     def recheck(self) -> None:
         """List the unfit jobs again. A new watch needs this, because it has missed changes."""
         self._reported &= self._unfit
+        self._unreported &= self._unfit
+        self._unfinished = {k: v for k, v in self._unfinished.items() if k in self._unfit}
         self._unfit.clear()
         self._rechecked_at = now()
 
     def _recheck_if_due(self) -> None:
-        if now() > self._rechecked_at + _RECHECK_S:
+        if now() > self._rechecked_at + (_RECHECK_CLAIMED_S if self._unreported else _RECHECK_S):
             self.recheck()
 
     def begin_idling(self) -> None:
