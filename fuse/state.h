@@ -64,7 +64,6 @@ struct mount {
     bool is_read_only;
     bool has_refused_standby_lock; /* the log has said why */
     bool counts_links;             /* ops/attr.c */
-    bool is_inplace;               /* truncating opens get no draft (file/description.c) */
     /* Callers that waited for nothing lately. */
     struct in_vain {
         pid_t thread;
@@ -92,7 +91,6 @@ struct mount {
     /* ops/refusal.c: when a request was refused last, by the hash of its name. */
     struct refused_name {
         uint64_t use_us, change_us;
-        uint64_t directory; /* the knode in which the use was refused */
     } refused_names[REFUSED_NAME_SLOTS];
     struct list protections;
     unsigned virtual_count;

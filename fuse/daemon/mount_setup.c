@@ -18,7 +18,6 @@ void mount_setup(struct mount *mount, struct cairn *cairn, const struct mount_op
     mount->is_read_only = options->is_read_only;
     mount->outage.is_allowed = options->reads_stale;
     mount->counts_links = options->counts_links;
-    mount->is_inplace = true;
     mount->pool.writeback.is_on = options->writes_back;
     mount->pool.unlinks.is_on = options->defers_unlinks;
     if (options->has_uid) {

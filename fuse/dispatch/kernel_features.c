@@ -1,11 +1,11 @@
 /* FUSE_PARALLEL_DIROPS allows concurrent lookups in one directory. Each lookup waits for the cluster,
  * so with the flag the threads of a program wait at the same time. Creating or removing a name still
- * excludes lookups. With FUSE_ATOMIC_O_TRUNC, O_TRUNC comes with the OPEN, which decides on the draft.
+ * excludes lookups. With FUSE_ATOMIC_O_TRUNC, O_TRUNC comes with the OPEN. Without it, the
+ * truncation would arrive with no handle, and could not wait for that description's close.
  *
  * FUSE_DIRECT_IO_ALLOW_MMAP (Linux 6.6) allows MAP_SHARED on a file that bypasses the page cache.
- * The kernel has one size per inode, and cuts reads from the page cache to that size. But several
- * versions of a file can be open at once: the one that readers keep, and the drafts that replace it
- * (file/pages.c). Their reads must not depend on the kernel's size, so they use direct_io.
+ * The kernel cuts reads from the page cache to its own size of the file, which lags behind other
+ * hosts' changes (file/pages.c). Most reads must not depend on that size, so they use direct_io.
  *
  * These flags are left out on purpose:
  *

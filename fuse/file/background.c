@@ -1,10 +1,7 @@
 /* Commits that no program waits for.
  *
- * Appends are stored within 100 ms, so that another host can rotate a log. New files are stored
- * after five seconds, because nobody expects them to be whole, and with `-o inplace` so is every
- * change. A pid file is stored early too: it is locked, short, and no longer being written. Storing
- * any other change begins within 25 seconds, also under a lock, as a disk would write it back. Only
- * a draft waits for its writer.
+ * Appends are stored within 100 ms, so that another host can rotate a log. Any other change is
+ * stored after five seconds, also under a lock, as a disk would write it back.
  *
  * A commit that fails is repeated, with a growing pause. backlog.c does that for closed files.
  *
@@ -20,18 +17,13 @@
 #include "description.h"
 #include "fuse/names/locate.h"
 #include "loose_list.h"
-#include "orphans.h"
 #include "task.h"
 
 enum {
     APPEND_AFTER_US = 80 * 1000,
     STORE_AFTER_US = 5 * 1000 * 1000,
-    EDIT_AFTER_US = 24 * 1000 * 1000,
     RETRY_FIRST_US = 250 * 1000,
     RETRY_DOUBLINGS_MAX = 4,
-    PID_FILE_QUIET_US = 500 * 1000,
-    PID_FILE_BYTES_MAX = 4095,
-    ORPHANS_EVERY_US = 1000 * 1000,
     REST_PER_1000_FILES_US = 2000,
     CHECK_EVERY_US = 60 * 1000 * 1000,
 };
@@ -44,31 +36,6 @@ void background_note_open(struct mount *mount)
     }
 }
 
-/* An append must not publish half of a replacement that is being written in place. */
-static bool is_log(const struct data *data)
-{
-    const struct ranges *appends = &data->changes.appends;
-    return appends->count > 0 &&
-           (data->changes.kind != DATA_REPLACED || appends->items[0].start == 0);
-}
-
-static bool is_new_or_growing(const struct data *data)
-{
-    return data->role == DATA_WORKING_COPY &&
-           (data_is_new(data) || is_log(data) || data->changes.kind == DATA_CLEAN);
-}
-
-static bool may_be_partial(const struct data *data)
-{
-    return is_new_or_growing(data) || (data->role == DATA_WORKING_COPY && data->mount->is_inplace);
-}
-
-static bool is_pid_file(const struct data *data)
-{
-    return (data->changes.kind == DATA_REPLACED || data_is_new(data)) && data_size(data) > 0 &&
-           data_size(data) <= PID_FILE_BYTES_MAX && description_has_locking_writer(data);
-}
-
 static void wake_at(struct mount *mount, uint64_t due_us)
 {
     if (due_us != 0 && due_us < mount->pool.due_us) {
@@ -79,14 +46,10 @@ static void wake_at(struct mount *mount, uint64_t due_us)
 
 static void schedule(struct data *data, uint64_t append_after_us)
 {
-    bool has_appends = may_be_partial(data) && data->changes.appends.count > 0;
+    bool has_appends = data->changes.appends.count > 0;
     uint64_t due_us = clock_now_us() + (has_appends ? append_after_us : STORE_AFTER_US);
-    if (!has_appends && is_pid_file(data)) {
-        data->due_us = clock_now_us() + PID_FILE_QUIET_US;
-    } else if (may_be_partial(data) && (data->due_us == 0 || due_us < data->due_us)) {
+    if (data->due_us == 0 || due_us < data->due_us) {
         data->due_us = due_us;
-    } else if (data->custody != CUSTODY_OPENER && data->due_us == 0) {
-        data->due_us = clock_now_us() + ORPHANS_EVERY_US;
     }
     wake_at(data->mount, data->due_us);
 }
@@ -101,13 +64,13 @@ void background_review(struct data *data)
 {
     if (!data_needs_commit(data)) {
         background_note_result(data, 0); /* a refresh may have stored the changes */
-        data->due_us = data->must_us = 0;
-    } else if (data->must_us == 0 && data->failures > 0) {
-        data->must_us = clock_now_us() + retry_pause_us(data->failures);
-    } else if (data->must_us == 0 && data->role == DATA_WORKING_COPY) {
-        data->must_us = clock_now_us() + EDIT_AFTER_US;
+        data->due_us = data->retry_us = 0;
+    } else if (data->retry_us == 0 && data->failures > 0) {
+        data->retry_us = clock_now_us() + retry_pause_us(data->failures);
+    } else if (data->due_us == 0 && data->failures == 0 && !data->is_in_background) {
+        schedule(data, APPEND_AFTER_US);
     }
-    wake_at(data->mount, data->must_us);
+    wake_at(data->mount, data->retry_us);
     if (data->closes > 0) {
         mount_tick_at(data->mount, 0); /* backlog_tick */
     }
@@ -134,7 +97,7 @@ void background_note_result(struct data *data, int error)
     data->store_error = error;
     data->failures = error != 0 ? data->failures + 1 : 0;
     data_handle(data, ON_COMMIT_ENDED);
-    data->must_us = error != 0 ? 0 : data->must_us;
+    data->retry_us = error != 0 ? 0 : data->retry_us;
 }
 
 static void committed(void *arg, int error)
@@ -156,13 +119,18 @@ void background_start(struct data *data)
     }
 }
 
-/* Edits under a lock are left to the unlock, because the lock says that they are not complete. */
+/* A rewrite is left to its close, and edits under a lock to the unlock, because they are not
+ * complete. A new file has no older contents to show instead, and neither has a log that was emptied. */
 bool background_is_due_for_snapshot(const struct data *data)
 {
-    bool is_edited = data->role == DATA_WORKING_COPY && data->changes.kind != DATA_REPLACED &&
-                     !description_has_locking_writer(data) && !description_has_lost_lock(data);
+    const struct ranges *appends = &data->changes.appends;
+    bool is_ready = data->changes.kind == DATA_REPLACED
+                        ? appends->count > 0 && appends->items[0].start == 0
+                        : appends->count > 0 || data->changes.kind == DATA_CLEAN ||
+                              !(description_has_locking_writer(data) ||
+                                description_has_lost_lock(data));
     return (data_can_be_stored(data) || data->is_in_background) &&
-           (data->closes > 0 || is_new_or_growing(data) || is_pid_file(data) || is_edited);
+           (data->closes > 0 || data_is_new(data) || is_ready);
 }
 
 struct check {
@@ -202,14 +170,13 @@ static void commit_if_due(struct data *data)
         pool->due_us = data->due_us < pool->due_us ? data->due_us : pool->due_us;
     } else if (data->due_us != 0) {
         data->due_us = 0;
-        is_due = may_be_partial(data) || is_pid_file(data);
-        orphans_finish(data); /* this sets the timer again if a descendant has the draft */
+        is_due = true;
     }
     /* If it is not stored now, it stays due for the next review. */
-    if (data->must_us > now_us) {
-        pool->due_us = data->must_us < pool->due_us ? data->must_us : pool->due_us;
+    if (data->retry_us > now_us) {
+        pool->due_us = data->retry_us < pool->due_us ? data->retry_us : pool->due_us;
     } else {
-        is_due |= data->must_us != 0;
+        is_due |= data->retry_us != 0;
     }
     if (is_due && data->closes == 0 && data_can_be_stored(data)) {
         background_start(data);

@@ -5,8 +5,7 @@
 #include "data.h"
 
 void background_note_open(struct mount *mount);
-/* Schedules a commit if the changes may be stored while the file is open. Call it after each change,
- * and after a lock was taken. */
+/* Schedules a commit. Call it after each change. */
 void background_note_change(struct data *data);
 /* Sees to it that unstored changes have a time for their next commit. Call it when something may
  * have ended that kept them from being stored. */

@@ -132,16 +132,6 @@ static void end_entry(struct backlog *self, struct entry *entry)
     data_close(data);
 }
 
-/* The last replacement to be finished wins. */
-static void cancel_closed_drafts(const struct data *finished)
-{
-    for (struct data *at = finished->inode->copies; at != NULL; at = at->next_copy) {
-        if (at != finished && at->closes > 0 && at->close_serial > at->stored_serial) {
-            data_cancel(at);
-        }
-    }
-}
-
 void backlog_add(struct data *data, enum backlog_close close)
 {
     if (!data_needs_commit(data) || data->torn_error != 0) {
@@ -152,10 +142,6 @@ void backlog_add(struct data *data, enum backlog_close close)
     }
     if (close == BACKLOG_FAILED || data->writers == 0 || close == BACKLOG_DEFERRED) {
         data_set_overdue(data, clock_now_us() + (close == BACKLOG_FAILED ? 0 : OVERDUE_AFTER_US));
-    }
-    if (data->role == DATA_DRAFT && data->closes == 0) {
-        cancel_closed_drafts(data);
-        drafts_end_empty(data);
     }
     add_entry(data, close == BACKLOG_DEFERRED);
     if (data->failures == 0 &&
@@ -178,10 +164,6 @@ void backlog_note_stored(struct data *data, bool is_replacement)
     }
     if (is_replacement) {
         damage_forget(data->mount, data->inode);
-    }
-    if (is_replacement && data->role == DATA_DRAFT && !data_is_dropping(data) &&
-        data->closes == 0) {
-        cancel_closed_drafts(data);
     }
 }
 
@@ -219,7 +201,7 @@ static void force(struct mount *mount)
         struct entry *entry = ENTRY(link);
         if (entry->failures_max == 0) {
             entry->failures_max = entry->data->failures + 1;
-            entry->data->must_us = 1;
+            entry->data->retry_us = 1;
             mount_tick_at(mount, 0);
         }
     }
@@ -421,7 +403,7 @@ void backlog_tick(struct mount *mount, uint64_t now_us)
             continue;
         }
         if (is_idle && (entry->is_deferred || !is_behind_deferred) && /* B4 */
-            (data->failures == 0 || data->must_us <= now_us)) {
+            (data->failures == 0 || data->retry_us <= now_us)) {
             background_start(data);
         }
         is_behind_deferred |= entry->is_deferred;

@@ -13,7 +13,7 @@
 /* What the program knows of its close. */
 enum backlog_close {
     BACKLOG_FAILED,     /* it got an error, so the changes are overdue at once */
-    BACKLOG_UNATTENDED, /* nothing, because the mount learned of the last close afterwards */
+    BACKLOG_UNATTENDED, /* nothing, because no close has waited for the store */
     BACKLOG_DEFERRED,   /* it got 0 under `-o writeback` */
 };
 

@@ -22,7 +22,7 @@
  * for it time out by themselves (data.c). The outcome is unknown only if the nodes have forgotten
  * it. The changes are then *in doubt*, and are stored only over the version that the put named.
  *
- * An append is repeated after a conflict, which a busy host could win every time. So after four
+ * An append or a truncation is repeated after a conflict, which a busy host could win every time. So after four
  * failures the mount sets a bit in the file's time, as a rename does (ops/rename.c). Other mounts
  * then wait until its put has removed the bit. */
 #include "task.h"
@@ -54,33 +54,12 @@ enum {
 
 static void parent_located(struct data *data);
 
-/* Any program's call can store the working copy, while the truncating open stays idle. */
-static bool may_be_stored_by_other(const struct data *data)
-{
-    return data->role == DATA_WORKING_COPY && description_has_replacer(data) &&
-           (data_size(data) > 0 || data->readers + data->writers > 1);
-}
-
-/* In `: >log` the close follows the open at once, so the two count as one truncate(2). They do not
- * if a recall shows that another client has got in between. */
-static bool is_mere_truncation(const struct data *data)
-{
-    if (!draft_is_empty(data) || data->draft.opened_us + LATELY_US < clock_now_us() ||
-        may_be_stored_by_other(data)) {
-        return false;
-    }
-    const struct cairn_meta *record = cache_record(data->mount->cache, data->key, data->key_size);
-    return record != NULL ? !draft_is_overtaken(data, record) : !data->draft.had_lease;
-}
-
 /* Whether the next commit is likely to be a patch. SQLite edits a journal or a WAL soon after its
- * first sync. A hidden description's later writes belong to its replacement, which must not rest on
- * stored chunks (description_change_kind). */
+ * first sync. */
 static bool expects_edits(const struct data *data)
 {
     bool is_companion = sqlite_file_of(span_of(data->key, data->key_size)) != SQLITE_DATABASE;
-    return data->inode->is_edited ||
-           (data->changes.kind != DATA_APPENDED && (is_companion || description_has_hidden(data)));
+    return data->inode->is_edited || (data->changes.kind != DATA_APPENDED && is_companion);
 }
 
 /* If it fails, the file stays one value. */
@@ -95,7 +74,6 @@ static void cut_into_chunks(struct data *data)
 
 void commit_start(struct data *data)
 {
-    data->task->is_mere_truncation = !data->task->is_refresh && is_mere_truncation(data);
     /* A new file must not bring back a directory that was removed since the open. */
     if (data_is_unstored(data) && !data_is_exclusive(data) && data->task->locate == NULL &&
         data->meta.time_us + LATELY_US < clock_wall_us(data->mount)) {
@@ -130,8 +108,7 @@ static struct cairn_attributes attributes_to_store(const struct data *data, uint
         attributes.mtime_us = data->changed_us;
         *ctime_us = data->mtime_source == MTIME_SHOWN ? data->changed_us : 0;
     }
-    struct cairn_attributes pending = data_pending_attributes(data);
-    data_merge_attributes(&attributes, &pending);
+    data_merge_attributes(&attributes, &data->changes.attributes);
     if (!data_has_bytes_to_store(data)) {
         setattr_keep_time(&attributes, &data->meta);
     }
@@ -170,7 +147,6 @@ static void stored(struct data *data, const struct cairn_meta *written)
 {
     struct task *task = data->task;
     struct cairn_meta *meta = &data->meta;
-    const struct cairn_meta replaced = *meta;
     const struct cairn_meta *sent = &task->other_meta;
     bool was_put = task->sent.size != UINT64_MAX;
     bool is_replacement = was_put && data->changes.kind == DATA_REPLACED;
@@ -179,14 +155,11 @@ static void stored(struct data *data, const struct cairn_meta *written)
     if (was_put) {
         rechunk_note_put(data);
         writeback_note_put(data, task->sent.size);
-        drafts_note_put(data, task->sent.size);
         meta->attributes.mask &= META_KEPT_BY_PUT;
         meta->attributes.form = task->sent.is_known ? 0 : CAIRN_LARGE;
         meta->size = task->sent.size;
         data->base = task->sent;
         data->patched_version = task->is_patch ? written->version : 0;
-        data->withheld_mode =
-            sent->attributes.mode == data->withheld_mode ? 0 : data->withheld_mode;
         mount_note_time(data->mount,
                         sent->attributes.mask & CAIRN_ATTR_MTIME ? 0 : written->time_us);
     } else if (!(meta->attributes.mask & CAIRN_ATTR_MTIME)) {
@@ -201,8 +174,10 @@ static void stored(struct data *data, const struct cairn_meta *written)
     meta->time_us = written->time_us;
     meta->id = sent->id;
     meta->ctime_us = sent->ctime_us;
-    data_pass_version(data->inode, sent->version, written->version);
-    drafts_pass_record(data->inode, data_is_unstored(data) ? NULL : &replaced, meta);
+    if (was_put) {
+        data->origin = *meta;
+        truncation_note_record(data);
+    }
     data->seen_version = written->version;
     changes_clear(&data->changes);
     data->changes = task->recent;
@@ -213,16 +188,9 @@ static void stored(struct data *data, const struct cairn_meta *written)
     bool has_moved = data_follow_inode(data);
     if (!has_moved) {
         inode_note(data->inode, meta);
-        /* Other processes could not read a draft when the kernel reported its writes. */
-        own_change_write(data->mount, data->inode, data->role == DATA_DRAFT ? 0 : meta->version);
+        own_change_write(data->mount, data->inode, meta->version);
     }
     description_note_stored(data, data->changes.kind);
-    for (struct data *draft = data->inode->copies; draft != NULL; draft = draft->next_copy) {
-        data_handle(draft, ON_RECORD_EXISTS);
-    }
-    if (data->role == DATA_DRAFT && was_put) {
-        data_finish_draft(data);
-    }
     if (is_new_entry && !has_moved) {
         task->other_meta.version = written->version;
         locate_start(task_locator(task), data->mount, data->inode->parent, parent_verified, data);
@@ -397,33 +365,24 @@ static bool needs_owner_check(struct data *data)
     return task->owners.count > 0;
 }
 
-/* A mere truncation must empty a log although another host keeps appending to it. */
-static bool must_give_way(const struct data *data)
+/* What the put does to the stored bytes, for other hosts' readers and truncations. */
+static enum meta_change change_to_store(const struct data *data)
 {
-    uint64_t old_size = data->draft.truncated.size;
-    bool has_grown = old_size > 0 && data->meta.size > old_size;
-    return data->meta.version != 0 && !data_is_dropping(data) &&
-           draft_is_overtaken(data, &data->meta) && !(has_grown && data->task->is_mere_truncation);
+    if (data->changes.kind == DATA_APPENDED || data_is_blank(data)) {
+        return META_APPENDED;
+    }
+    bool is_rewrite = data->changes.kind == DATA_REPLACED || data_size(data) < data->base.size;
+    return is_rewrite ? META_REWRITTEN : META_EDITED;
 }
 
-/* The truncation came first, so it must not destroy the other client's bytes. Had that client only
- * appended, the old bytes ought to go, but the mount has not read them and cannot tell. */
-static void give_way(struct data *data)
+static void describe_change(const struct data *data, struct cairn_request *request)
 {
-    if (data->draft.truncated.size > 0 && data->meta.size >= data->draft.truncated.size) {
-        char *path = knode_find_path(data->mount, data->inode);
-        host_log(LOG_WARNING, "file not emptied path=%s reason=written-since-open", path);
-        mem_free(path);
-    }
-    /* Beside a truncation in place, anybody's chmod may be waiting for this commit (ops/attr.c). */
-    struct cairn_attributes mode = data_pending_attributes(data);
-    mode.mask &= CAIRN_ATTR_MODE;
-    draft_give_way(data);
-    if (mode.mask != 0 && data->role == DATA_WORKING_COPY) {
-        data_set_attributes(data, &mode);
-        data->withheld_mode = 0;
-    }
-    commit_send(data);
+    bool is_known = request->version != 0 && request->version == data->meta.version;
+    enum meta_change change = request->verb == CAIRN_SETATTR            ? META_SAME
+                              : is_known || data_is_unstored(data) ? change_to_store(data)
+                                                                        : META_REWRITTEN;
+    meta_describe_change(data->mount->cairn, &request->attributes, is_known ? &data->meta : NULL,
+                         change, change == META_SAME && meta_is_unfinished(&data->meta));
 }
 
 /* The rules at the head of this file. */
@@ -435,7 +394,8 @@ static void check_request(const struct data *data, const struct cairn_request *r
     if (data_is_unstored(data)) {
         CHECK(request->verb == CAIRN_PUT);
         CHECK(names_version || request->condition == CAIRN_IF_ABSENT);
-    } else if (data_needs_base(data) || data->is_in_doubt || request->timeout_ms == TIMEOUT_NEVER) {
+    } else if (data_needs_base(data) || truncation_is_pending(data) || data->is_in_doubt ||
+               request->timeout_ms == TIMEOUT_NEVER) {
         CHECK(names_version);
     }
 }
@@ -445,8 +405,7 @@ void commit_send(struct data *data)
     struct task *task = data->task;
     struct cairn_content *content = data->buffer.content;
     uint64_t ancestors[INODE_DEPTH_MAX];
-    if (task->was_replaced) {
-        task_end(data, 0); /* the changes are superseded, and their replacement is not whole yet */
+    if (task->was_replaced && !task_outlives_truncation(data)) {
         return;
     }
     if (data->changes.has_old_pages && data_is_dirty(data)) {
@@ -454,7 +413,7 @@ void commit_send(struct data *data)
         task_end(data, ESTALE);
         return;
     }
-    if (task->is_refresh && !data_is_dirty(data) && !data_is_loaded(data)) {
+    if (task->is_refresh && !data_is_dirty(data) && !data_is_ready(data)) {
         task->is_refresh = false; /* a truncation has given way, and has left no bytes */
         task->attempts = 0;
         load_start(data);
@@ -478,16 +437,15 @@ void commit_send(struct data *data)
         merge_upload_again(data);
         return;
     }
-    if (must_give_way(data)) {
-        give_way(data);
+    if (!data_is_unstored(data) && truncation_compare(data, &data->meta) != META_SAME) {
+        merge_start(data);
         return;
     }
-    bool rests_on_base = data_needs_base(data) || data->draft.has_origin;
     struct cairn_request request = {
         .verb = data_has_bytes_to_store(data) ? CAIRN_PUT : CAIRN_SETATTR,
         .condition = CAIRN_IF_VERSION,
-        .version =
-            rests_on_base && !data_is_unstored(data) ? data->base_version : data->meta.version,
+        .version = data_needs_base(data) && !data_is_unstored(data) ? data->base_version
+                                                                    : data->meta.version,
         .id = data->inode->id,
     };
     request.attributes = attributes_to_store(data, &request.ctime_us);
@@ -501,9 +459,10 @@ void commit_send(struct data *data)
     } else if (data_is_pinned(data) && data->seen_version == 0) {
         merge_start(data);
         return;
-    } else if (data_is_pinned(data) && !data->draft.has_origin) {
+    } else if (data_is_pinned(data)) {
         request.version = data->seen_version;
-    } else if (!rests_on_base && task->attempts > GUESSES_MAX) {
+    } else if (!data_needs_base(data) && !truncation_is_pending(data) &&
+               task->attempts > GUESSES_MAX) {
         /* A plain key has a new id after every write. */
         request.condition = data->meta.id != 0 ? CAIRN_IF_ID : CAIRN_IF_PRESENT;
         request.version = 0;
@@ -517,6 +476,7 @@ void commit_send(struct data *data)
         request.value = data->buffer.bytes;
         request.value_size = content != NULL ? 0 : data_size(data);
     }
+    describe_change(data, &request);
     task->other_meta = (struct cairn_meta){ .version = request.version,
                                             .attributes = request.attributes,
                                             .id = request.id,
@@ -528,6 +488,6 @@ void commit_send(struct data *data)
     check_request(data, &request);
     task->is_sending = true;
     data->sent_serial = ++data->mount->pool.last_serial;
-    data->must_us = 0;
+    data->due_us = data->retry_us = 0;
     submit(data, request);
 }

@@ -6,8 +6,8 @@
  * for chunks of large files, and while a commit copies the changes to another version.
  *
  * Invariants:
- * I1. At most one task runs for all the data of an inode, so that an append is stored either before
- *     a draft or with it. It belongs to the first waiter. Tasks and waiters hold references.
+ * I1. Only a working copy has a task. That belongs to the first waiter. Tasks and waiters hold
+ *     references.
  * I2. A change made while a put is in flight is also recorded in task->recent, so that put never
  *     marks it as stored.
  * I3. Data with changed bytes is loaded, and no refresh replaces its buffer.
@@ -117,26 +117,17 @@ struct data *data_open(struct mount *mount, struct inode *inode)
     return inode->data;
 }
 
-struct data *data_open_copy(struct data *original, enum data_role role)
+struct data *data_open_old(struct data *working)
 {
-    struct inode *inode = original->inode;
-    struct data *copy = make(original->mount, inode);
-    CHECK(role != DATA_WORKING_COPY);
-    copy->role = role;
-    copy->next_copy = inode->copies;
-    inode->copies = copy;
-    copy->writer = original->writer;
-    copy->label = original->label;
-    if ((data_is_local(original) && original->naming != NAMING_UNLINKING) ||
-        role == DATA_OLD_VERSION) {
-        data_handle(copy, ON_MADE_LOCAL);
-    }
-    if (data_is_unstored(original) && role == DATA_DRAFT) {
-        data_handle(copy, ON_RECORD_MISSING);
-        copy->creator = original->creator;
-        copy->meta = original->meta;
-    }
-    return copy;
+    struct inode *inode = working->inode;
+    struct data *old = make(working->mount, inode);
+    old->role = DATA_OLD_VERSION;
+    old->next_copy = inode->copies;
+    inode->copies = old;
+    old->writer = working->writer;
+    old->label = working->label;
+    data_handle(old, ON_MADE_LOCAL);
+    return old;
 }
 
 struct data *data_ref(struct data *data)
@@ -200,7 +191,6 @@ void data_close(struct data *data)
     list_remove(&data->link);
     unstored_touch(data->mount, data->inode);
     leave_inode(data);
-    draft_forget_origin(data);
     buffer_clear(&data->buffer);
     changes_clear(&data->changes);
     openers_clear_absent(data);
@@ -226,15 +216,6 @@ bool data_follow_inode(struct data *data)
     return true;
 }
 
-void data_pass_version(const struct inode *inode, uint64_t from, uint64_t to)
-{
-    for (struct data *at = NULL; (at = data_next(inode, at)) != NULL;) {
-        if (at->seen_version == from && (from != 0 || data_is_unstored(at)) && !at->is_in_doubt) {
-            at->seen_version = to;
-        }
-    }
-}
-
 void data_set_overdue(struct data *data, uint64_t from_us)
 {
     if (!data_is_pinned(data) && !data_is_unstored(data) &&
@@ -253,17 +234,19 @@ bool data_is_found(const struct data *data, const struct cairn_result *result)
 }
 
 /* Appends among edits do not move for readers, who keep their version after a conflict. Those that
- * follow a put of edits do, once it has succeeded. With `-o stale` and no majority nothing can be
- * stored, so the appends count as they are. */
+ * follow a put of edits do, once it has succeeded, and so do those in a file that was only emptied.
+ * With `-o stale` and no majority nothing can be stored, so the appends count as they are. */
 uint64_t data_settled_size(const struct data *data)
 {
     const struct task *task = data->task;
-    if (!data_is_dirty(data) || data_is_dropping(data) || data->role != DATA_WORKING_COPY ||
-        data->mount->outage.began_us != 0) {
+    if (!data_is_dirty(data) || data_is_dropping(data) || data->mount->outage.began_us != 0) {
         return data_size(data);
     }
     if (data->changes.kind == DATA_APPENDED) {
         return data->base.size;
+    }
+    if (truncation_is_idle(data)) {
+        return truncation_find_appends(data);
     }
     bool follows_put = task != NULL && task->is_sending && task->recent.kind == DATA_APPENDED &&
                        task->recent.appends.count > 0;
@@ -289,27 +272,10 @@ void data_note_version(struct data *data)
     }
 }
 
-struct cairn_attributes data_pending_attributes(const struct data *data)
-{
-    const struct inode *inode = data->inode;
-    struct cairn_attributes pending = { 0 };
-    if (data->role == DATA_DRAFT && inode->data != NULL) {
-        pending = inode->data->changes.attributes;
-        pending.mask &= META_KEPT_BY_PUT;
-    }
-    if (data->withheld_mode != 0 && data->changes.kind == DATA_REPLACED &&
-        inode->meta.attributes.mode == data->interim_mode) {
-        pending.mask |= CAIRN_ATTR_MODE;
-        pending.mode = data->withheld_mode;
-    }
-    data_merge_attributes(&pending, &data->changes.attributes);
-    return pending;
-}
-
 struct cairn_meta data_show(struct data *data)
 {
     struct cairn_meta meta = data->meta;
-    if (!data_is_unstored(data) && data->naming != NAMING_TAKEN) {
+    if (!data_is_unstored(data)) {
         struct cairn_attributes rights = data->inode->meta.attributes;
         rights.mask &= META_RIGHTS;
         data_merge_attributes(&meta.attributes, &rights);
@@ -319,8 +285,7 @@ struct cairn_meta data_show(struct data *data)
         meta.attributes.mask &= ~(uint32_t)CAIRN_ATTR_MTIME;
         data_handle(data, ON_TIME_SHOWN);
     }
-    struct cairn_attributes pending = data_pending_attributes(data);
-    data_merge_attributes(&meta.attributes, &pending);
+    data_merge_attributes(&meta.attributes, &data->changes.attributes);
     meta.size = data_is_loaded(data) ? data_size(data) : meta.size;
     return meta;
 }
@@ -340,6 +305,9 @@ void data_create(struct data *data, const struct creator *creator)
     data->creator = *creator;
     data->writer = creator->uid;
     data_handle(data, creator->flags & O_EXCL ? ON_CREATED_EXCLUSIVE : ON_CREATED);
+    if (data->changes.kind == DATA_REPLACED) {
+        truncation_begin(data);
+    }
     background_note_change(data);
 }
 
@@ -367,44 +335,24 @@ bool data_may_join(const struct data *data, const struct cairn_meta *theirs)
             openers_may_follow(data, theirs));
 }
 
-static void join_first(struct data *data, const struct cairn_meta *theirs)
-{
-    if (data_is_blank(data)) {
-        data->changes.kind = DATA_CLEAN; /* its attributes, as from touch, are still to be set */
-        data_handle(data, ON_UNLOADED);
-        description_defer_truncation(data);
-    }
-    data_handle(data, ON_FILE_JOINED);
-    data_handle(data, ON_RECORD_EXISTS);
-    data->meta = *theirs;
-}
-
-void data_end_creation(struct data *data, const struct cairn_meta *theirs)
-{
-    for (struct data *at = NULL; (at = data_next(data->inode, at)) != NULL;) {
-        if (at != data && data_is_unstored(at) && !data_is_local(at) && !data_is_promised(at)) {
-            join_first(at, theirs);
-        }
-    }
-    data_handle(data, ON_RECORD_EXISTS);
-}
-
 void data_yield(struct data *data, struct cairn_result *first)
 {
     const struct cairn_meta *theirs = &first->meta;
-    struct data *working = data->inode->data;
-    bool was_blank = working != NULL && data_is_blank(working);
-    bool was_outdated = was_blank && working->freshness == FRESHNESS_OUTDATED;
+    bool was_outdated = data->freshness == FRESHNESS_OUTDATED;
     CHECK(data_is_blank(data));
-    join_first(data, theirs);
-    data_end_creation(data, theirs);
+    data->changes.kind = DATA_CLEAN; /* its attributes, as from touch, are still to be set */
+    data_handle(data, ON_UNLOADED);
+    description_end_truncation(data, false);
+    data_handle(data, ON_FILE_JOINED);
+    data_handle(data, ON_RECORD_EXISTS);
+    data->meta = *theirs;
     inode_rebind(&data->mount->inodes, data->inode, theirs);
-    if (was_blank && !data_is_loaded(working) && first->value != NULL &&
-        buffer_take(&working->buffer, first) == 0) {
-        data_handle(working, ON_LOADED);
-        data_handle(working, was_outdated ? ON_OUTDATED : ON_CONFIRMED);
-        working->base_version = theirs->version;
-        working->base = (struct buffer_digest){ .size = theirs->size };
+    if (first->value != NULL && buffer_take(&data->buffer, first) == 0) {
+        data_handle(data, ON_LOADED);
+        data_handle(data, was_outdated ? ON_OUTDATED : ON_CONFIRMED);
+        data->origin = *theirs;
+        data->base_version = theirs->version;
+        data->base = (struct buffer_digest){ .size = theirs->size };
     }
 }
 
@@ -458,30 +406,6 @@ static int known_answer(struct data *data, enum data_goal goal)
     return may_be_outdated || data_is_blank(data) ? -1 : 0;
 }
 
-/* The one of the inode's data that has a task (I1), or NULL. */
-static const struct data *find_busy(const struct inode *inode)
-{
-    const struct data *at = data_next(inode, NULL);
-    while (at != NULL && at->task == NULL) {
-        at = data_next(inode, at);
-    }
-    return at;
-}
-
-/* I1. Other hosts' lines must not get into the middle of an append, and a draft must have a change
- * before it discards that from the working copy. */
-static bool must_wait(const struct data *data)
-{
-    for (const struct data *at = NULL; (at = data_next(data->inode, at)) != NULL;) {
-        if (at->task != NULL || at->blocked_appends > 0) {
-            return true;
-        }
-    }
-    const struct data *working = data->inode->data;
-    return pause_covers(data) ||
-           (data->role == DATA_DRAFT && working != NULL && working->carries > 0);
-}
-
 void data_dispatch(struct data *data)
 {
     if (data->is_dispatching) {
@@ -493,44 +417,24 @@ void data_dispatch(struct data *data)
         if (goal == DATA_COMMIT && data->naming == NAMING_UNLINKING && data_needs_commit(data)) {
             break;
         }
-        if (goal == DATA_LOAD && data_is_unstored(data) && find_busy(data->inode) != NULL) {
-            break; /* an unlink must know whether a draft has stored the file */
-        }
         int error = known_answer(data, goal);
         if (error >= 0) {
             answer(data, &data->waiters, error);
             continue;
         }
-        if (must_wait(data)) {
+        /* Other hosts' lines must not get into the middle of an append. */
+        if (data->blocked_appends > 0 || pause_covers(data)) {
             break;
         }
         data_follow_inode(data);
-        CHECK(data->role != DATA_OLD_VERSION && find_busy(data->inode) == NULL); /* I1 */
+        CHECK(data->role == DATA_WORKING_COPY); /* I1 */
         data_ref(data)->task = mem_zalloc(sizeof *data->task);
-        data->task->other.owner = data->task->retired.owner = &data->owner;
+        data->task->other.owner = data->task->joined.owner = &data->owner;
+        data->task->retired.owner = &data->owner;
         (goal == DATA_COMMIT ? commit_start : load_start)(data);
     }
     data->is_dispatching = false;
     data_close(data);
-}
-
-/* Dispatches for all but `skipped`, which may be NULL. */
-static void dispatch_others(struct inode *inode, const struct data *skipped)
-{
-    struct data *previous = NULL;
-    for (struct data *at; (at = data_next(inode, previous)) != NULL; previous = at) {
-        data_ref(at);
-        data_close(previous);
-        if (at != skipped) {
-            data_dispatch(at);
-        }
-    }
-    data_close(previous);
-}
-
-void data_dispatch_all(struct inode *inode)
-{
-    dispatch_others(inode, NULL);
 }
 
 static void enqueue(struct data *data, struct waiter waiter)
@@ -565,8 +469,7 @@ uint64_t task_limit_us(const struct data *data)
  * other versions, or `-o stale` allows old ones. */
 static bool may_skip_refresh(const struct data *data)
 {
-    const struct data *busy = find_busy(data->inode);
-    if (busy == NULL || busy->task->endless_us == 0 || !data_is_loaded(data)) {
+    if (data->task == NULL || data->task->endless_us == 0 || !data_is_loaded(data)) {
         return false;
     }
     return data->mount->outage.began_us != 0 ||
@@ -577,17 +480,14 @@ static bool may_skip_refresh(const struct data *data)
 /* I6. Returns false if the wait has reached its deadline only because the work is not done yet. */
 static bool has_timed_out(struct op *op, struct data *data)
 {
-    const struct data *busy = find_busy(data->inode);
-    if (busy == NULL || busy->task->endless_us == 0) {
+    if (data->task == NULL || data->task->endless_us == 0) {
         return false; /* op_tick asks again soon */
     }
-    if (clock_now_us() < task_limit_us(busy)) {
-        op->ends_us = task_limit_us(busy);
+    if (clock_now_us() < task_limit_us(data)) {
+        op->ends_us = task_limit_us(data);
         return false;
     }
-    if (busy == data) {
-        data_handle(data, ON_COMMIT_STALLED);
-    }
+    data_handle(data, ON_COMMIT_STALLED);
     return true;
 }
 
@@ -678,6 +578,7 @@ void task_end(struct data *data, int error)
         safety_copy_note_stored(data);
     }
     buffer_clear(&task->other);
+    buffer_clear(&task->joined);
     buffer_clear(&task->retired);
     changes_clear(&task->recent);
     free(task->locate);
@@ -693,9 +594,20 @@ void task_end(struct data *data, int error)
     op_queue_wake(&data->progress);
     pause_note_idle(data->mount);
     answer(data, &data->waiters, error);
-    dispatch_others(data->inode, data); /* first, so that a busy appender starves no draft */
     data_dispatch(data);
     data_close(data);
+}
+
+/* A commit in the background must not publish the new rewrite, which is not whole yet. */
+bool task_outlives_truncation(struct data *data)
+{
+    if (data->waiters->goal != DATA_COMMIT || data->waiters->op == NULL) {
+        task_end(data, 0);
+        return false;
+    }
+    data->task->was_replaced = false;
+    buffer_clear(&data->task->retired);
+    return true;
 }
 
 uint64_t task_submit(struct data *data, struct cairn_request request, cairn_done done)
@@ -868,9 +780,6 @@ static int prepare_change(struct data *data, enum data_change kind, uint64_t siz
     if (data->task != NULL && (data->task->resume != NULL || data_is_dropping(data))) {
         return EAGAIN;
     }
-    if (data->task != NULL && data->custody == CUSTODY_ORPHANS) {
-        return EAGAIN; /* a change during its commit would keep it a draft */
-    }
     int error = size > data_size(data) && !data_is_local(data) ? room_check(data, size) : 0;
     error = error != 0 ? error : choose_form(data, kind, size);
     if (error != 0) {
@@ -962,7 +871,7 @@ void data_end_write(struct data *data, struct data_write *write)
         write->is_blocked = false;
         data->blocked_appends--;
         op_queue_wake(&data->progress);
-        data_dispatch_all(data->inode);
+        data_dispatch(data);
     }
 }
 
@@ -996,7 +905,11 @@ void data_replace(struct data *data)
     data_handle(data, ON_TRUNCATED);
     data->inode->is_edited = false;
     data->torn_error = 0;
-    data->overdue_us = data->draft.truncated.version = 0;
+    data->overdue_us = 0;
+    data->truncation = (struct truncation){ 0 };
+    if (data->changes.kind != DATA_REPLACED) {
+        data->due_us = 0; /* the time of the former changes would publish an empty file */
+    }
     background_note_result(data, 0);
     if (data->writers > 0) {
         backlog_note_superseded(data);
@@ -1021,13 +934,7 @@ void data_note_attributes(struct data *data, const struct cairn_attributes *set,
     const struct cairn_meta *record = &data->inode->meta;
     data->changes.attributes.mask &= ~set->mask;
     unstored_touch(data->mount, data->inode);
-    if (set->mask & CAIRN_ATTR_MODE) {
-        data->withheld_mode = 0;
-    }
     data_merge_attributes(&data->meta.attributes, set);
-    if (version != 0 && version == data->draft.truncated.version) {
-        data->draft.truncated = *record;
-    }
     if (version != 0 && version == data->seen_version) {
         data->seen_version = record->version;
     }
@@ -1075,11 +982,11 @@ void data_outlive_lock(struct data *data)
 
 /* --- Changes that are not stored */
 
-/* Appends in the working copy may be those of other programs, which have seen no error. */
+/* Appends may be those of other programs, which have seen no error. */
 bool data_has_hit_limit(const struct data *data)
 {
     return (data->torn_error == EFBIG || data->torn_error == EDQUOT) &&
-           (data->role == DATA_DRAFT || data->changes.appends.count == 0);
+           data->changes.appends.count == 0;
 }
 
 void data_rescue(const struct data *data, const char *reason)
@@ -1129,10 +1036,9 @@ static void drop(struct data *data, const char *reason)
         backlog_note_dropped(data, data->store_error != 0 ? data->store_error : ESTALE);
     }
     description_note_dropped(data, true);
-    if (data_is_unstored(data) && (reason != NULL || data->role != DATA_DRAFT)) {
+    if (data_is_unstored(data)) {
         data_refuse_creator(data, 0);
     } else {
-        data_handle(data, ON_RECORD_EXISTS); /* the working copy stands for the new file */
         data_discard(data);
     }
 }

@@ -4,17 +4,16 @@
 #define FUSE_DATA_H
 
 #include "base/list.h"
-#include "draft.h"
 #include "file_state.h"
 #include "fuse/bytes/buffer.h"
 #include "fuse/bytes/ranges.h"
 #include "fuse/inode/inode.h"
 #include "fuse/op/creator.h"
 #include "fuse/op/op.h"
+#include "truncation.h"
 
 enum data_role {
     DATA_WORKING_COPY, /* inode->data: follows the stored file */
-    DATA_DRAFT,        /* a replacement that is not finished */
     DATA_OLD_VERSION,  /* kept for its readers; never loaded, changed or stored */
 };
 
@@ -61,7 +60,6 @@ struct data {
     enum data_mtime_source mtime_source;
     enum data_disposal disposal;
     enum data_store_health store_health;
-    enum data_custody custody;
     bool is_in_doubt;      /* the nodes have forgotten the outcome of a put of the changes */
     bool is_in_background; /* a commit that no program waits for is queued or running */
     bool is_covered;       /* by -o writeback: the close of the new file need not wait */
@@ -73,8 +71,7 @@ struct data {
     uint32_t readers, writers; /* a reader that has taken a lock counts as a writer */
     uint64_t shown_number;     /* the st_ino of an old version */
 
-    struct draft draft;
-    uint32_t carries; /* changes of a working copy that have not reached all drafts yet (carry.c) */
+    struct truncation truncation;
 
     struct loose_list *loose_list; /* NULL for most files */
 
@@ -86,11 +83,10 @@ struct data {
     struct buffer buffer;
     uint64_t base_version;     /* 0: unknown, as after a rename */
     struct buffer_digest base; /* its size always; its hash from the first edit on */
+    struct cairn_meta origin;  /* a record that has had the base's bytes */
     uint64_t patched_version;  /* made by the last commit that sent only the changed ranges */
 
     struct changes changes; /* since the base */
-    /* A replacement sets `withheld_mode` if the stored file still has `interim_mode` (ops/attr.c). */
-    uint32_t withheld_mode, interim_mode;
     uint64_t changed_us;   /* wall clock of the last unstored write; see mtime_source */
     uid_t writer;          /* the user who changed it last, for the claim of its puts */
     struct label label;    /* that user's, for writes that store no changes of their own */
@@ -102,8 +98,8 @@ struct data {
     uint64_t seen_version; /* the only one that they, or those in doubt, may replace; 0: none */
 
     /* background.c; times are monotonic, and 0 is never */
-    uint64_t due_us;   /* when a log, a new file or a pid file is stored, or orphans.c looks */
-    uint64_t must_us;  /* when any other change is, or a failed commit is repeated */
+    uint64_t due_us;   /* when the changes are stored */
+    uint64_t retry_us; /* when a failed commit is repeated */
     int store_error;   /* of the last commit */
     unsigned failures; /* of commits, in a row */
 
@@ -119,7 +115,7 @@ struct data {
     struct rescue_receipt *safety_copy; /* of the last one; or NULL */
     bool has_changed_since_copy;
 
-    struct creator creator;  /* of a new file or a replacement */
+    struct creator creator;  /* of a new file */
     const char *drop_reason; /* with DISPOSAL_SAVE: one word for the log */
     int lost_error;   /* why a new file has become local; close returns it */
     int torn_error;   /* a write to a replacement failed, so it must not be stored... */
@@ -140,12 +136,12 @@ struct data {
 
 /* The inode's working copy, which is made if necessary. Returns a reference. */
 struct data *data_open(struct mount *mount, struct inode *inode);
-/* A new, empty draft or old version of the same file. Returns a reference. */
-struct data *data_open_copy(struct data *original, enum data_role role);
+/* A new, empty old version of the same file. Returns a reference. */
+struct data *data_open_old(struct data *working);
 struct data *data_ref(struct data *data);
 /* With the last reference, unstored changes are saved and dropped. Accepts NULL. */
 void data_close(struct data *data);
-/* Visits inode->data and then the copies. Start with NULL; NULL is the end. */
+/* Visits inode->data and then the old versions. Start with NULL; NULL is the end. */
 struct data *data_next(const struct inode *inode, const struct data *previous);
 /* Visits all open files. The visitor may close any of them. */
 void data_visit_all(struct mount *mount, void (*visit)(struct data *data));
@@ -273,8 +269,6 @@ uint64_t data_settled_size(const struct data *data);
 bool data_is_current(struct data *data);
 /* The record as it would be after a commit. The commit then keeps the times in it. */
 struct cairn_meta data_show(struct data *data);
-/* The attributes that the next commit sets. */
-struct cairn_attributes data_pending_attributes(const struct data *data);
 /* The largest file that the cluster accepts. */
 uint64_t data_bytes_max(const struct mount *mount);
 
@@ -289,8 +283,8 @@ enum data_goal {
 typedef void (*data_done)(void *arg, int error);
 /* In an outage, this waits for as long as a commit of the file does: without limit. */
 void data_request(struct data *data, enum data_goal goal, data_done done, void *arg);
-/* Starts the waiting requests of all the inode's data. */
-void data_dispatch_all(struct inode *inode);
+/* Starts waiting requests. */
+void data_dispatch(struct data *data);
 /* data_request as a wait of an operation. The step gets EIO after the mount's timeout without
  * progress. A request that has begun continues if the wait ends early. */
 void op_data(struct op *op, struct data *data, enum data_goal goal, op_step step);
@@ -325,7 +319,8 @@ void op_data_progress(struct op *op, struct data *data, op_step step);
  * so that undoing one run cannot take another writer's data unnoticed. */
 void data_note_label(struct data *data, const struct label *label);
 
-/* Truncates to nothing, which needs no load. */
+/* Truncates to nothing, which needs no load. The commit replaces any version, unless
+ * truncation_begin follows. */
 void data_replace(struct data *data);
 /* Makes the data a new, empty file with the inode's record. */
 void data_create(struct data *data, const struct creator *creator);
@@ -342,6 +337,8 @@ void data_note_attributes(struct data *data, const struct cairn_attributes *set,
 void data_note_version(struct data *data);
 /* The file is gone. The inode is detached, and readers keep what they have. */
 void data_lose_name(struct data *data);
+/* The changes are overdue from this monotonic time on, unless they are so earlier. */
+void data_set_overdue(struct data *data, uint64_t from_us);
 /* Changes under byte-range locks count as edits, which are not merged into later versions. */
 void data_forbid_merge(struct data *data);
 /* A lock ends although its changes are not stored. They are then stored only over the version that

@@ -2,7 +2,7 @@
  *
  * If the key no longer holds the file, the mount follows its forwarding note. A newer version
  * replaces the bytes (versions.c), unless they have changes. Those are committed, which merges them
- * into it or finds their conflict. An idle truncation then gives way. In an outage
+ * into it or finds their conflict. So is an idle truncation (truncation.c). In an outage
  * (names/outage.h) no commit can succeed, so changed bytes stay as they are, whichever version the
  * replica has. */
 #include "task.h"
@@ -30,7 +30,7 @@ static bool is_found(const struct data *data, const struct cairn_result *result)
 
 bool load_must_compare(const struct data *data)
 {
-    return data_rests_on_base(data) || draft_is_idle_in_place(data);
+    return data_rests_on_base(data) || truncation_is_idle(data);
 }
 
 /* Whether the record is the one on which the changes were made. */
@@ -39,8 +39,8 @@ static bool is_base(const struct data *data, const struct cairn_result *result)
     if (data_is_unstored(data)) {
         return result->status == CAIRN_NOT_FOUND;
     }
-    if (draft_is_idle_in_place(data)) {
-        return result->status == 0 && !draft_is_overtaken(data, &result->meta);
+    if (truncation_is_idle(data)) {
+        return is_found(data, result) && truncation_compare(data, &result->meta) == META_SAME;
     }
     return result->status == 0 && result->meta.version == data->base_version;
 }

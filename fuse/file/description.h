@@ -3,7 +3,6 @@
 #define FUSE_DESCRIPTION_H
 
 #include "data.h"
-#include "fuse/sys/sharers.h"
 #include "locked.h"
 #include "opener.h"
 
@@ -20,21 +19,17 @@ struct description {
     /* file_state.c */
     enum description_writing writing;
     enum description_pending pending;
-    enum description_closing closing;
+    enum description_custody custody;
     enum description_memory_use memory_use;
-    bool is_replacing;  /* its truncation is not stored yet, so its writes fill a replacement */
-    bool was_overtaken; /* its truncation has given way only because another program looked */
-    bool is_hidden;     /* it has truncated, and /proc does not show its descriptors */
-    bool is_stale;      /* its changes were dropped */
-    bool is_superseded; /* its inode has passed to the file that took the name */
-    bool has_locked;    /* ever; it then counts as a writer, even if it cannot write */
-    bool is_expelled;   /* it counts as having lost a lock (shm/) */
+    bool is_replacing; /* its truncation is not stored yet, so its writes fill a replacement */
+    bool is_flushed;   /* since its last write, by a close that may have been the last */
+    bool is_stale;     /* its changes were dropped */
+    bool has_locked;   /* ever; it then counts as a writer, even if it cannot write */
+    bool is_expelled;  /* it counts as having lost a lock (shm/) */
 
-    struct opener opener;
+    struct opener opener;   /* if it can write, its `thread` is the process, which lives longer */
     uint64_t opened_us;     /* monotonic */
-    uint64_t position;      /* after the last write */
     uint64_t pins_until_us; /* its latest write may pin the size until then (P10) */
-    struct sharers sharers;
     struct locker *locker; /* belongs to ops/file_lock.c; NULL until its first lock request */
     /* pages.c, P7: the pages of its knode that are not of a former version; NULL: all. */
     struct ranges *new_pages;
@@ -90,15 +85,12 @@ void description_move(struct description *description, struct data *data);
 
 /* --- Changes */
 
-/* Whether an open with these flags gets a draft of the working copy (O2). */
-bool description_needs_draft(const struct data *working, int flags, pid_t opener);
-/* Whether the open of a description with O_TRUNC waits until the truncation is stored. */
-bool description_is_stored_by_open(const struct description *description);
-/* Truncates the description's data to nothing. Except at the open, that may begin a draft. */
-void description_truncate(struct description *description, bool is_opening);
-/* The empty replacement gives way to another version. Each description that had begun it truncates
- * again at its first write. */
-void description_defer_truncation(struct data *data);
+/* Truncates the description's data to nothing. Unless the call `is_stored` before it returns, what
+ * other clients write from now on comes after the truncation (truncation.c). */
+void description_truncate(struct description *description, bool is_stored);
+/* The truncation is not in effect any more. Each description that had begun it gets ESTALE if it
+ * `is_refused`, and otherwise truncates again at its first write. */
+void description_end_truncation(struct data *data, bool is_refused);
 /* Call these before and after each write, allocation or resize. */
 void description_begin_change(struct description *description);
 void description_note_change(struct description *description, enum data_change kind);
@@ -106,7 +98,7 @@ void description_note_change(struct description *description, enum data_change k
 enum data_change description_change_kind(const struct description *description);
 /* ESTALE or EIO if the description may no longer change the file; else 0. */
 int description_write_error(const struct description *description);
-/* Whether its close or unlock stores the data (O3). */
+/* Whether its close or unlock stores the data. A reader's leaves a rewrite to its writer. */
 bool description_may_store(const struct description *description);
 /* What a commit's result means for this description. Others' dropped changes are not its error. */
 int description_store_error(const struct description *description, int error);
@@ -115,29 +107,11 @@ int description_store_error(const struct description *description, int error);
 void description_note_stored(struct data *data, enum data_change rest);
 /* The edits are dropped, and perhaps the appends. */
 void description_note_dropped(struct data *data, bool with_appends);
-/* The inode has passed to a file that took its name. Only appenders and truncating writers follow. */
-void description_note_succession(struct data *data);
 bool description_has_appender(const struct data *data);
-bool description_has_hidden(const struct data *data);
 /* Whether a description has made one of the unstored changes. */
 bool description_has_changer(const struct data *data);
-/* Whether a description that has begun the replacement still has a descriptor. */
-bool description_has_replacer(const struct data *data);
 
-/* --- Versions and locks */
-
-/* Whether it stays behind when its data is replaced (O4). */
-bool description_keeps_version(const struct description *description);
-/* It has taken a lock, and follows the working copy from now on. */
+/* It has taken a lock, and counts as a writer from now on (O2). */
 void description_note_lock(struct description *description);
-
-/* --- Copies of the descriptor, as far as /proc shows them */
-
-/* Returns a process that has one after the close by this thread (0: nobody is closing), or 0 if none
- * is left. Unless `ancestor` is 0, only that process and its descendants count. Returns -1 if a
- * hidden process may have one. */
-pid_t description_find_copy(const struct description *description, pid_t closing, pid_t ancestor);
-/* Whether the thread's process, or one of its ancestors, has one. */
-bool description_is_inherited(const struct description *description, pid_t thread);
 
 #endif

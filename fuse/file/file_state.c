@@ -12,9 +12,7 @@
  * S5. A commit has failed exactly if there is an error to report and a count for the next pause.
  * S6. A file that -o writeback covers is not stored at its open. No other has a promised name.
  * S7. A description that appends or cannot read bypasses the pages.
- * S8. Only a truncating writer is hidden. An appender follows the name, and is never superseded.
- * S9. A writer stays with an old version only if it is superseded, and so cannot change it.
- * S10. Only a draft passes from its opener to other processes.
+ * S8. A description that can write has the working copy.
  */
 #include "file_state.h"
 
@@ -51,14 +49,12 @@ static const struct move naming_moves[] = {
     { ON_UNLINKED, NAMING_LINKED, NAMING_NONE },
     { ON_MADE_LOCAL, NAMING_LINKED, NAMING_NONE },
     { ON_CREATED_NAMELESS, ANY, NAMING_NONE },
-    { ON_NAME_TAKEN, ANY, NAMING_TAKEN },
 };
 
 static const struct move creation_moves[] = {
     { ON_CREATED, ANY, CREATION_SHARED },
     { ON_CREATED_EXCLUSIVE, ANY, CREATION_EXCLUSIVE },
     { ON_CREATED_NAMELESS, CREATION_EXCLUSIVE, CREATION_TMPFILE },
-    { ON_RECORD_MISSING, CREATION_DONE, CREATION_SHARED },
     { ON_COVERED, CREATION_EXCLUSIVE, CREATION_PROMISED },
     { ON_CREATION_PROMISED, CREATION_SHARED, CREATION_PROMISED },
     { ON_RECORD_EXISTS, ANY, CREATION_DONE },
@@ -90,11 +86,6 @@ static const struct move mtime_moves[] = {
     { ON_UNLOADED, ANY, MTIME_FROM_RECORD },
 };
 
-static const struct move custody_moves[] = {
-    { ON_LEFT_TO_DESCENDANT, CUSTODY_OPENER, CUSTODY_DESCENDANT },
-    { ON_LEFT_TO_ORPHANS, ANY, CUSTODY_ORPHANS },
-};
-
 /* The moves that depend on other fields, and those of the booleans. */
 static void move_data(struct data *data, enum data_event event)
 {
@@ -104,8 +95,7 @@ static void move_data(struct data *data, enum data_event event)
         data->owns_xattrs = event == ON_XATTRS_ORPHANED;
         break;
     case ON_COVERED:
-    case ON_RECORD_MISSING:
-        data->is_covered = event == ON_COVERED;
+        data->is_covered = true;
         break;
     case ON_OVERWRITTEN:
     case ON_OWNED:
@@ -149,21 +139,15 @@ static void move_data(struct data *data, enum data_event event)
 
 static void check_data(const struct data *data)
 {
-    if (data->role == DATA_OLD_VERSION) { /* S1 */
-        CHECK(data_is_local(data) && data->changes.kind == DATA_CLEAN && !data_is_unstored(data));
-    } else {
-        CHECK(data->naming != NAMING_TAKEN);
-    }
-    if (data->role != DATA_WORKING_COPY) { /* S2 */
-        CHECK(data->naming != NAMING_UNLINKING && !data_is_new(data));
-        CHECK(!data_is_exclusive(data) && !data->is_covered);
+    if (data->role == DATA_OLD_VERSION) { /* S1, S2 */
+        CHECK(data->naming == NAMING_NONE && data->changes.kind == DATA_CLEAN);
+        CHECK(!data_is_unstored(data) && !data_is_new(data) && !data->is_covered);
     }
     CHECK(data->changes.kind == DATA_CLEAN || data_is_loaded(data) || data_is_local(data)); /* S3 */
     CHECK(data->disposal == DISPOSAL_KEEP || data->task != NULL);                           /* S4 */
     CHECK((data->store_health == STORE_FAILING) == (data->store_error != 0));               /* S5 */
     CHECK((data->store_health == STORE_FAILING) == (data->failures > 0));
     CHECK(data->is_covered ? !data_is_exclusive(data) : !data_is_promised(data)); /* S6 */
-    CHECK(data->custody == CUSTODY_OPENER || data->role == DATA_DRAFT);           /* S10 */
 }
 
 void data_handle(struct data *data, enum data_event event)
@@ -173,7 +157,6 @@ void data_handle(struct data *data, enum data_event event)
     data->provenance = NEXT(provenance_moves, event, data->provenance);
     data->freshness = NEXT(freshness_moves, event, data->freshness);
     data->mtime_source = NEXT(mtime_moves, event, data->mtime_source);
-    data->custody = NEXT(custody_moves, event, data->custody);
     move_data(data, event);
     check_data(data);
     unstored_touch(data->mount, data->inode);
@@ -182,11 +165,9 @@ void data_handle(struct data *data, enum data_event event)
 /* --- Descriptions */
 
 static const struct move writing_moves[] = {
-    { FD_CREATED_TRUNCATING, WRITING_NOTHING, WRITING_POSTPONED },
     { FD_TRUNCATED, ANY, WRITING_REPLACEMENT },
-    { FD_TRUNCATED_HIDDEN, ANY, WRITING_REPLACEMENT },
     { FD_TRUNCATION_POSTPONED, WRITING_REPLACEMENT, WRITING_POSTPONED },
-    { FD_CHANGE_BEGUN, WRITING_POSTPONED, WRITING_REPLACEMENT },
+    { FD_CHANGE_BEGUN, WRITING_POSTPONED, WRITING_IN_PLACE },
     { FD_CHANGE_BEGUN, WRITING_NOTHING, WRITING_IN_PLACE },
 };
 
@@ -202,10 +183,13 @@ static const struct move pending_moves[] = {
     { FD_TRUNCATION_POSTPONED, PENDING_MIXED, PENDING_APPENDS },
 };
 
-static const struct move closing_moves[] = {
-    { FD_WRITTEN, ANY, CLOSING_NONE },
-    { FD_COPY_CLOSED, ANY, CLOSING_SOME },
-    { FD_LAST_CLOSED, ANY, CLOSING_ALL },
+static const struct move custody_moves[] = {
+    { FD_WRITTEN_BY_OPENER, CUSTODY_IDLE, CUSTODY_OPENER },
+    { FD_WRITTEN_BY_OTHER, CUSTODY_IDLE, CUSTODY_SHARED },
+    { FD_WRITTEN_BY_OTHER, CUSTODY_OPENER, CUSTODY_SHARED },
+    { FD_KEPT_AS_STREAM, ANY, CUSTODY_STREAM },
+    { FD_KEPT_OTHERWISE, ANY, CUSTODY_SHARED },
+    { FD_GIVEN_UP, ANY, CUSTODY_NONE },
 };
 
 static const struct move memory_moves[] = {
@@ -218,34 +202,40 @@ static const struct move memory_moves[] = {
     { FD_MADE_LOCAL, ANY, MEMORY_LOCAL },
 };
 
-/* The moves of the booleans. They see the other states as they were before the event. */
+/* The moves of the booleans. */
 static void move_description(struct description *self, enum description_event event)
 {
-    if (event == FD_TRUNCATED || event == FD_TRUNCATED_HIDDEN) {
-        self->is_hidden = event == FD_TRUNCATED_HIDDEN;
-        self->is_stale = false;
-    } else if (event == FD_CHANGES_DROPPED || event == FD_RESTARTED) {
-        self->is_stale = event == FD_CHANGES_DROPPED;
-    }
-    if (event == FD_TRUNCATED || event == FD_TRUNCATED_HIDDEN || event == FD_REPLACEMENT_ENDED) {
-        self->is_replacing = event != FD_REPLACEMENT_ENDED;
-    } else if (event == FD_CHANGE_BEGUN && self->writing == WRITING_POSTPONED) {
+    switch (event) {
+    case FD_TRUNCATED:
         self->is_replacing = true;
+        self->is_stale = self->is_flushed = false;
+        break;
+    case FD_TRUNCATION_POSTPONED:
+    case FD_REPLACEMENT_ENDED:
+        self->is_replacing = false;
+        break;
+    case FD_CHANGES_DROPPED:
+    case FD_RESTARTED:
+        self->is_stale = event == FD_CHANGES_DROPPED;
+        break;
+    case FD_WRITTEN_BY_OPENER:
+    case FD_WRITTEN_BY_OTHER:
+    case FD_FLUSHED:
+        self->is_flushed = event == FD_FLUSHED;
+        break;
+    default:
+        break;
     }
     /* These last until the description is closed. */
-    self->is_superseded |= event == FD_SUPERSEDED;
     self->has_locked |= event == FD_LOCKED;
     self->is_expelled |= event == FD_EXPELLED;
 }
 
 static void check_description(const struct description *self)
 {
-    bool may_write = description_can_write(self) && !self->is_superseded;
     bool may_use_pages = description_can_read(self) && !self->is_append;
-    CHECK(may_use_pages || self->caching == CACHING_DIRECT);    /* S7 */
-    CHECK(!self->is_hidden || description_has_truncated(self)); /* S8 */
-    CHECK(!self->is_superseded || !self->is_append);
-    CHECK(!may_write || self->data->role != DATA_OLD_VERSION); /* S9 */
+    CHECK(may_use_pages || self->caching == CACHING_DIRECT);                      /* S7 */
+    CHECK(!description_can_write(self) || self->data->role == DATA_WORKING_COPY); /* S8 */
 }
 
 void description_handle(struct description *self, enum description_event event)
@@ -253,7 +243,7 @@ void description_handle(struct description *self, enum description_event event)
     move_description(self, event);
     self->writing = NEXT(writing_moves, event, self->writing);
     self->pending = NEXT(pending_moves, event, self->pending);
-    self->closing = NEXT(closing_moves, event, self->closing);
+    self->custody = NEXT(custody_moves, event, self->custody);
     self->memory_use = NEXT(memory_moves, event, self->memory_use);
     check_description(self);
 }

@@ -13,7 +13,6 @@ enum data_naming {
     NAMING_LINKED,
     NAMING_UNLINKING, /* its removal is in flight, and may fail; commits wait for that */
     NAMING_NONE,      /* removed, not linked yet, an old version, or this host's shared memory */
-    NAMING_TAKEN,     /* an old version whose inode has passed to the file that took the name */
 };
 
 /* Whether the cluster has the file yet. If not: what happens if another client takes the name. */
@@ -57,13 +56,6 @@ enum data_store_health {
     STORE_FAILING, /* the last commit has failed with store_error */
 };
 
-/* Which processes have the descriptor that began a draft (orphans.c). */
-enum data_custody {
-    CUSTODY_OPENER,
-    CUSTODY_DESCENDANT, /* draft.descendant, but not the opener */
-    CUSTODY_ORPHANS,    /* so the draft is finished, although it is not stored yet */
-};
-
 enum data_event {
     /* The name */
     ON_LINKED,
@@ -71,14 +63,12 @@ enum data_event {
     ON_UNLINK_FAILED,
     ON_UNLINKED,
     ON_MADE_LOCAL,
-    ON_NAME_TAKEN,
     ON_XATTRS_ORPHANED, /* no record refers to its extended attributes */
     ON_XATTRS_LINKED,
     /* A new file */
     ON_CREATED,
     ON_CREATED_EXCLUSIVE,
     ON_CREATED_NAMELESS,
-    ON_RECORD_MISSING, /* a replacement has no stored file to replace */
     ON_RECORD_EXISTS,
     ON_COVERED, /* by -o writeback */
     ON_CREATION_PROMISED,
@@ -88,7 +78,7 @@ enum data_event {
     ON_LOADED,
     ON_CONFIRMED, /* no newer version can be had */
     ON_OUTDATED,
-    ON_VERSION_REPLACED, /* by a newer one, a draft or another file */
+    ON_VERSION_REPLACED, /* by a newer one */
     ON_OVERWRITTEN,      /* by another client */
     ON_OWNED,
     /* Changes */
@@ -98,9 +88,6 @@ enum data_event {
     ON_STORED, /* data->changes has those that came after the put */
     ON_DISCARDED,
     ON_DROPPED, /* for drop_reason; a task delays that until its end */
-    /* A draft's descriptors */
-    ON_LEFT_TO_DESCENDANT,
-    ON_LEFT_TO_ORPHANS,
     /* Commits */
     ON_BACKGROUND_STARTED,
     ON_BACKGROUND_ENDED,
@@ -127,17 +114,19 @@ enum description_writing {
     WRITING_NOTHING,
     WRITING_IN_PLACE,
     WRITING_REPLACEMENT, /* it has truncated the file, by O_TRUNC or later */
-    WRITING_POSTPONED,   /* its truncation is not in effect; its first write repeats that */
+    WRITING_POSTPONED,   /* its truncation has given way; its first write repeats that */
 };
 
 /* Its changes that are not stored. A conflict drops the edits, but seldom the appends. */
 enum description_pending { PENDING_NOTHING, PENDING_APPENDS, PENDING_EDITS, PENDING_MIXED };
 
-/* Which of its descriptors were closed since its last write. */
-enum description_closing {
-    CLOSING_NONE,
-    CLOSING_SOME,
-    CLOSING_ALL, /* but a mapping may be left */
+/* Why a later close by the process that opened it is certain (custody.c). */
+enum description_custody {
+    CUSTODY_IDLE,   /* the opener has closed nothing, and nobody has written */
+    CUSTODY_OPENER, /* the opener has closed nothing, and nobody else has written */
+    CUSTODY_SHARED, /* the opener has it, but not as a standard stream, and others may write */
+    CUSTODY_STREAM, /* the opener has it as a standard stream */
+    CUSTODY_NONE,   /* any close may be the last */
 };
 
 /* What the mount has learned of its mappings (shm/region.c). */
@@ -152,9 +141,7 @@ enum description_memory_use {
 
 enum description_event {
     /* Changes */
-    FD_CREATED_TRUNCATING, /* its open has made the file, with O_TRUNC */
     FD_TRUNCATED,
-    FD_TRUNCATED_HIDDEN, /* by a process whose descriptors /proc does not show */
     FD_TRUNCATION_POSTPONED,
     FD_CHANGE_BEGUN,
     FD_APPENDED,
@@ -163,12 +150,14 @@ enum description_event {
     FD_EDITS_STORED,
     FD_ALL_STORED,
     /* Its descriptors, and its right to write */
-    FD_WRITTEN, /* through a descriptor, so one is still open */
-    FD_COPY_CLOSED,
-    FD_LAST_CLOSED,
+    FD_WRITTEN_BY_OPENER,
+    FD_WRITTEN_BY_OTHER,
+    FD_KEPT_AS_STREAM, /* by the opener, which has closed a copy */
+    FD_KEPT_OTHERWISE,
+    FD_GIVEN_UP, /* the opener may have no descriptor left */
+    FD_FLUSHED,  /* by a close that may be the last */
     FD_CHANGES_DROPPED,
     FD_RESTARTED, /* it is about to truncate, so the dropped changes no longer matter */
-    FD_SUPERSEDED,
     FD_LOCKED,
     FD_EXPELLED,
     /* Mappings */

@@ -75,7 +75,7 @@ static bool has_opener(const struct data *data, const struct shown_numbers *show
         const struct description *description = DESCRIPTION(link);
         struct process opener; /* a read-only description knows only the thread */
         if (shown_numbers_have(shown, description->knode->shown.last[0]) &&
-            process_inspect(description->sharers.process, &opener) && opener.pid == pid) {
+            process_inspect(description->opener.process.thread, &opener) && opener.pid == pid) {
             return true;
         }
     }

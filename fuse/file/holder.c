@@ -23,7 +23,7 @@ struct holder {
     struct mount *mount;
     struct description *description; /* NULL after its RELEASE */
     struct data *last_data;          /* from then on, a reference to what it had */
-    bool may_store, can_write;       /* as of then */
+    bool may_store;                  /* as of then */
     struct tenure *tenure;
     struct tenure *shared_tenure; /* from its first shared lock until it has no lock at all */
     uint64_t serial;
@@ -292,7 +292,6 @@ static void prepare_release(struct lock_request *request)
     const struct holder *holder = HOLDER(request->locker);
     const struct description *description = holder->description;
     bool may_store = description != NULL ? description_may_store(description) : holder->may_store;
-    bool can_write = description != NULL ? description_can_write(description) : holder->can_write;
     bool was_refused =
         self->store_error != 0 && self->store_error != EIO && self->store_error != EINTR;
     if (lock_object_place(request->object)->is_local) {
@@ -301,7 +300,7 @@ static void prepare_release(struct lock_request *request)
     }
     self->data = data_ref(data_of(holder));
     if (!may_store) {
-        file_stored(self, can_write ? EBUSY : 0); /* a draft that others are still writing */
+        file_stored(self, 0);
     } else if (was_refused || !data_needs_commit(self->data)) {
         file_stored(self, self->store_error);
     } else {
@@ -355,7 +354,6 @@ void holder_close(struct description *description)
     tenure_note_close(holder->shared_tenure);
     holder->last_data = data_ref(description->data);
     holder->may_store = description_may_store(description);
-    holder->can_write = description_can_write(description);
     holder->description = NULL;
     description->locker = NULL;
     holder_close_locker(locker);

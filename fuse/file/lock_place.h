@@ -10,7 +10,7 @@
 struct placing {
     struct op op;
     struct inode *inode;
-    struct data *data;       /* a reference; it may belong to the inode's successor */
+    struct data *data;       /* a reference */
     struct lock_place place; /* the result */
     /* Private. */
     struct locate locate;

@@ -48,8 +48,7 @@ static bool holds_lock(const struct description *description)
 
 static bool writes_under_lock(const struct description *description)
 {
-    return description_can_write(description) && holds_lock(description) &&
-           description_may_store(description);
+    return description_can_write(description) && holds_lock(description);
 }
 
 bool description_has_locking_writer(const struct data *data)

@@ -19,7 +19,7 @@ bool description_lock_is_lost(const struct description *description);
 /* Whether the data's bytes and locks stay on this host although the file may have a name. */
 bool data_is_local_memory(const struct data *data);
 
-/* Whether any description of the data may write and store it under a lock. */
+/* Whether any description of the data may write it under a lock. */
 bool description_has_locking_writer(const struct data *data);
 /* Whether any has lost a lock, and has changes that are not stored. */
 bool description_has_lost_lock(const struct data *data);

@@ -4,7 +4,7 @@
  * the step that merge_step.c chooses.
  *
  * After a conflict, an attempt takes a read and perhaps an upload before its put. The host that won
- * needs only the put, and could win every time. So an appender that keeps losing marks the record,
+ * needs only the put, and could win every time. So an append or a truncation that keeps losing marks the record,
  * which asks other mounts to yield (meta_yield_mark). Its put removes the mark. */
 #include "task.h"
 
@@ -22,7 +22,7 @@
 
 enum {
     YIELDS_MAX = 300,
-    CONFLICTS_MAX = 4, /* then an appender asks the others to yield */
+    CONFLICTS_MAX = 4, /* then it asks the others to yield */
 };
 
 /* --- Copying the changes to another version */
@@ -185,8 +185,11 @@ static void compare_with_base(struct data *data)
         return;
     }
     op_queue_wake(&data->progress);
-    if (error != 0 || task->was_replaced) {
+    if (error != 0) {
         task_end(data, error);
+    } else if (task->was_replaced) {
+        buffer_clear(other);
+        commit_send(data);
     } else if (!data_is_dropping(data) &&
                fingerprint_matches(&data->base, other->bytes, other->size)) {
         buffer_clear(other);
@@ -214,25 +217,26 @@ static void meet_version(struct data *data, struct cairn_result *result)
         data->base.record_hash = hash_record(result);
     }
     inode_rebind(&data->mount->inodes, data->inode, &result->meta);
-    data_end_creation(data, &result->meta);
+    data_handle(data, ON_RECORD_EXISTS);
     enum merge_bytes otherwise =
         may_be_base_in_chunks(data, &result->meta) ? BYTES_UNKNOWN : BYTES_DIFFER;
     decide(data, result, FOUND_SAME_FILE, is_same ? BYTES_EQUAL : otherwise);
 }
 
-static void follow(struct data *data, struct cairn_result *result)
+/* The new file's inode stands for the other host's file from now on. It has no locks, because its
+ * first lock waits for this very commit. */
+static void join(struct data *data, struct cairn_result *result)
 {
-    CHECK(!data->is_in_doubt && !data_is_exclusive(data) && !data_is_promised(data));
-    if (data->role == DATA_WORKING_COPY && draft_is_empty(data) && data_size(data) > 0) {
-        /* The new file's creator is idle. What others have written needs the record's value. */
-        draft_give_way(data);
-        merge_start(data);
-        return;
-    }
-    data_handle(data, data_is_unstored(data) ? ON_FILE_JOINED : ON_VERSION_REPLACED);
+    struct inode_table *table = &data->mount->inodes;
+    struct inode *inode = data->inode;
+    CHECK(data->creation == CREATION_SHARED && !data->is_in_doubt);
+    data_handle(data, ON_FILE_JOINED);
     data->base.is_known = false; /* equal bytes do not let edits into another file */
     data->base.record_hash = 0;
-    data_succeed(data, &result->meta);
+    if (inode_child(table, inode->parent, inode->name) == NULL) {
+        inode_move(table, inode, inode->parent, inode->name);
+    }
+    data->meta = result->meta;
     meet_version(data, result);
 }
 
@@ -242,33 +246,6 @@ static void refuse_creator(struct data *data, int error)
     task_end(data, error);
 }
 
-/* Only root can create a file in another user's name. */
-static void create_again(struct data *data)
-{
-    const struct inode *parent = data->inode->parent;
-    const struct creator *creator = &data->creator;
-    struct cairn_meta meta = { .attributes = data_show(data).attributes, .id = inode_draw_id() };
-    struct stat directory, file;
-    mount_stat(data->mount, parent, &parent->meta, &directory);
-    mount_stat(data->mount, data->inode, &meta, &file);
-    if (!creator_may_create(creator, &directory)) {
-        refuse(data);
-        return;
-    }
-    meta.attributes.mask &= META_RIGHTS;
-    if (creator->uid != 0 && creator->uid != file.st_uid) {
-        meta.attributes = (struct cairn_attributes){
-            .mask = META_RIGHTS,
-            .mode = file.st_mode & 0777,
-            .uid = creator->uid,
-            .gid = directory.st_mode & S_ISGID ? directory.st_gid : creator->gid,
-        };
-    }
-    data_succeed(data, &meta);
-    data_handle(data, ON_RECORD_MISSING);
-    commit_send(data);
-}
-
 static struct merge_facts gather_facts(const struct data *data, const struct cairn_meta *record,
                                        enum merge_found found, enum merge_bytes bytes)
 {
@@ -276,23 +253,21 @@ static struct merge_facts gather_facts(const struct data *data, const struct cai
         .kind = data->changes.kind,
         .creation = data->creation,
         .has_appends = data->changes.appends.count > 0,
-        .has_appender = description_has_appender(data),
-        .has_origin = data->draft.has_origin,
         .has_chunks = data->buffer.content != NULL,
         .is_blank = data_is_blank(data),
-        .is_empty_replacement = draft_is_empty(data),
-        .has_joined = data_has_joined(data),
+        .is_only_emptied = truncation_is_pending(data) && !data->truncation.is_filled,
+        .has_edits = data->changes.has_edits,
         .is_dropping = data_is_dropping(data),
         .is_overdue = data_is_overdue(data),
         .is_in_doubt = data->is_in_doubt,
         .has_lost_lock = description_has_lost_lock(data),
-        .has_left_name = data->inode->parent == data->mount->inodes.linked || data->task->has_moved,
         .found = found,
         .bytes = bytes,
+        .since_truncation = truncation_compare(data, record),
         .is_seen_version = record->version == data->seen_version,
         .is_special = meta_type(record) != 0 || key_is_marker(record),
-        .denies_creator = found == FOUND_OTHER_FILE && !data_may_join(data, record),
-        .denies_opener = found == FOUND_OTHER_FILE && !openers_may_follow(data, record),
+        .denies_creator =
+            data_is_unstored(data) && found == FOUND_OTHER_FILE && !data_may_join(data, record),
     };
 }
 
@@ -300,7 +275,13 @@ static void decide(struct data *data, struct cairn_result *result, enum merge_fo
                    enum merge_bytes bytes)
 {
     struct merge_facts facts = gather_facts(data, &result->meta, found, bytes);
-    switch (merge_next_step(&facts)) {
+    enum merge_step step = merge_next_step(&facts);
+    switch (step) {
+    case MERGE_REPLACE:
+        data->truncation.is_pending = false;
+        data->meta = result->meta;
+        commit_send(data);
+        break;
     case MERGE_SEND:
         data->meta = result->meta;
         data->base_version = bytes == BYTES_EQUAL ? result->meta.version : data->base_version;
@@ -313,29 +294,23 @@ static void decide(struct data *data, struct cairn_result *result, enum merge_fo
         task_take_version(data, result, compare_with_base);
         break;
     case MERGE_TAKE_APPENDS:
-        changes_cover_all(&data->changes);
-        draft_take_appends(data, result, commit_send);
+        truncation_take_appends(data, result);
         break;
     case MERGE_RECOGNIZE:
+        data->truncation.is_pending = false; /* that record came before the truncation */
         meet_version(data, result);
         break;
-    case MERGE_FOLLOW:
-        follow(data, result);
+    case MERGE_JOIN:
+        join(data, result);
         break;
     case MERGE_YIELD:
         data_yield(data, result);
         commit_send(data);
         break;
-    case MERGE_CREATE:
-        create_again(data);
-        break;
-    case MERGE_DROP_EMPTY:
-        draft_give_way(data);
+    case MERGE_GIVE_WAY:
+    case MERGE_FAIL_TRUNCATION:
+        truncation_give_way(data, step == MERGE_FAIL_TRUNCATION);
         commit_send(data);
-        break;
-    case MERGE_KEEP_LOCAL:
-        data_handle(data, ON_MADE_LOCAL);
-        task_end(data, 0);
         break;
     case MERGE_SET_IN_MEMORY:
         set_in_memory(data);
@@ -366,23 +341,6 @@ static void meet_first_creator(struct data *data, struct cairn_result *result)
     } else {
         bool is_own = result->meta.id == data->inode->id;
         decide(data, result, is_own ? FOUND_SAME_FILE : FOUND_OTHER_FILE, BYTES_DIFFER);
-    }
-}
-
-static void directory_located(struct data *data)
-{
-    data->task->is_gone = true;
-    data->task->has_moved = false;
-    merge_start(data);
-}
-
-/* A file that is gone can continue under its name, but only in its own directory. */
-static void file_located(struct data *data)
-{
-    if (data->task->is_gone && !data->task->has_moved) {
-        task_locate(data, data->inode->parent, directory_located);
-    } else {
-        merge_start(data);
     }
 }
 
@@ -425,10 +383,10 @@ static void arbitrate(struct data *data, struct cairn_result *result)
     const struct cairn_meta *meta = &result->meta;
     bool is_marked = meta_asks_to_yield(meta, clock_wall_us(data->mount));
     task->yields = is_marked ? task->yields : 0;
-    bool is_appender = data->changes.kind == DATA_APPENDED || data->draft.has_origin;
+    bool may_starve = data->changes.kind == DATA_APPENDED || truncation_is_pending(data);
     if (is_marked && meta->version != task->mark_version && task->yields++ < YIELDS_MAX) {
         task_yield(data, resume);
-    } else if (!is_marked && task->conflicts >= CONFLICTS_MAX && is_appender && meta->id != 0) {
+    } else if (!is_marked && task->conflicts >= CONFLICTS_MAX && may_starve && meta->id != 0) {
         ask_to_yield(data, meta);
     } else {
         meet_version(data, result);
@@ -437,7 +395,7 @@ static void arbitrate(struct data *data, struct cairn_result *result)
 
 static bool needs_value(const struct data *data)
 {
-    return data_needs_base(data) || data->draft.has_origin || data_is_blank(data);
+    return data_needs_base(data) || data->task->needs_appends || data_is_blank(data);
 }
 
 static void rival_read(void *arg, struct cairn_result *result)
@@ -445,6 +403,8 @@ static void rival_read(void *arg, struct cairn_result *result)
     struct data *data = arg;
     struct task *task = data->task;
     bool is_error = result->status != 0 && result->status != CAIRN_NOT_FOUND;
+    task->needs_appends |=
+        result->status == 0 && truncation_compare(data, &result->meta) == META_APPENDED;
     if (is_error || data_is_local(data)) {
         task_end(data, data_is_local(data) ? 0 : data_errno(result->status));
     } else if (data_follow_inode(data) ||
@@ -455,11 +415,10 @@ static void rival_read(void *arg, struct cairn_result *result)
     } else if (data_is_found(data, result)) {
         arbitrate(data, result);
     } else if (!task->is_gone) {
-        task_locate(data, data->inode, file_located);
+        task_locate(data, data->inode, merge_start);
     } else {
-        bool has_successor = result->status == 0 && !task->has_moved;
         task->is_gone = false;
-        decide(data, result, has_successor ? FOUND_OTHER_FILE : FOUND_NOTHING, BYTES_DIFFER);
+        decide(data, result, FOUND_NOTHING, BYTES_DIFFER);
     }
 }
 
@@ -469,6 +428,8 @@ void merge_start(struct data *data)
         task_end(data, EBUSY);
         return;
     }
+    data->task->needs_appends |=
+        !data_is_unstored(data) && truncation_compare(data, &data->meta) == META_APPENDED;
     struct cairn_request read = { .verb = needs_value(data) ? CAIRN_GET : CAIRN_GET_META };
     task_submit(data, read, rival_read);
 }

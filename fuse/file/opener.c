@@ -1,8 +1,8 @@
-/* A descriptor that appends or replaces continues in the file that takes its file's name (commit.c).
- * The kernel has not checked the permissions of that successor, so the mount does.
+/* A new file continues in the one that another host has stored first (merge_step.c). The kernel has
+ * not checked the permissions of that file, so the mount does.
  *
- * All descriptions of the inode must pass, also those that only read. They share the kernel's pages
- * with the writer, and so cannot be left behind. */
+ * All descriptions must pass, also those that only read. They share the kernel's pages with the
+ * writer, and so cannot be left behind. */
 #include "opener.h"
 
 #include <fcntl.h>
@@ -85,21 +85,19 @@ bool opener_may_open(const struct opener *opener, const struct data *data)
     return may_open(opener, &file);
 }
 
-bool openers_may_follow(const struct data *data, const struct cairn_meta *successor)
+bool openers_may_follow(const struct data *data, const struct cairn_meta *first)
 {
     struct stat file;
-    mount_stat(data->mount, data->inode, successor, &file);
-    for (const struct data *at = NULL; (at = data_next(data->inode, at)) != NULL;) {
-        LIST_FOR(link, &at->descriptions)
-        {
-            if (!may_open(&container_of(link, struct description, link)->opener, &file)) {
-                return false;
-            }
+    mount_stat(data->mount, data->inode, first, &file);
+    LIST_FOR(link, &data->descriptions)
+    {
+        if (!may_open(&DESCRIPTION(link)->opener, &file)) {
+            return false;
         }
-        for (size_t i = 0; i < at->absent_count; i++) {
-            if (!may_open(&at->absent[i], &file)) {
-                return false;
-            }
+    }
+    for (size_t i = 0; i < data->absent_count; i++) {
+        if (!may_open(&data->absent[i], &file)) {
+            return false;
         }
     }
     return true;

@@ -1,4 +1,4 @@
-/* The process that opened a file, for the permission check of that file's successor (opener.c). */
+/* The process that opened a file. */
 #ifndef FUSE_OPENER_H
 #define FUSE_OPENER_H
 
@@ -25,13 +25,13 @@ struct opener opener_of(struct op *op, int flags, struct inode *inode,
 /* Whether it may also open the file whose record the data has now. */
 bool opener_may_open(const struct opener *opener, const struct data *data);
 
-/* The data has unstored changes by this opener, which has no description of it any more. */
+/* The new file has changes by this opener, which has no description of it any more. */
 void openers_note_absent(struct data *data, const struct opener *opener);
 /* Those changes are stored or dropped. */
 void openers_clear_absent(struct data *data);
 
-/* Whether all processes that have the data's inode open, or have unstored changes in it, may open
+/* Whether all processes that have the new file open, or have unstored changes in it, may open
  * the file that has this record. */
-bool openers_may_follow(const struct data *data, const struct cairn_meta *successor);
+bool openers_may_follow(const struct data *data, const struct cairn_meta *first);
 
 #endif

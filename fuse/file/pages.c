@@ -1,11 +1,10 @@
 /* The kernel has one size and one set of pages for each knode. Mappings, sendfile and splice use
  * them even if a description bypasses the pages for read and write.
  *
- * P1  They stand for the data of one description, the *owner*. Lookups and opens keep descriptions
- *     with other data away from the knode. Those that share it nevertheless bypass the pages.
- * P2  Descriptions that use one knode's pages cannot read different versions. If a lock or a write
- *     through that knode needs the working copy, they all move to it. So do the knode's other
- *     readers, because fstat will show them its size.
+ * P1  They stand for the data that all its descriptions share (description.c, O1). Lookups do not
+ *     return a retired knode, and an open of one is refused once, so that its retry gets another.
+ * P2  If a lock, or an open or a truncation that cannot be refused, needs the working copy in a
+ *     retired knode, all its readers move to that.
  * P3  sendfile does not ask for the size. A size that is too small is raised, but only after the
  *     pages are dropped, because the rest of the last page would read as zeros. The kernel corrects
  *     a size that is too large at the next reply or short read, unless an invalidation overtakes
@@ -35,8 +34,7 @@
  *     answered only when a visitor has seen that the kernel's size fits (ops/revisit.c). After the
  *     file has shrunk, appends *pin* the old size: each begins there, and raises it again when its
  *     caller runs. What a visitor sees therefore counts only if the latest write has returned. A
- *     write that has no reply yet gets it after the read's pages are dropped. A write to a longer
- *     version than the owner's pins the size in the same way.
+ *     write that has no reply yet gets it after the read's pages are dropped.
  *     Newer kernels drop a write's own pages before they raise the size, and so wait for a read of
  *     them. That read cannot wait for the write to return, but its zeros are dropped in time. Zeros
  *     in other pages would stay, so a read-ahead fails. The kernel then reads single pages. Reads
@@ -45,17 +43,11 @@
  *     write the old bytes back. So if the file may be mapped, such a write drops its own pages before
  *     it returns. Until they are gone, a page that is written back leaves the write's bytes alone.
  *
- * For P1, an open that needs other data is refused once, so that its retry gets another knode.
- * While a draft shares a reader's knode, lookups return another one, unless a writer may have
- * mapped the pages.
- *
  * The kernel ignores the reply that follows a raise by P6 or a drop by P8. A new mode or owner
  * therefore comes with a lookup, which shows the old size.
  *
  * Only a reply can lower the kernel's size, and an append's position begins at that size. If it may
- * be too large when an O_APPEND descriptor takes a lock, ops/revisit.c corrects it. For the same
- * reason, the kernel is made to ignore a reply that describes another version than the one to which
- * the knode's owner appends. */
+ * be too large when an O_APPEND descriptor takes a lock, ops/revisit.c corrects it. */
 #include "pages.h"
 
 #include <errno.h>
@@ -90,7 +82,7 @@ struct drop {
 static int claim_to_pages(const struct description *description)
 {
     if (!description_can_read(description)) {
-        return description->data->role == DATA_DRAFT;
+        return 0;
     }
     return 2 + (description_can_write(description) || description->has_locked) +
            2 * (description->caching != CACHING_DIRECT);
@@ -108,20 +100,28 @@ const struct description *pages_owner(const struct knode *knode)
     return owner;
 }
 
-const struct description *pages_rival(const struct knode *knode, const struct data *data,
-                                      bool can_read)
+struct data *pages_data(const struct knode *knode)
 {
-    const struct description *owner = pages_owner(knode);
-    return owner != NULL && owner->data != data && (can_read || description_can_read(owner)) ? owner
-                                                                                             : NULL;
+    return list_is_empty(&knode->descriptions) ? knode->inode->data
+                                               : KNODE_DESCRIPTION(knode->descriptions.next)->data;
 }
 
-bool pages_may_be_written(const struct knode *knode, const struct data *data)
+bool pages_are_of_other(const struct knode *knode, const struct data *data)
+{
+    return !list_is_empty(&knode->descriptions) && pages_data(knode) != data;
+}
+
+bool pages_are_retired(const struct knode *knode)
+{
+    return pages_are_of_other(knode, knode->inode->data);
+}
+
+bool pages_may_be_written(const struct knode *knode)
 {
     LIST_FOR(link, &knode->descriptions)
     {
         const struct description *at = KNODE_DESCRIPTION(link);
-        if (at->data == data && at->access == OPEN_READ_WRITE && !at->is_append) {
+        if (at->access == OPEN_READ_WRITE && !at->is_append) {
             return true;
         }
     }
@@ -185,8 +185,8 @@ void pages_note_padding(struct knode *knode, uint64_t size)
 /* The byte that raises the size could replace one that was just written through a mapping. */
 static bool is_followed(const struct knode *knode, const struct data *data)
 {
-    return pages_have_reader(knode) && pages_owner(knode)->data == data && data_is_loaded(data) &&
-           !pages_may_be_written(knode, data);
+    return pages_have_reader(knode) && pages_data(knode) == data && data_is_loaded(data) &&
+           !pages_may_be_written(knode);
 }
 
 bool pages_would_show_padding(const struct knode *knode, const struct data *data)
@@ -197,11 +197,10 @@ bool pages_would_show_padding(const struct knode *knode, const struct data *data
 
 /* --- A size that appends pin (P10) */
 
-/* A write that ends beyond the owner's data leaves the kernel's size too large. */
+/* A write that ends beyond the data leaves the kernel's size too large. */
 static bool is_too_large(const struct knode *knode, uint64_t size)
 {
-    const struct description *owner = pages_owner(knode);
-    return owner != NULL && size > data_size(owner->data);
+    return !list_is_empty(&knode->descriptions) && size > data_size(pages_data(knode));
 }
 
 static void note_raise(struct knode *knode, uint64_t size)
@@ -229,9 +228,6 @@ void pages_begin_append(struct description *description, uint64_t position)
 void pages_note_write(struct description *description, uint64_t start, uint64_t end)
 {
     struct knode *knode = description->knode;
-    if (pages_rival(knode, description->data, false) != NULL) {
-        description->pins_until_us = UINT64_MAX;
-    }
     if (description->pins_until_us != UINT64_MAX) {
         return;
     }
@@ -305,11 +301,10 @@ void pages_note_setattr(struct knode *knode)
 /* The reply may have undone a later raise. */
 void pages_end_unpin(struct knode *knode)
 {
-    const struct description *owner = pages_owner(knode);
     knode->is_unpinning = false;
     knode->has_other_size |= knode->set_size < knode->size;
-    if (owner != NULL && is_followed(knode, owner->data)) {
-        pages_raise_size(knode, owner->data);
+    if (is_followed(knode, pages_data(knode))) {
+        pages_raise_size(knode, pages_data(knode));
     }
 }
 
@@ -398,13 +393,7 @@ enum pages_size pages_judge_size(const struct description *description, uint64_t
     if (may_raise || knode->peeked_us < arrived_us || knode->peeked_us <= knode->raised_us) {
         return is_pinned ? SIZE_PINNED : SIZE_DOUBTED;
     }
-    if (knode->peeked_size <= size) {
-        return SIZE_FITS;
-    }
-    /* No visit lowers the size below the owner's, so only an undisturbed read can do that. */
-    bool is_final = !is_too_large(knode, knode->peeked_size) && !knode->is_unpinning &&
-                    !size_is_pinned(knode, description->data, clock_now_us());
-    return is_final ? SIZE_RETRIED : SIZE_TOO_LARGE;
+    return knode->peeked_size <= size ? SIZE_FITS : SIZE_TOO_LARGE;
 }
 
 /* --- Pages of a former version (P7) */
@@ -459,7 +448,7 @@ void pages_note_write_lock(const struct description *description, uint64_t first
     struct knode *knode = description->knode;
     bool is_whole = (first == 0 && last >= data_size(description->data)) ||
                     (first >= SQLITE_PENDING_BYTE && last <= SQLITE_SHARED_LAST);
-    if (knode->twins == NULL && !is_whole && pages_may_be_written(knode, description->data)) {
+    if (knode->twins == NULL && !is_whole && pages_may_be_written(knode)) {
         knode->twins = twins_new();
         pages_drop(description->data->mount, knode); /* those that are loaded have no twins */
     }
@@ -538,16 +527,15 @@ static void free_unused_twins(struct knode *knode)
 void pages_note_close(const struct description *description)
 {
     struct knode *knode = description->knode;
-    const struct description *owner = pages_owner(knode);
     /* Its last write has returned, perhaps after the latest visit (P10). */
     if (description->pins_until_us != 0) {
         note_raise(knode, knode->write_end);
     }
     /* P6 does not apply beside a writer that may map the file, so the kernel's size may have passed
      * the padding. A lookup with new rights would take it back there, and cut a reader's splice. */
-    if (description->access == OPEN_READ_WRITE && !description->is_append && owner != NULL &&
-        pages_would_show_padding(knode, owner->data)) {
-        pages_remove_padding(knode, owner->data);
+    if (description->access == OPEN_READ_WRITE && !description->is_append &&
+        pages_would_show_padding(knode, description->data)) {
+        pages_remove_padding(knode, description->data);
     }
     free_unused_twins(knode);
 }
@@ -739,13 +727,12 @@ static bool has_same_chunks(const struct knode *knode, const struct data *data)
 
 /* Reads use the pages of earlier opens if nobody here writes the file and a cache lease covers it.
  * Other descriptions bypass the pages. Before Linux 6.6 that prevents shared mappings, so there they
- * bypass them only if they cannot be mapped, if they append, or for P1. */
+ * bypass them only if they cannot be mapped, or if they append. */
 enum description_caching pages_choose_caching(const struct description *description)
 {
     struct data *data = description->data;
     const struct inode *inode = data->inode;
-    bool may_use = description_can_read(description) && !description->is_append &&
-                   pages_rival(description->knode, data, true) == NULL;
+    bool may_use = description_can_read(description) && !description->is_append;
     bool is_resized = is_being_resized(inode);
     if (may_use && data->writers == 0 && !data_is_changed(data) && !is_resized &&
         !inode->is_detached &&
@@ -761,8 +748,7 @@ void pages_note_open(const struct description *description)
 {
     struct knode *knode = description->knode;
     struct data *data = description->data;
-    CHECK(pages_owner(knode) != NULL); /* P1 */
-    if (!data_is_loaded(data) || pages_owner(knode)->data != data) {
+    if (!data_is_loaded(data)) {
         return;
     }
     bool has_other_pages = knode->pages_version != 0 && knode->pages_version != version_of(data);
@@ -796,57 +782,35 @@ void pages_note_attributes(struct knode *knode, const struct stat *attributes)
 
 /* --- Changes */
 
-static bool has_pages_of_old_version(const struct knode *knode)
+/* P2. If nobody has seen the new st_ino through a descriptor, the file gets the old one back. Other
+ * readers that stay behind must have a lower number than the file, for the sake of tail -F. */
+void pages_rejoin(struct knode *knode, struct data *working)
 {
+    if (!pages_are_of_other(knode, working)) {
+        return;
+    }
+    struct data *old = data_ref(pages_data(knode));
+    bool is_unseen = working->readers == 0 && old->shown_number + 1 == working->inode->shown_number;
+    CHECK(working->role == DATA_WORKING_COPY && data_is_loaded(working));
     LIST_FOR(link, &knode->descriptions)
     {
-        const struct description *at = KNODE_DESCRIPTION(link);
-        if (at->caching != CACHING_DIRECT && at->data->role == DATA_OLD_VERSION) {
-            return true;
-        }
+        description_move(KNODE_DESCRIPTION(link), working);
     }
-    return false;
-}
-
-/* Whether the file's st_ino was raised only because this description was left behind. Readers that
- * stay behind must have lower numbers than the file, or tail -F would not notice the new version. */
-static bool has_raised_number(const struct description *description, const struct inode *inode)
-{
-    const struct data *old = description->data;
-    return !description->is_superseded && old->readers + old->writers == 1 &&
-           old->shown_number + 1 == inode->shown_number;
-}
-
-/* P2. If nobody has seen the new st_ino through a descriptor, the file gets the old one back. */
-static bool take_readers_along(struct knode *knode, struct data *data)
-{
-    if (data->role != DATA_WORKING_COPY || !has_pages_of_old_version(knode)) {
-        return false;
+    if (is_unseen && list_is_empty(&old->descriptions)) {
+        working->inode->shown_number = old->shown_number;
     }
-    bool is_unseen = data->readers == 0;
-    LIST_FOR(link, &knode->descriptions)
-    {
-        struct description *at = KNODE_DESCRIPTION(link);
-        if (at->data->role == DATA_OLD_VERSION) {
-            if (is_unseen && has_raised_number(at, data->inode)) {
-                data->inode->shown_number = at->data->shown_number;
-            }
-            description_move(at, data);
-        }
-    }
-    return true;
+    data_close(old);
+    reload(knode, working);
 }
 
 void pages_note_lock(const struct description *description)
 {
     struct knode *knode = description->knode;
     struct data *data = description->data;
-    bool has_moved = (description_can_read(description) || description->is_append) &&
-                     take_readers_along(knode, data);
     bool has_other_pages = knode->pages_version == PAGES_MIXED ||
                            (knode->pages_version != 0 && knode->pages_version != version_of(data));
-    if (data_is_loaded(data) && pages_owner(knode)->data == data &&
-        (has_moved || has_other_pages || knode->has_other_size || knode->size != data_size(data))) {
+    if (data_is_loaded(data) &&
+        (has_other_pages || knode->has_other_size || knode->size != data_size(data))) {
         reload(knode, data);
     }
 }
@@ -868,12 +832,12 @@ static void reload_readers(struct data *data, const struct knode *except, bool o
     }
 }
 
-static bool may_have_mapped_pages(const struct knode *knode, const struct data *data)
+static bool may_have_mapped_pages(const struct knode *knode)
 {
     LIST_FOR(link, &knode->descriptions)
     {
         const struct description *at = KNODE_DESCRIPTION(link);
-        if (at->data == data && at->access == OPEN_READ_WRITE && at->has_pages) {
+        if (at->access == OPEN_READ_WRITE && at->has_pages) {
             return true;
         }
     }
@@ -885,7 +849,7 @@ void pages_note_bypass(struct data *data, uint64_t start, uint64_t end)
     LIST_FOR(link, &data->inode->knodes)
     {
         struct knode *knode = container_of(link, struct knode, sibling);
-        if (may_have_mapped_pages(knode, data)) {
+        if (may_have_mapped_pages(knode)) {
             struct drop *drop = drop_begin(data->mount, knode);
             drop->written = (struct range){ start, end };
             list_append(&knode->bypasses, &drop->link);
@@ -897,18 +861,14 @@ void pages_note_bypass(struct data *data, uint64_t start, uint64_t end)
 
 void pages_note_change(struct data *data, struct knode *knode, bool is_applied)
 {
-    bool has_moved = knode != NULL && take_readers_along(knode, data);
     reload_readers(data, knode, false);
     const struct description *owner = knode != NULL ? pages_owner(knode) : NULL;
     if (owner == NULL || !description_can_read(owner)) {
         return;
     }
     /* Readers may have read the old bytes again while a write that bypasses them was on its way. */
-    if (owner->data != data) {
-        pages_drop(data->mount, knode);
-    } else if (has_moved ||
-               (!is_applied && (owner->caching != CACHING_DIRECT || knode->size < data_size(data) ||
-                                pages_would_show_padding(knode, data)))) {
+    if (!is_applied && (owner->caching != CACHING_DIRECT || knode->size < data_size(data) ||
+                        pages_would_show_padding(knode, data))) {
         reload(knode, data);
     }
 }

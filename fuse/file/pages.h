@@ -6,15 +6,18 @@
 
 #include "description.h"
 
-/* The description whose data the knode's pages and size stand for, or NULL if it has none. */
+/* The data that the knode's pages and size stand for: that of its descriptions, or else the working
+ * copy, which may be NULL. */
+struct data *pages_data(const struct knode *knode);
+/* Whether the knode has descriptions, and their data is not this one. */
+bool pages_are_of_other(const struct knode *knode, const struct data *data);
+/* Whether the knode was left behind with an old version (description.c, O2). */
+bool pages_are_retired(const struct knode *knode);
+/* The description that makes the most use of the knode's pages, or NULL if it has none. */
 const struct description *pages_owner(const struct knode *knode);
-/* The owner, if it and a new description with this data would disturb each other; else NULL. `data`
- * is NULL for a new draft. */
-const struct description *pages_rival(const struct knode *knode, const struct data *data,
-                                      bool can_read);
 
-/* Whether a description of this data may have a writable shared mapping of the knode. */
-bool pages_may_be_written(const struct knode *knode, const struct data *data);
+/* Whether a description may have a writable shared mapping of the knode. */
+bool pages_may_be_written(const struct knode *knode);
 /* Whether a read-only description can see the knode's pages. */
 bool pages_have_reader(const struct knode *knode);
 
@@ -94,14 +97,16 @@ bool pages_await_chunk(const struct knode *knode, struct data *data);
  * and call pages_note_commit, whatever its result. */
 bool pages_await_commit(const struct data *data);
 
-/* These eight may start invalidations. */
+/* These nine may start invalidations. */
 
-/* Raises the kernel's size to that of the owner's data, if it may be smaller. */
+/* Raises the kernel's size to that of the knode's data, if it may be smaller. */
 void pages_raise_size(struct knode *knode, struct data *data);
 /* Does the same, and drops the padding even if the size is right. */
 void pages_remove_padding(struct knode *knode, struct data *data);
 void pages_note_commit(struct data *data);
 void pages_note_open(const struct description *description);
+/* Brings a retired knode's descriptions back to the loaded working copy. Harmless for any other. */
+void pages_rejoin(struct knode *knode, struct data *working);
 /* The description has taken a lock, so the pages must be those of its data. */
 void pages_note_lock(const struct description *description);
 /* The data has changed through a request for `knode`, which may be NULL. `is_applied`: the kernel

@@ -12,7 +12,6 @@
 #include "base/check.h"
 #include "description.h"
 #include "fuse/op/errors.h"
-#include "orphans.h"
 #include "task.h"
 
 #define PAUSE(link_) container_of(link_, struct file_pause, link)
@@ -94,7 +93,7 @@ static void store_next(struct op *op, int error)
         pause->step(op, 0);
         return;
     }
-    data = drafts_or_data_to_change(pause->inode, op->thread);
+    data = pause->inode->data;
     if (data != NULL && data_is_dirty(data)) {
         commit(pause, data, open_file_stored);
     } else {
@@ -105,7 +104,6 @@ static void store_next(struct op *op, int error)
 static void begin(struct op *op, struct file_pause *pause, struct inode *inode, op_step step)
 {
     file_resume(op->mount, pause);
-    orphans_finish_within(op->mount, inode);
     *pause = (struct file_pause){
         .inode = inode_ref(inode), .op = op, .step = step, .serial = op->mount->pool.last_serial
     };

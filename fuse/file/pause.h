@@ -17,7 +17,7 @@ struct file_pause {
     bool is_for_closed; /* file_store_closed */
 };
 
-/* Stores what the caller has written to the file, and the closed files at or below the inode. Then
+/* Stores the file, and the closed files at or below the inode. Then
  * waits until no request for any file there is in flight, and holds new ones back until
  * file_resume. An operation may have several pauses, but must begin them one after the other. */
 void file_pause(struct op *op, struct file_pause *pause, struct inode *inode, op_step step);

@@ -4,6 +4,7 @@
 
 #include "client/large/content_local.h"
 #include "data.h"
+#include "fuse/inode/meta.h"
 #include "fuse/lock/owners.h"
 #include "fuse/names/locate.h"
 
@@ -19,7 +20,7 @@ struct task {
     bool is_gone;      /* task_locate did not find it */
     bool has_outdated_note;
     bool is_refresh;        /* the commit is only to merge the changes into a newer version */
-    bool is_mere_truncation; /* the close has followed a truncating open at once (commit.c) */
+    bool needs_appends;     /* a truncation has met some (truncation.c) */
     bool has_dropped_edits; /* the commit goes on with the appends alone */
     uint64_t marker_version;  /* of the directory, before the file was read or created */
     uint64_t yields_until_us; /* monotonic: after_yield is due then; or 0 */
@@ -39,6 +40,7 @@ struct task {
     /* Another version, while it is compared with the buffer or gets the buffer's changes. */
     struct buffer other;
     struct cairn_meta other_meta;
+    struct buffer joined; /* truncation.c */
     uint64_t offset;
     size_t range;
     struct content_last_chunk last; /* of the buffer, if all its earlier chunks are in `other` */
@@ -84,10 +86,6 @@ void task_locate(struct data *data, struct inode *inode, task_step located);
 bool data_follow_inode(struct data *data);
 /* Whether the answer to a read shows the inode's file. */
 bool data_is_found(const struct data *data, const struct cairn_result *result);
-/* This mount's own write has made version `to` of version `from`. It is no conflict. */
-void data_pass_version(const struct inode *inode, uint64_t from, uint64_t to);
-/* The changes are overdue from this monotonic time on, unless they are so earlier. */
-void data_set_overdue(struct data *data, uint64_t from_us);
 /* Until when an operation should wait for the task that is under way. */
 uint64_t task_limit_us(const struct data *data);
 /* Saves the bytes, which are about to be dropped (rescue.h). `reason` is one word for the log. */
@@ -97,13 +95,11 @@ bool data_is_blank(const struct data *data);
 /* A blank file gives way to the record that was stored first. The working copy takes the result's
  * value, because that file may be removed before a load, while a caller has already found it. */
 void data_yield(struct data *data, struct cairn_result *first);
-/* The inode has this record, so none of its data is a new file any more. One that stayed new would
- * bring the file back after a removal, with its id but without its locks. */
-void data_end_creation(struct data *data, const struct cairn_meta *theirs);
+/* The commit of a buffer that was truncated meanwhile goes on with the new one if a program waits
+ * for it. Otherwise this ends the task, and returns false. */
+bool task_outlives_truncation(struct data *data);
 /* Whether a new file may continue in the one that was stored first. */
 bool data_may_join(const struct data *data, const struct cairn_meta *theirs);
-/* Starts waiting requests. */
-void data_dispatch(struct data *data);
 void changes_clear(struct changes *changes);
 /* The bytes may differ from the base anywhere. */
 void changes_cover_all(struct changes *changes);
@@ -117,8 +113,6 @@ void data_discard(struct data *data);
 void task_take_version(struct data *data, struct cairn_result *result, task_step taken);
 /* Makes task->other the buffer, and task->other_meta the base. */
 void data_adopt(struct data *data);
-/* The draft's bytes have been stored, and supersede the working copy. */
-void data_finish_draft(struct data *draft);
 
 /* --- data_load.c and commit.c */
 
@@ -136,10 +130,17 @@ void merge_start(struct data *data);
 /* The same if the file's new chunks were uploaded for another key. */
 void merge_upload_again(struct data *data);
 
-/* --- successor.c */
+/* --- truncation.c */
 
-/* All of the inode's data stands for this other file from now on. That can change data->inode. */
-void data_succeed(struct data *data, const struct cairn_meta *meta);
+/* What has happened to the file between the data's pending truncation and this record. It is
+ * META_SAME if there is no such truncation. */
+enum meta_change truncation_compare(const struct data *data, const struct cairn_meta *record);
+/* The truncation yields to another client's version or file. With `is_refused`, its descriptions
+ * get ESTALE. What others have written since remains to be stored. */
+void truncation_give_way(struct data *data, bool is_refused);
+/* Takes in what other clients have appended since the truncation, given the result of a GET.
+ * Continues with commit_send, or ends the task. */
+void truncation_take_appends(struct data *data, struct cairn_result *result);
 
 /* --- pause.c */
 

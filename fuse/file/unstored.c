@@ -1,4 +1,4 @@
-/* Changes move between drafts, working copies and inodes in several steps. So a step only touches
+/* A change takes several steps. So a step only touches
  * the inode, and the records follow before the next reply: first the new ones, then the removals.
  *
  * A writer may have exited by the time of a crash, so its Unix session is noted when it writes. That

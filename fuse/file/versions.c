@@ -1,8 +1,8 @@
-/* Moves a working copy on to a newer version: one that another host has stored, or a draft.
+/* Moves a working copy on to a newer version that another client has stored.
  *
- * Readers come along if the new version begins with all that they can have seen, as tail -f expects.
- * They also follow a log that this host empties beside an appender. Otherwise they stay behind with
- * the old bytes (description.c, O4).
+ * Readers come along after appends and edits, and after a rewrite that begins with all that they can
+ * have seen. After any other rewrite they stay behind with the old bytes, unless the file has a
+ * writer or a lock holder here (description.c, O2).
  *
  * The lists of chunks show whether two versions of a large file differ before the last chunk. An
  * append can replace that chunk just as an edit does, so its bytes and the tail are compared. */
@@ -22,7 +22,7 @@ static uint64_t seen_size(const struct data *data)
 
 static struct data *split_old_version(struct data *data)
 {
-    struct data *old = data_open_copy(data, DATA_OLD_VERSION);
+    struct data *old = data_open_old(data);
     old->meta = data->meta;
     data_handle(old, ON_LOADED);
     old->shown_number = data->inode->shown_number;
@@ -33,56 +33,16 @@ static struct data *split_old_version(struct data *data)
     return old;
 }
 
-static void leave_readers(struct data *data, bool is_extension)
+static void leave_readers(struct data *data)
 {
-    struct data *old = NULL;
-    bool has_locker = false;
+    struct data *old = split_old_version(data);
     LIST_FOR_SAFE(link, &data->descriptions)
     {
-        struct description *description = DESCRIPTION(link);
-        if (description->is_superseded ||
-            (!is_extension && description_keeps_version(description))) {
-            old = old != NULL ? old : split_old_version(data);
-            if (description->is_superseded) {
-                data_handle(old, ON_NAME_TAKEN);
-            }
-            description_move(description, old);
-        } else {
-            has_locker |= description->has_locked;
-        }
+        description_move(DESCRIPTION(link), old);
     }
-    /* tail -F notices a new version by its st_ino. Programs that lock a file compare st_ino to find
- * out whether it still has its name, so it stays the same for them. */
-    if (old != NULL && (old->naming == NAMING_TAKEN || !has_locker)) {
-        data->inode->shown_number =
-            old->naming == NAMING_TAKEN ? data->inode->id : old->shown_number + 1;
-    }
+    data->inode->shown_number = old->shown_number + 1; /* tail -F notices a new version by that */
     data_close(old);
 }
-
-/* With `is_followed`, readers come along even if the new version is no extension. */
-static void move_on(struct data *data, struct buffer *next, const struct cairn_meta *meta,
-                    bool is_extension, bool is_followed)
-{
-    bool had_bytes = data_is_loaded(data);
-    bool has_grown = is_extension && next->size > data_size(data);
-    bool is_same = is_extension && next->size == data_size(data) && !data_is_dirty(data);
-    if (had_bytes) {
-        leave_readers(data, is_extension || is_followed);
-    }
-    buffer_move(&data->buffer, next);
-    data->meta = *meta;
-    data->base_version = meta->version;
-    data->base = (struct buffer_digest){ .size = meta->size };
-    data_handle(data, ON_VERSION_REPLACED);
-    data_handle(data, ON_LOADED);
-    op_queue_wake(&data->progress);
-    if (had_bytes) {
-        pages_note_version(data, (has_grown || is_same) && data->mount->outage.began_us == 0);
-    }
-}
-
-/* --- A stored version */
 
 /* Waits to repeat `step` after EAGAIN. Otherwise the comparison has ended at task->offset. */
 static void end_step(struct data *data, task_step step, int error)
@@ -177,56 +137,28 @@ void task_take_version(struct data *data, struct cairn_result *result, task_step
 void data_adopt(struct data *data)
 {
     struct task *task = data->task;
-    if (data_is_loaded(data) && (!task->is_extension || task->other.size != data_size(data))) {
+    const struct cairn_meta *meta = &task->other_meta;
+    bool had_bytes = data_is_loaded(data);
+    bool has_grown = task->is_extension && task->other.size > data_size(data);
+    bool has_same_bytes = task->is_extension && task->other.size == data_size(data);
+    bool keeps_pages = (has_grown || (has_same_bytes && !data_is_dirty(data))) &&
+                       data->mount->outage.began_us == 0;
+    if (had_bytes && !has_same_bytes) {
         data_handle(data, ON_OVERWRITTEN);
         pages_note_foreign_version(data, task->is_extension ? seen_size(data) : 0);
     }
-    move_on(data, &task->other, &task->other_meta, task->is_extension, false);
-}
-
-/* --- A draft */
-
-static bool is_small_extension(struct data *draft, struct data *working)
-{
-    uint64_t offset = 0;
-    return draft->buffer.content == NULL && working->buffer.content == NULL &&
-           buffer_compare(&draft->buffer, &working->buffer, &offset, data_size(working)) == 0 &&
-           offset == data_size(working);
-}
-
-void data_finish_draft(struct data *draft)
-{
-    struct data *working = data_open(draft->mount, draft->inode);
-    CHECK(draft->role == DATA_DRAFT && working->task == NULL);
-    struct cairn_meta wanted = draft->meta;
-    struct cairn_attributes pending = working->changes.attributes;
-    pending.mask &= META_KEPT_BY_PUT;
-    data_merge_attributes(&wanted.attributes, &pending);
-    data_discard(working);
-    data_handle(working, ON_VERSION_REPLACED);
-    /* It stays a draft if it was written to meanwhile. So it does if its last close may be yet to
- * come, and another draft could get in between. */
-    bool has_others = drafts_end_empty(draft);
-    if (!data_is_dirty(draft) && !(has_others && description_has_hidden(draft))) {
-        /* Emptying a log that is being written makes no new version for tail -f. The draft may have
-         * got the log's next lines already. */
-        bool is_followed = (data_size(draft) == 0 || !draft->draft.has_own_bytes) &&
-                           description_has_appender(working);
-        data_follow_inode(working);
-        move_on(working, &draft->buffer, &draft->meta, is_small_extension(draft, working),
-                is_followed);
-        working->base = draft->base;
-        data_handle(working, draft->freshness == FRESHNESS_OUTDATED ? ON_OUTDATED : ON_CONFIRMED);
-        working->creator = draft->creator;
-        data_handle(draft, ON_UNLOADED);
-        LIST_FOR_SAFE(link, &draft->descriptions)
-        {
-            description_move(DESCRIPTION(link), working);
-        }
+    if (had_bytes && data->readers > 0 && data->writers == 0 && !task->is_extension &&
+        meta_change_since(&data->origin, meta) == META_REWRITTEN) {
+        leave_readers(data);
     }
-    if (!meta_has_same_rights(&wanted, &draft->meta) ||
-        wanted.attributes.flags != draft->meta.attributes.flags) {
-        data_set_attributes(working, &pending); /* they were set after the put was sent */
+    buffer_move(&data->buffer, &task->other);
+    data->meta = data->origin = *meta;
+    data->base_version = meta->version;
+    data->base = (struct buffer_digest){ .size = meta->size };
+    data_handle(data, ON_VERSION_REPLACED);
+    data_handle(data, ON_LOADED);
+    op_queue_wake(&data->progress);
+    if (had_bytes) {
+        pages_note_version(data, keeps_pages);
     }
-    data_close(working);
 }

@@ -71,7 +71,7 @@ struct inode {
     uint64_t target_version, target_time_us;
     /* While the file is open (file/data.h). These are no references. */
     struct data *data;      /* the working copy */
-    struct data *copies;    /* drafts and old versions, newest first */
+    struct data *copies;    /* old versions, newest first */
     struct writers writers; /* whose changes may be unstored (file/former.c) */
     bool is_edited;         /* this mount writes it in place (choose_form in file/data.c) */
     bool has_overwrites;    /* and has changed stored bytes while it was small (file/rechunk.c) */

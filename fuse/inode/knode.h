@@ -30,7 +30,6 @@ struct knode {
     uint64_t attributes_until_us; /* the kernel may cache them until then; 0: it does not */
     uint64_t timed_until_us;      /* the latest timeout of a name, even if revoked; 0: none */
     uint64_t untimed_until_us;    /* it gets no entry timeout until then */
-    uint64_t avoided_until_us;    /* lookups return another knode until then */
     bool is_dead;                 /* the kernel has marked this directory as removed */
 
     /* ops/refusal.c */

@@ -14,7 +14,7 @@
  * notify_route.c explains stand-ins. The child is a process without /dev/fuse, and makes one call.
  * A thread that waits for a reply would keep a killed mount alive. If the child is killed, another
  * repeats its call. The mount runs the child from a thread of its own, so that no recall queues
- * behind it. The search for a file's last close skips the child.
+ * behind it.
  *
  * The simulator has no inotify, and leaves this directory out. */
 #ifndef FUSE_NOTIFY_H

@@ -77,10 +77,9 @@ static void update_rights(const struct notify *notify, const struct inode *inode
 static struct fuse_entry_param knode_entry(const struct notify *notify, struct knode *knode)
 {
     struct fuse_entry_param entry;
-    const struct description *owner = pages_owner(knode);
-    struct data *data = owner != NULL ? owner->data : knode->inode->data;
-    reply_fill_entry(notify->mount, knode, NULL, data, &entry);
-    if (pages_would_show_padding(knode, data)) { /* the kernel never ignores a SETATTR's reply */
+    reply_fill_entry(notify->mount, knode, NULL, &entry);
+    /* The kernel never ignores a SETATTR's reply. */
+    if (pages_would_show_padding(knode, pages_data(knode))) {
         entry.attr.st_size = (off_t)knode->padding_size - 1;
     }
     update_rights(notify, knode->inode, &entry.attr);

@@ -17,11 +17,6 @@ static bool has_rights(const struct creator *creator, const struct stat *file, m
     return creator->uid == 0 || (granted & needed) == needed;
 }
 
-bool creator_may_create(const struct creator *creator, const struct stat *directory)
-{
-    return has_rights(creator, directory, S_IWOTH | S_IXOTH);
-}
-
 bool creator_may_open(const struct creator *creator, const struct stat *file)
 {
     /* The owner could change the mode, and may be meeting its own file after a lost reply. */

@@ -21,7 +21,4 @@ bool creator_may_open(const struct creator *creator, const struct stat *file);
  * creator_may_open, but data written to a private file never goes to another user's file. */
 bool creator_may_adopt(const struct creator *creator, const struct stat *file);
 
-/* Whether the owner, group and mode of a directory let the creator add a name to it. */
-bool creator_may_create(const struct creator *creator, const struct stat *directory);
-
 #endif

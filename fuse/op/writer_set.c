@@ -105,15 +105,3 @@ void writers_add_session(struct writers *writers, pid_t session)
         mem_realloc(writers->sessions, (writers->session_count + 1U) * sizeof session);
     writers->sessions[writers->session_count++] = session;
 }
-
-void writers_copy(struct writers *to, const struct writers *from)
-{
-    to->mount = from->mount != NULL ? from->mount : to->mount;
-    to->is_expelled |= from->is_expelled;
-    for (uint32_t i = 0; i < from->count; i++) {
-        add(to, from->pids[i]);
-    }
-    for (unsigned i = 0; i < from->session_count; i++) {
-        writers_add_session(to, from->sessions[i]);
-    }
-}

@@ -32,8 +32,6 @@ void writers_clear(struct writers *writers);
 void writers_note(struct writers *writers, struct mount *mount, pid_t thread);
 /* If there are too many, the last one becomes SESSION_HIDDEN. */
 void writers_add_session(struct writers *writers, pid_t session);
-/* Adds the processes of `from`, whose changes move to another inode. */
-void writers_copy(struct writers *to, const struct writers *from);
 /* Sets is_expelled if one of the processes is a former holder, and returns it. */
 bool writers_check(struct writers *writers);
 

@@ -1,6 +1,6 @@
 /* GETATTR, and SETATTR without a size.
  *
- * Both go to the file's record even while it has unstored data (file/description.c, O5). A file that
+ * Both go to the file's record even while it has unstored data (file/description.c, O4). A file that
  * has gone since the lookup is described as it was, and changed in memory, as on a disk.
  *
  * A directory's link count is 1, which means "unknown" as on btrfs: the nodes keep no count, and one
@@ -28,7 +28,6 @@
 #include "root_wait.h"
 
 enum {
-    WALK_US = 100 * 1000,    /* from a lookup to the GETATTR of the same call, on a busy host */
     UNSURE_US = 1000 * 1000, /* from a permission check to the OPEN of the same call */
     RAISES_MAX = 4,          /* for one request; a raise can fail, and the file can keep growing */
 };
@@ -38,12 +37,10 @@ struct attr {
     struct knode *knode;
     const struct description *description; /* NULL: the request names none */
     struct refresh refresh;
-    bool was_open;        /* so the refresh follows renames */
-    bool had_cached_name; /* at the start; the request's own refresh may revoke it */
+    bool was_open; /* so the refresh follows renames */
     bool is_missing;
     struct cairn_attributes set;
-    uint32_t withheld_mode; /* or 0 */
-    struct data *raised;    /* a reference while its appends are stored, to raise the size */
+    struct data *raised; /* a reference while its appends are stored, to raise the size */
     op_step after_raise;
     unsigned raises;
     bool has_visited, has_peeked;
@@ -62,18 +59,6 @@ static void attr_finish(struct op *op)
     data_close(self->raised);
 }
 
-/* Whether a path can lead to the knode without a lookup, which would have chosen it for its caller. */
-static bool has_cached_name(const struct knode *knode)
-{
-    LIST_FOR(link, &knode->dentries)
-    {
-        if (dentry_is_timed(DENTRY(link)) && !DENTRY(link)->is_reset) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static struct attr *attr_start(fuse_req_t request, struct knode *knode,
                                const struct fuse_file_info *file)
 {
@@ -82,51 +67,7 @@ static struct attr *attr_start(fuse_req_t request, struct knode *knode,
     self->description = file != NULL && !knode->inode->is_directory ? description_of(file) : NULL;
     self->refresh.inode = knode->inode;
     self->was_open = file_is_open(knode->inode);
-    self->had_cached_name = has_cached_name(knode);
     return self;
-}
-
-/* The data of a removed file is never dirty, so there the description has to tell. */
-static bool has_dropped_draft(const struct description *description)
-{
-    const struct data *data = description->data;
-    return data->role == DATA_DRAFT &&
-           (data_is_local(data) ? description->writing == WRITING_POSTPONED : !data_is_dirty(data));
-}
-
-/* The data that the caller means, or NULL. Even fstat names no description, so the knode decides. */
-static struct data *find_seen(const struct attr *self)
-{
-    const struct knode *knode = self->knode;
-    pid_t caller = self->op.thread;
-    const struct description *owner = pages_owner(knode);
-    if (self->description == NULL && owner != NULL && owner->data->inode != knode->inode) {
-        return owner->data; /* file/description.c, O6 */
-    }
-    if (self->description != NULL || knode->inode->copies == NULL) {
-        return self->description != NULL ? self->description->data : knode->inode->data;
-    }
-    /* A lookup never returns a knode for the sake of an old version. */
-    bool is_looked_up = self->op.started_us < knode->returned_us + WALK_US;
-    const struct description *own = NULL;
-    LIST_FOR(link, &knode->descriptions)
-    {
-        const struct description *at = KNODE_DESCRIPTION(link);
-        bool is_unlikely = at->data->role == DATA_OLD_VERSION && (is_looked_up || own != NULL);
-        is_unlikely |= has_dropped_draft(at);
-        own = caller > 0 && at->sharers.opener == caller && !is_unlikely ? at : own;
-    }
-    const struct description *meant = own != NULL ? own : owner;
-    bool is_by_path = self->had_cached_name || has_cached_name(knode);
-    if (meant != NULL && meant->data->role == DATA_DRAFT) {
-        /* The caller may have passed a cached name that has expired since. */
-        bool was_cached = self->op.started_us < knode->timed_until_us + WALK_US;
-        is_by_path = meant->sharers.opener != caller && (was_cached || is_looked_up);
-    }
-    if (meant != NULL && !is_by_path) {
-        return meant->data;
-    }
-    return (self->set.mask != 0 ? drafts_or_data_to_change : drafts_or_data)(knode->inode, caller);
 }
 
 /* Takes in the result of a refresh or a change. Returns the error that is left. */
@@ -182,12 +123,12 @@ static void raise_size(struct attr *self, struct data *data, op_step step)
 static bool getattr_must_raise(const struct attr *self, struct data *data)
 {
     return must_raise(self, data) && (pages_would_show_padding(self->knode, data) ||
-                                      !reply_has_new_rights(self->op.mount, self->knode, data));
+                                      !reply_has_new_rights(self->op.mount, self->knode));
 }
 
 static bool withholds_rights(const struct attr *self)
 {
-    return self->raises > 0 && reply_has_new_rights(self->op.mount, self->knode, find_seen(self));
+    return self->raises > 0 && reply_has_new_rights(self->op.mount, self->knode);
 }
 
 static void getattr_end(struct attr *self, bool may_cache)
@@ -197,7 +138,7 @@ static void getattr_end(struct attr *self, bool may_cache)
     if (may_cache && knode->inode->number == INODE_ROOT) {
         self->op.mount->outage.root_silent_until_us = 0;
     }
-    reply_attr(&self->op, knode, find_seen(self), may_cache);
+    reply_attr(&self->op, knode, may_cache);
     if (is_unsure) {
         knode->mode = 0; /* they are still new to the kernel */
         knode->unsure_until_us = clock_now_us() + UNSURE_US;
@@ -227,13 +168,13 @@ static void getattr_reply(struct op *op, int error)
         op_poll(op, getattr_reply);
     } else if (gave != CALLER_GAVE_DESCRIPTOR) {
         op_refuse(op, self->knode);
-    } else if (!replay_correct_size(op, self->knode, find_seen(self)) ||
+    } else if (!replay_correct_size(op, self->knode) ||
                revisit_awaits_peek(op, self->knode, &self->has_peeked)) {
         op_poll(op, getattr_reply);
-    } else if (getattr_must_raise(self, find_seen(self))) {
-        raise_size(self, find_seen(self), getattr_reply);
+    } else if (getattr_must_raise(self, pages_data(self->knode))) {
+        raise_size(self, pages_data(self->knode), getattr_reply);
     } else if (self->raises < RAISES_MAX &&
-               reply_must_await_drop(op->mount, self->knode, find_seen(self))) {
+               reply_must_await_drop(op->mount, self->knode)) {
         self->raises++; /* the kernel ignores this reply, as after a raise */
         op_await_pages(op, self->knode->inode, getattr_reply);
     } else if (self->description == NULL && !self->has_visited && withholds_rights(self)) {
@@ -321,7 +262,7 @@ static void getattr_refreshed(struct op *op, int error)
         bool is_stale_root = inode->number == INODE_ROOT && op->mount->outage.is_allowed &&
                              (error == EIO || op->is_expired);
         error = note_result(self, error);
-        bool is_known = is_stale_root || (error == EIO && data_is_changed(find_seen(self)));
+        bool is_known = is_stale_root || (error == EIO && data_is_changed(pages_data(self->knode)));
         getattr_reply(op, is_known ? 0 : error);
         return;
     }
@@ -332,7 +273,8 @@ static void getattr_refreshed(struct op *op, int error)
         directory_found(self);
     } else if (self->description == NULL && file_is_kept_behind(inode)) {
         op_poll(op, getattr_refreshed);
-    } else if (data != NULL && !data_is_ready(data) && has_readers(self, data)) {
+    } else if (truncation_is_behind(data) ||
+               (data != NULL && !data_is_ready(data) && has_readers(self, data))) {
         op_data(op, data, DATA_REFRESH, getattr_reply);
     } else {
         getattr_reply(op, 0);
@@ -353,18 +295,18 @@ void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
     }
     struct attr *self = attr_start(request, knode, file);
     if (revisit_note_getattr(&self->op, knode)) {
-        reply_owners_size(&self->op, knode);
+        reply_size(&self->op, knode);
         return;
     }
     root_wait_limit(&self->op, knode->inode);
-    struct data *data = find_seen(self);
+    struct data *data = pages_data(self->knode);
     /* The link count is in another key, which only a refresh reads. */
     bool needs_count =
         self->description == NULL && knode->inode->parent == self->op.mount->inodes.linked;
     /* A request with a description is for the size alone. */
     bool is_known = data_is_changed(data) ? data_is_unstored(data) || self->description != NULL
                                           : data != NULL && !needs_count && data_is_current(data);
-    if (file_may_hide_other(data, self->op.thread)) {
+    if (file_may_hide_other(data)) {
         op_data(&self->op, data, DATA_REFRESH, new_file_refreshed);
     } else if (is_known || file_is_unstored(knode->inode)) {
         getattr_reply(&self->op, 0);
@@ -384,23 +326,22 @@ static bool is_replacement(const struct data *data)
 }
 
 /* The writer of a replacement means the new contents. The old ones must not become readable or
- * set-ID meanwhile. Returns the bits of the mode that must therefore wait for the commit. */
-static uint32_t find_early_bits(const struct attr *self, const struct data *data)
+ * set-ID meanwhile. So such a mode waits until the replacement is stored. */
+static bool would_expose_old_bytes(const struct attr *self, const struct data *data)
 {
     const struct inode *inode = self->knode->inode;
     struct stat stored;
     mount_stat(self->op.mount, inode, &inode->meta, &stored);
     uint32_t added = self->set.mode & ~stored.st_mode & (S_ISUID | S_ISGID | S_IRGRP | S_IROTH);
-    return is_replacement(data) && stored.st_size > 0 ? added : 0;
+    return is_replacement(data) && stored.st_size > 0 && added != 0;
 }
 
 /* The change is made, so an error only ends the wait. */
 static void setattr_reply(struct op *op, int error)
 {
     struct attr *self = OP_STATE(struct attr, op);
-    const struct description *owner = pages_owner(self->knode);
-    if (error == 0 && owner != NULL && must_raise(self, owner->data)) {
-        raise_size(self, owner->data, setattr_reply);
+    if (error == 0 && must_raise(self, pages_data(self->knode))) {
+        raise_size(self, pages_data(self->knode), setattr_reply);
     } else {
         reply_setattr(op, self->knode);
     }
@@ -427,21 +368,10 @@ static void setattr_done(struct op *op, int error)
     }
     file_note_attributes(&self->refresh, &self->set, !self->is_missing);
     own_change_write(op->mount, inode, self->refresh.written_version);
-    struct data *seen = find_seen(self);
-    if (self->withheld_mode != 0 && (!is_replacement(seen) || seen->task != NULL)) {
-        self->set.mode = self->withheld_mode; /* the replacement was finished meanwhile */
-        self->withheld_mode = 0;
-        op_change_inode(op, &self->refresh, &self->set, false, setattr_done);
-        return;
-    }
-    if (self->withheld_mode != 0) {
-        seen->withheld_mode = self->withheld_mode;
-        seen->interim_mode = self->set.mode;
-    }
-    if ((self->set.mask & CAIRN_ATTR_MTIME) && data_is_changed(seen)) {
+    if ((self->set.mask & CAIRN_ATTR_MTIME) && data_is_changed(inode->data)) {
         self->set.mask = CAIRN_ATTR_MTIME;
-        data_set_attributes(seen, &self->set); /* or its commit would move the time */
-        data_note_label(seen, op_label(op));
+        data_set_attributes(inode->data, &self->set); /* or its commit would move the time */
+        data_note_label(inode->data, op_label(op));
     }
     setattr_reply(op, 0);
 }
@@ -476,7 +406,7 @@ static void setattr_begin(struct op *op, int error)
  * fchown and futimens cost no request. */
 static bool goes_with_commit(const struct attr *self, const struct data *data)
 {
-    if (data == NULL || data_is_unstored(data) || data->naming == NAMING_TAKEN) {
+    if (data == NULL || data_is_unstored(data)) {
         return data != NULL;
     }
     bool is_being_made = data_is_new(data) && data->base.size == 0 && data->writers > 0 &&
@@ -540,21 +470,14 @@ void ops_setattr(fuse_req_t request, fuse_ino_t number, struct stat *stat, int t
     }
     struct attr *self = attr_start(request, knode, file);
     self->set = set;
-    struct data *data = find_seen(self);
+    struct data *data = inode->data;
     if (goes_with_commit(self, data)) {
         data_set_attributes(data, &set);
         data_note_label(data, op_label(&self->op));
         setattr_reply(&self->op, 0);
-        return;
+    } else if (would_expose_old_bytes(self, data)) {
+        op_data(&self->op, data, DATA_COMMIT, setattr_begin);
+    } else {
+        setattr_begin(&self->op, 0);
     }
-    uint32_t early_bits = find_early_bits(self, data);
-    if (early_bits != 0 && self->op.mount->is_inplace) {
-        op_data(&self->op, data, DATA_COMMIT, setattr_begin); /* it need not stay whole */
-        return;
-    }
-    if (early_bits != 0) {
-        self->withheld_mode = self->set.mode;
-        self->set.mode &= ~early_bits;
-    }
-    setattr_begin(&self->op, 0);
 }

@@ -1,16 +1,6 @@
 /* FSYNC, FLUSH and RELEASE.
  *
- * The kernel sends a FLUSH for every descriptor that is closed, also for copies: a shell makes some
- * for each redirection, and every child closes those that it has inherited. Only the last FLUSH
- * commits, so that a file that several commands write appears whole. /proc shows whether it is the
- * last (sys/sharers.c). RELEASE follows the last close for certain, but no program waits for it, so
- * it stores only what a FLUSH has left. Orphans do not keep a draft open (file/orphans.c).
- *
- * A thread cannot know that another one is starting a child, which has a copy of every descriptor
- * until its exec. So a FLUSH waits for such copies to go, and then for the commit.
- *
- * If /proc hides the writer, every FLUSH commits, except that a truncation is not stored before a
- * write has followed it.
+ * file/custody.c says which FLUSH stores the file. RELEASE stores only what the FLUSHes have left.
  *
  * A close or fsync that fails drops nothing. The mount keeps trying (file/backlog.c).
  *
@@ -21,9 +11,9 @@
 #include "file_lock.h"
 #include "fuse/file/background.h"
 #include "fuse/file/backlog.h"
+#include "fuse/file/custody.h"
 #include "fuse/file/damage.h"
 #include "fuse/file/description.h"
-#include "fuse/file/orphans.h"
 #include "fuse/file/pages.h"
 #include "fuse/file/pause.h"
 #include "fuse/file/writeback.h"
@@ -35,9 +25,6 @@
 
 /* A file that was just written is often renamed next, which an entry timeout would delay. */
 enum { UNTIMED_US = 100 * 1000 };
-
-/* A child that has not called exec by then shares the file. */
-enum { SPAWN_US = 1000 * 1000, SPAWN_POLL_US = 500 };
 
 struct sync {
     struct op op;
@@ -55,7 +42,7 @@ static bool has_failed(struct op *op, int error)
     return op_failed(op, error);
 }
 
-/* A finished draft has replaced the bytes of other descriptions. */
+/* A merge may have changed the bytes that local programs see. */
 static void committed(struct op *op, int error)
 {
     struct description *description = OP_STATE(struct sync, op)->description;
@@ -71,7 +58,6 @@ static int known_result(const struct description *description, bool is_close)
     if (description->is_stale) {
         return ESTALE;
     }
-    /* fsync may come through any descriptor. Only its writer's processes have one of a draft. */
     bool may_store = !is_close || description_may_store(description);
     return data_needs_commit(data) && may_store ? -1 : data->lost_error;
 }
@@ -148,66 +134,22 @@ void ops_fsync(fuse_req_t request, fuse_ino_t number, int only_data, struct fuse
     database_admit_sync(request, &(struct shm_call){ .handle = sync_region, .file = *file });
 }
 
-static bool may_be_spawning(const struct description *description, pid_t closing)
-{
-    struct held_file file = { .device = description->data->mount->device,
-                              .shown = description->knode->shown,
-                              .is_append = description->is_append,
-                              .can_read = description_can_read(description),
-                              .is_only_writer = true };
-    return !description->is_hidden &&
-           sharers_may_be_spawning(&description->sharers, closing, &file);
-}
-
-/* The child's own FLUSH finds out that it is the last. */
-static void await_spawn(struct op *op, int error)
-{
-    struct description *description = OP_STATE(struct sync, op)->description;
-    uint64_t waited_us = clock_now_us() - op->started_us;
-    if (op_failed(op, error)) {
-        return;
-    }
-    if (description->closing == CLOSING_ALL || !data_needs_commit(description->data)) {
-        op->is_close = true;
-        shutdown_watch(op->mount);
-        op_await_writeback(op, commit_in_order);
-    } else if (waited_us < SPAWN_US && may_be_spawning(description, op->thread)) {
-        op_sleep(op, SPAWN_POLL_US + waited_us / 4, await_spawn);
-    } else {
-        op_fail(op, 0);
-    }
-}
-
 void ops_flush(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file)
 {
     struct description *description = description_of(file);
-    description_handle(description, FD_LAST_CLOSED); /* unless /proc shows a copy */
+    bool must_store = custody_note_close(description, fuse_req_ctx(request)->pid);
     shutdown_watch(mount_of(request));
     if (lock_flush(request, file)) {
         return;
     }
-    const struct data *data = description->data;
-    /* An empty draft that was dropped begins again with its next write. */
-    bool is_unfinished = data_needs_commit(data) || data->role == DATA_DRAFT;
-    pid_t sharer = is_unfinished && !description->is_stale
-                       ? description_find_copy(description, fuse_req_ctx(request)->pid, 0)
-                       : 0;
-    if (sharer != 0) {
-        description_handle(description, FD_COPY_CLOSED);
-    }
-    description->sharers.descriptors = 0; /* a second FLUSH proves that there were copies */
-    if (sharer == 0 || orphans_note_close(description, sharer) || !data_needs_commit(data)) {
+    if (must_store || description->is_stale) {
         commit(request, description, true);
-    } else if (may_be_spawning(description, fuse_req_ctx(request)->pid)) {
-        struct sync *self = OP_START(struct sync, request, NULL);
-        self->description = description;
-        op_sleep(&self->op, SPAWN_POLL_US, await_spawn);
     } else {
         fuse_reply_err(request, 0);
     }
 }
 
-/* `is_late`: no FLUSH was known to be the last.
+/* `is_late`: no FLUSH has stored its last write.
  *
  * A rewrite whose write has failed ends with the last description that has taken part in it. For
  * those that merely have the file open, it would hide the stored versions, even under a lock. */
@@ -232,7 +174,7 @@ void ops_release(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
     if (has_written) {
         description->knode->untimed_until_us = clock_now_us() + UNTIMED_US;
     }
-    bool is_late = has_written && description->closing != CLOSING_ALL;
+    bool is_late = has_written && !description->is_flushed;
     lock_release(file);
     description_close(description);
     if (!is_late || !writeback_start_late(data)) {

@@ -44,25 +44,20 @@ static void create_reply(struct create *self, bool truncates)
     struct knode *knode =
         self->knode != NULL ? self->knode : reply_new_knode(op->mount, inode, &self->name);
     if (!self->opens) {
-        reply_entry(op, knode, NULL, self->data);
+        reply_entry(op, knode, NULL);
         return;
     }
     struct cairn_meta meta = data_show(self->data);
     struct opener opener = opener_of(op, self->file.flags, inode, &meta);
-    bool needs_draft =
-        truncates && description_needs_draft(self->data, self->file.flags, op->thread);
-    struct data *data = needs_draft ? data_open_copy(self->data, DATA_DRAFT) : data_ref(self->data);
-    struct description *description = description_open(knode, data, &self->file, &opener);
-    data_close(data);
+    struct description *description = description_open(knode, self->data, &self->file, &opener);
     if (truncates) {
-        file_truncate_at_open(op, description);
+        file_truncate_at_open(op, description, false);
+    } else if (truncation_is_pending(self->data) && (self->file.flags & O_TRUNC)) {
+        description_handle(description, FD_TRUNCATED); /* data_create has done that */
     }
     struct fuse_entry_param entry;
-    reply_fill_entry(op->mount, knode, NULL, data, &entry);
+    reply_fill_entry(op->mount, knode, NULL, &entry);
     pages_note_open(description);
-    if (!truncates && (self->file.flags & (O_TRUNC | O_EXCL)) == O_TRUNC) {
-        description_handle(description, FD_CREATED_TRUNCATING);
-    }
     if (fuse_reply_create(op->request, &entry, &self->file) != 0) {
         knode_forget(op->mount, knode, 1);
         description_close(description);

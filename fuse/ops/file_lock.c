@@ -11,7 +11,6 @@
 #include <sys/file.h>
 
 #include "client/file_access.h"
-#include "fuse/file/background.h"
 #include "fuse/file/backlog.h"
 #include "fuse/file/holder.h"
 #include "fuse/file/lock_place.h"
@@ -174,13 +173,12 @@ static void refreshed(struct op *op, int error)
         prepared(op, error);
         return;
     }
-    if (description->data->role == DATA_OLD_VERSION && !description->is_superseded &&
-        data_is_loaded(working) && working->inode == description->data->inode) {
-        description_move(description, working);
-    }
-    if (description->data == working && pages_await_chunk(description->knode, working)) {
+    if (data_is_loaded(working) && pages_await_chunk(description->knode, working)) {
         op_data_progress(op, working, refreshed);
         return;
+    }
+    if (data_is_loaded(working)) {
+        pages_rejoin(description->knode, working);
     }
     if (self->request.lock.is_write) {
         pages_note_write_lock(description, self->request.lock.first, self->request.lock.last);
@@ -339,9 +337,6 @@ static void taken(struct lock_request *request, int error)
         holder_note_exclusive(request->locker, op->thread);
     } else if (error == 0) {
         holder_note_shared(request->locker, op->thread);
-    }
-    if (error == 0) {
-        background_note_change(self->placing.data); /* a pid file is stored while it is locked */
     }
     op_fail(op, error);
 }

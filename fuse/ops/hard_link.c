@@ -52,8 +52,7 @@ static void link_read(struct op *op, int error)
         inode == self->knode->inode ? self->knode : reply_new_knode(op->mount, inode, &self->name);
     own_change_name(op->mount, self->name.directory, self->name.text, inode);
     writeback_note_name(op->mount, self->name.directory, self->name.text);
-    const struct description *owner = pages_owner(knode);
-    reply_entry(op, knode, NULL, owner != NULL ? owner->data : inode->data);
+    reply_entry(op, knode, NULL);
 }
 
 static int link_errno(int status)

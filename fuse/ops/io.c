@@ -9,7 +9,7 @@
 
 #include "base/mem.h"
 #include "client/large/content_local.h"
-#include "fuse/file/carry.h"
+#include "fuse/file/custody.h"
 #include "fuse/file/description.h"
 #include "fuse/file/pages.h"
 #include "fuse/file/twins.h"
@@ -44,7 +44,6 @@ struct io {
     /* WRITE and FALLOCATE */
     struct data_write write;
     bool must_store;
-    struct carry carry;
     uint64_t zeros_start, zeros_end, grows_to;
 };
 
@@ -68,7 +67,6 @@ static void io_finish(struct op *op)
 {
     struct io *self = OP_STATE(struct io, op);
     use_data(self, NULL);
-    carry_end(&self->carry);
     if (self->write.kind != DATA_CLEAN && !self->is_page) {
         pages_end_write(self->description);
     }
@@ -259,7 +257,7 @@ static void read_admitted(fuse_req_t request, struct shm_call *call)
     uint64_t end = (uint64_t)offset + size;
     bool is_page = call->file.lock_owner == 0;
     bool must_ask = may_have_grown(description, (uint64_t)offset, end) || !data_is_ready(data) ||
-                    file_may_hide_other(data, fuse_req_ctx(request)->pid);
+                    file_may_hide_other(data);
     if (!must_ask && data->buffer.content == NULL && !meets_resize(description, end) &&
         !meets_appends(description, end) &&
         (!is_page ||
@@ -290,15 +288,6 @@ void ops_read(fuse_req_t request, fuse_ino_t number, size_t size, off_t offset,
 }
 
 /* --- Write */
-
-/* What a description writes after its own truncation is a part of another replacement, unless it
- * appends. A mapped page has bytes of the old file, and may have been changed before the truncation. */
-static bool reaches_drafts(const struct description *description, enum data_change kind,
-                           bool is_page)
-{
-    return carry_has_drafts(description->data) && !is_page &&
-           (kind == DATA_APPENDED || !description_has_truncated(description));
-}
 
 static int write_bytes(fuse_req_t request, struct description *description, struct data *data,
                        struct data_write *write, bool is_page)
@@ -336,12 +325,8 @@ static int write_bytes(fuse_req_t request, struct description *description, stru
         pages_note_change(data, knode, is_applied);
     }
     if (error == 0 && !is_page) {
-        description->position = write->offset + write->size;
-        description_handle(description, FD_WRITTEN);
+        custody_note_write(description, fuse_req_ctx(request)->pid);
         file_drop_privileges(request, data);
-        if (carry_has_drafts(data) && !reaches_drafts(description, write->kind, false)) {
-            drafts_yield_to_write(data, fuse_req_ctx(request)->pid);
-        }
     }
     return error;
 }
@@ -409,59 +394,19 @@ static void write_done(struct io *self)
     }
 }
 
-static void note_carried(struct op *op, struct data *draft)
-{
-    file_drop_privileges(op->request, draft);
-    pages_note_change(draft, NULL, false);
-}
-
-/* An open draft that cannot take the bytes is torn, and its own writer gets the error. */
-static int write_to_draft(struct op *op, struct data *draft, bool is_again)
-{
-    struct io *self = OP_STATE(struct io, op);
-    self->write.done = is_again ? self->write.done : 0;
-    use_data(self, draft);
-    int error = data_write(draft, &self->write);
-    if (error == EAGAIN) {
-        return EAGAIN;
-    }
-    note_carried(op, draft);
-    return draft->torn_error != 0 ? 0 : error;
-}
-
-static void write_to_drafts(struct op *op, int error)
-{
-    struct io *self = OP_STATE(struct io, op);
-    error = error != 0 ? error
-                       : carry_finish(&self->carry, op, &self->description->opener.label,
-                                      write_to_draft, write_to_drafts);
-    if (error != EAGAIN && !op_failed(op, error)) {
-        write_done(self);
-    }
-}
-
-/* An edit of a file whose name another one has taken should fail now, and not at the close. */
-static bool is_ready_for(const struct data *data, const struct data_write *write)
+/* A write to a file whose name another one has taken should fail now, and not at the close. */
+static bool is_ready_for_write(const struct data *data)
 {
     const struct inode *inode = data->inode;
-    if (write->kind == DATA_REPLACED || (write->kind == DATA_APPENDED && inode->is_detached)) {
-        return data_is_loaded(data);
-    }
     return data_is_ready(data) &&
-           (write->kind == DATA_APPENDED || !inode->is_displaced || data_is_changed(data));
+           (!(inode->is_displaced || inode->is_detached) || data_is_changed(data));
 }
 
 static void write_loaded(struct op *op, int error)
 {
     struct io *self = OP_STATE(struct io, op);
-    use_data(self, self->description->data);
     struct data *data = self->data;
-    /* An appender continues in the file that has taken the name, if there is one. */
-    if (op_failed(op, error == ESTALE && self->write.kind == DATA_APPENDED ? 0 : error)) {
-        return;
-    }
-    if (reaches_drafts(self->description, self->write.kind, self->is_page) &&
-        carry_begin(&self->carry, op, data, write_loaded) == EAGAIN) {
+    if (op_failed(op, error)) {
         return;
     }
     error = write_bytes(op->request, self->description, data, &self->write, self->is_page);
@@ -470,19 +415,18 @@ static void write_loaded(struct op *op, int error)
     } else if (may_find_newer_chunks(self, error)) {
         self->has_refreshed = true;
         op_data(op, data, DATA_REFRESH, write_loaded);
-    } else {
-        write_to_drafts(op, error);
+    } else if (!op_failed(op, error)) {
+        write_done(self);
     }
 }
 
 /* fcntl can set or clear O_APPEND after the open. A write through the pages has its place there
- * already. A replacement in the working copy must not become a log, which is stored unfinished. */
+ * already. A rewrite must not become a log, which is stored unfinished. */
 static bool write_appends(const struct description *description, int flags)
 {
-    bool is_in_place =
-        description_has_truncated(description) && description->data->role != DATA_DRAFT;
     return (flags & O_APPEND) &&
-           (description->is_append || (description->caching == CACHING_DIRECT && !is_in_place));
+           (description->is_append ||
+            (description->caching == CACHING_DIRECT && !description_has_truncated(description)));
 }
 
 void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t size, off_t offset,
@@ -508,15 +452,14 @@ void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t 
      * but this reply delays the exit of a process that has a mapping. */
     bool must_store =
         file->writepage
-            ? description->closing == CLOSING_ALL || data->changes.ranges.count > PAGE_RANGES_MAX
+            ? description->is_flushed || data->changes.ranges.count > PAGE_RANGES_MAX
             : description->caching == CACHING_DIRECT && (file->flags & (O_SYNC | O_DSYNC));
     if (write.kind == DATA_APPENDED) {
         pages_begin_append(description, write.offset);
     }
-    bool is_ready = is_ready_for(data, &write);
-    int error = is_ready && !reaches_drafts(description, write.kind, file->writepage)
-                    ? write_bytes(request, description, data, &write, file->writepage)
-                    : EAGAIN;
+    bool is_ready = is_ready_for_write(data);
+    int error =
+        is_ready ? write_bytes(request, description, data, &write, file->writepage) : EAGAIN;
     if (error != 0 && error != EAGAIN) {
         pages_end_write(description);
         fuse_reply_err(request, error);
@@ -535,7 +478,7 @@ void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t 
     self->op.is_close = self->is_page;
     if (error == EAGAIN) {
         self->write.bytes = self->bytes = mem_alloc(size);
-        memcpy(self->bytes, bytes, size); /* a draft that begins meanwhile needs all of them */
+        memcpy(self->bytes, bytes, size);
     }
     if (!is_ready) {
         op_data(&self->op, data, DATA_REFRESH, write_loaded);
@@ -569,40 +512,13 @@ static int allocate_in(struct io *self, struct data *data)
     return error;
 }
 
-static int allocate_in_draft(struct op *op, struct data *draft, bool is_again)
-{
-    struct io *self = OP_STATE(struct io, op);
-    self->offset = is_again ? self->offset : self->zeros_start;
-    int error = allocate_in(self, draft);
-    if (error != EAGAIN) {
-        note_carried(op, draft);
-    }
-    return error;
-}
-
-static void allocate_in_drafts(struct op *op, int error)
-{
-    struct io *self = OP_STATE(struct io, op);
-    error = error != 0 ? error
-                       : carry_finish(&self->carry, op, &self->description->opener.label,
-                                      allocate_in_draft, allocate_in_drafts);
-    if (error != EAGAIN && !op_failed(op, error)) {
-        op_await_pages(op, self->data->inode, op_fail);
-    }
-}
-
 static void allocate(struct op *op, int error)
 {
     struct io *self = OP_STATE(struct io, op);
     struct description *description = self->description;
-    use_data(self, description->data);
     struct data *data = self->data;
     enum data_change kind = description_change_kind(description);
     error = error != 0 ? error : description_write_error(description);
-    if (error == 0 && reaches_drafts(description, kind, false) &&
-        carry_begin(&self->carry, op, data, allocate) == EAGAIN) {
-        return;
-    }
     error = error != 0 ? error : allocate_in(self, data);
     if (error == EAGAIN) {
         data_note_label(data, &description->opener.label); /* a part may be stored meanwhile */
@@ -612,7 +528,7 @@ static void allocate(struct op *op, int error)
         description_note_change(description, kind);
         twins_note_zeros(description->knode->twins, self->zeros_start, self->zeros_end);
         pages_note_change(data, description->knode, true);
-        allocate_in_drafts(op, 0);
+        op_await_pages(op, data->inode, op_fail);
     }
 }
 

@@ -73,28 +73,12 @@ static void lookup_again(struct op *op, int error)
 
 /* --- Choose */
 
-/* A truncating open that could not be refused shares its knode with the owner. Its writes then
- * change the kernel's size, at which a later opener's appends and splices would begin or end. */
-static bool has_other_draft(const struct knode *knode, const struct data *data)
-{
-    LIST_FOR(link, &knode->descriptions)
-    {
-        const struct data *used = KNODE_DESCRIPTION(link)->data;
-        if (used != data && used->role == DATA_DRAFT) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* How well the knode suits a caller that sees `data`; 0: not at all. A retry may be a truncating
- * open, so it stays away from readers, unless it would lose a shared mapping. */
-static int suitability(const struct lookup *self, const struct knode *knode,
-                       const struct data *data)
+/* How well the knode suits the caller; 0: not at all. */
+static int suitability(const struct lookup *self, const struct knode *knode)
 {
     const struct mount *mount = self->op.mount;
     const struct description *owner = pages_owner(knode);
-    if (knode->is_dead || clock_now_us() < knode->avoided_until_us) {
+    if (knode->is_dead || pages_are_retired(knode)) {
         return 0;
     }
     if (owner == NULL) {
@@ -104,45 +88,34 @@ static int suitability(const struct lookup *self, const struct knode *knode,
         return knode_is_awaited(knode) ||
                !(has_lost_name || (self->is_protected && !cache_covers_name(mount->cache, knode)));
     }
-    if (owner->data != data) {
-        return 0;
-    }
-    bool avoids_readers =
-        has_other_draft(knode, data) ||
-        (self->is_protected && refusal_was_in(mount, self->name.parent, self->name.text));
-    return pages_may_be_written(knode, data) ? 4
-           : !description_can_read(owner)    ? 2
-           : avoids_readers                  ? 0
-                                             : 3;
+    return pages_may_be_written(knode) ? 4 : description_can_read(owner) ? 3 : 2;
 }
 
-static struct knode *find_best(const struct lookup *self, const struct inode *inode,
-                               const struct data *data)
+static struct knode *find_best(const struct lookup *self, const struct inode *inode)
 {
+    const struct data *data = inode->data;
     struct knode *best = NULL;
     int best_score = 0, count = 0;
     const struct list *link = inode->knodes.next;
     for (; link != &inode->knodes && count < CANDIDATES_MAX; link = link->next, count++) {
-        int score = suitability(self, KNODE(link), data);
+        int score = suitability(self, KNODE(link));
         best = score > best_score ? KNODE(link) : best;
         best_score = score > best_score ? score : best_score;
     }
     if (best_score < 2 && data != NULL && !list_is_empty(&data->descriptions)) {
         struct knode *open = DESCRIPTION(data->descriptions.next)->knode;
-        bool is_own = open->inode == inode; /* file/description.c, O6 */
-        best = is_own && suitability(self, open, data) > 0 ? open : best;
+        best = suitability(self, open) > 0 ? open : best;
     }
     return best;
 }
 
 /* A knode that has no other name. */
-static struct knode *find_separate(struct lookup *self, struct inode *inode,
-                                   const struct data *data)
+static struct knode *find_separate(struct lookup *self, struct inode *inode)
 {
     const struct name *name = &self->name;
     const struct dentry *at = dentry_first(self->op.mount, name->parent, name->text);
     for (; at != NULL; at = at->next) {
-        if (at->knode->inode == inode && suitability(self, at->knode, data) > 0 &&
+        if (at->knode->inode == inode && suitability(self, at->knode) > 0 &&
             knode_may_have_name(at->knode, name->parent, name->text)) {
             return at->knode;
         }
@@ -268,15 +241,14 @@ static void lookup_reply(struct lookup *self, struct knode *knode, bool may_rena
                                 : NULL;
     knode_place(knode, name->parent, name->text);
     bool may_cache = is_plain && !may_have_moved && retry == REFUSAL_NO_RETRY;
-    reply_entry(op, knode, may_cache ? dentry : NULL, drafts_or_data(inode, op->thread));
+    reply_entry(op, knode, may_cache ? dentry : NULL);
 }
 
 static void choose(struct lookup *self, struct inode *inode)
 {
     struct op *op = &self->op;
-    const struct data *data = drafts_or_data(inode, op->thread);
     struct knode *visited = revisit_knode(op, inode);
-    struct knode *best = visited != NULL ? visited : find_best(self, inode, data);
+    struct knode *best = visited != NULL ? visited : find_best(self, inode);
     bool is_plain = best == NULL || knode_may_have_name(best, self->name.parent, self->name.text);
     enum caller_gave gave = visited != NULL ? CALLER_GAVE_NAME
                             : is_plain      ? CALLER_IS_HIDDEN
@@ -287,7 +259,7 @@ static void choose(struct lookup *self, struct inode *inode)
     if (verdict == VERDICT_WAITS) {
         return;
     }
-    struct knode *knode = verdict == VERDICT_SHARES ? best : find_separate(self, inode, data);
+    struct knode *knode = verdict == VERDICT_SHARES ? best : find_separate(self, inode);
     if (inode->is_directory &&
         (verdict == VERDICT_SHARES || best == NULL ||
          (verdict == VERDICT_SEPARATE && !knode_is_in_place(op->mount, best)))) {
@@ -334,7 +306,7 @@ static bool needs_value(const struct lookup *self, const struct inode *inode)
     if (S_ISLNK(inode->type)) {
         return inode->meta.size < PATH_MAX && !inode_has_current_target(inode);
     }
-    return self->is_protected || data_is_behind(inode->data);
+    return self->is_protected || data_is_behind(inode->data) || truncation_is_behind(inode->data);
 }
 
 static void load(struct lookup *self, struct inode *inode)
@@ -359,6 +331,8 @@ static void load(struct lookup *self, struct inode *inode)
     self->data_name_serial = inode->name_serial;
     if (self->loads++ >= LOADS_MAX) {
         choose(self, inode);
+    } else if (truncation_is_behind(data)) {
+        op_data(op, data, DATA_REFRESH, lookup_loaded);
     } else if (data_is_ready(data)) {
         lookup_loaded(op, 0);
     } else {

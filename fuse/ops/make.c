@@ -23,7 +23,6 @@
 #include "fuse/op/errors.h"
 #include "fuse/op/own_change.h"
 #include "fuse/shm/database.h"
-#include "fuse/sys/process.h"
 #include "handlers.h"
 #include "open_files.h"
 #include "reply.h"
@@ -59,7 +58,7 @@ static void make_reply(struct make *self, const struct cairn_meta *meta)
     struct knode *knode = reply_new_knode(mount, inode, &self->name);
     knode_prefer(knode);
     own_change_write(mount, inode, meta != NULL ? meta->version : 0);
-    reply_entry(&self->op, knode, NULL, NULL);
+    reply_entry(&self->op, knode, NULL);
 }
 
 static void make_stored(struct make *self)
@@ -84,32 +83,19 @@ static void pages_reloaded(struct op *op, int error)
     }
 }
 
-/* A thread that has ended, or that /proc does not show, may have been one of the caller's. */
-static bool may_be_callers(const struct description *description, pid_t thread)
-{
-    struct process opener, caller;
-    return description->sharers.opener == thread ||
-           !process_inspect(description->sharers.opener, &opener) ||
-           (process_inspect(thread, &caller) && caller.pid == opener.pid);
-}
-
-/* The caller's readers follow the working copy from now on (file/description.c, O4). */
-static void take_readers(struct data *working, pid_t thread)
+/* The readers follow the working copy from now on (file/description.c, O2). */
+static void take_readers(struct data *working)
 {
     LIST_FOR(knode, &working->inode->knodes)
     {
+        pages_rejoin(KNODE(knode), working);
         LIST_FOR(link, &KNODE(knode)->descriptions)
         {
             struct description *at = KNODE_DESCRIPTION(link);
-            if (description_can_write(at) || at->is_superseded || at->data->role == DATA_DRAFT ||
-                at->data->inode != working->inode || !may_be_callers(at, thread)) {
-                continue;
+            if (!description_can_write(at)) {
+                description_note_lock(at);
+                pages_note_lock(at);
             }
-            description_note_lock(at);
-            if (at->data != working) {
-                description_move(at, working);
-            }
-            pages_note_lock(at);
         }
     }
 }
@@ -119,7 +105,7 @@ static void locked_refreshed(struct op *op, int error)
     struct data *working = OP_STATE(struct make, op)->locked;
     if (error == ESTALE || !op_failed(op, error)) {
         if (data_is_loaded(working)) {
-            take_readers(working, op->thread);
+            take_readers(working);
         }
         op_await_pages(op, working->inode, pages_reloaded);
     }

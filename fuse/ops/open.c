@@ -1,13 +1,12 @@
-/* OPEN. The file is loaded, or found to be still the newest version. With O_TRUNC it gets a draft.
+/* OPEN. The file is loaded, or found to be still the newest version.
  *
  * The kernel has checked the permissions of the file that the lookup found. If that file is gone,
  * the open gets a successor with the same rights (file/data_load.c), or else it is refused. It is
- * also refused if the knode's pages belong to another version, so that its retry gets its own. */
+ * also refused if the knode is retired, so that its retry gets another (file/pages.c, P1). */
 #include <errno.h>
 #include <fcntl.h>
 
 #include "client/file_access.h"
-#include "fuse/file/orphans.h"
 #include "fuse/file/pages.h"
 #include "fuse/inode/known.h"
 #include "fuse/names/name_cache.h"
@@ -18,15 +17,11 @@
 #include "refusal.h"
 #include "revisit.h"
 
-/* An open that cannot be refused waits for a rival that is younger than this. Most close sooner. */
-enum { RIVAL_US = 100 * 1000, AVOID_US = 10 * 1000 };
-
 struct open {
     struct op op;
     struct knode *knode;
     struct fuse_file_info file;
     struct data *data;               /* a reference */
-    struct data *draft;              /* a reference to one that has loaded its origin; or NULL */
     struct description *description; /* until the kernel has it */
     struct opener opener;
     bool has_visited;
@@ -41,7 +36,6 @@ static void open_finish(struct op *op)
     if (self->description != NULL) {
         description_close(self->description);
     }
-    data_close(self->draft);
     data_close(self->data);
 }
 
@@ -55,19 +49,13 @@ static bool is_change(const struct open *self)
     return access_of(self) != O_RDONLY || (self->file.flags & O_TRUNC);
 }
 
-/* If a writer that cannot read needs the bytes after all, its first write loads them. */
+/* If a writer that cannot read needs the bytes after all, its first write loads them. A retired
+ * knode's readers may need them at once. */
 static bool needs_bytes(const struct open *self)
 {
-    return !(self->file.flags & O_TRUNC) &&
-           (access_of(self) != O_WRONLY || (self->file.flags & O_APPEND));
-}
-
-/* A deleted file that is opened through /proc has nothing to replace. */
-static bool needs_draft(const struct open *self)
-{
-    bool is_deleted =
-        data_is_local(self->data) && self->knode->protection == NULL && self->op.thread > 0;
-    return !is_deleted && description_needs_draft(self->data, self->file.flags, self->op.thread);
+    return pages_are_retired(self->knode) ||
+           (!(self->file.flags & O_TRUNC) &&
+            (access_of(self) != O_WRONLY || (self->file.flags & O_APPEND)));
 }
 
 static void open_reply(struct op *op, int error)
@@ -75,9 +63,6 @@ static void open_reply(struct op *op, int error)
     struct open *self = OP_STATE(struct open, op);
     if (op_failed(op, error)) {
         return;
-    }
-    if ((self->file.flags & O_TRUNC) && pages_rival(self->knode, self->data, false) != NULL) {
-        self->knode->has_other_size = true; /* the kernel truncates now; readers need a raise */
     }
     if (fuse_reply_open(op->request, &self->file) == 0) {
         self->description = NULL;
@@ -130,27 +115,10 @@ static void truncation_stored(struct op *op, int error)
     }
 }
 
-/* In `job >f 2>f`, both streams share one draft. Otherwise a warning would replace the output. */
-static struct data *open_draft(const struct open *self)
-{
-    struct data *draft = NULL;
-    if (self->draft != NULL && self->draft->draft.has_origin) {
-        draft = self->draft;
-    } else if (access_of(self) == O_WRONLY && !(self->file.flags & O_APPEND)) {
-        draft = drafts_find_empty_output(self->knode->inode, self->op.thread);
-    }
-    return draft != NULL ? data_ref(draft) : data_open_copy(self->data, DATA_DRAFT);
-}
-
 static void open_described(struct open *self)
 {
     struct op *op = &self->op;
     struct knode *knode = self->knode;
-    if (needs_draft(self)) {
-        struct data *draft = open_draft(self);
-        data_close(self->data);
-        self->data = draft;
-    }
     self->description = description_open(knode, self->data, &self->file, &self->opener);
     region_note_open(self->description);
     if (!(self->file.flags & O_TRUNC)) {
@@ -162,8 +130,12 @@ static void open_described(struct open *self)
         }
         return;
     }
-    file_truncate_at_open(op, self->description);
-    if (description_is_stored_by_open(self->description)) {
+    /* No close would store a reader's truncation. An appender's file is a log, which need not stay
+     * whole, and whose followers would repeat the lines that a late truncation keeps. */
+    bool is_stored = access_of(self) == O_RDONLY ||
+                     (self->description->is_append && !data_is_unstored(self->data));
+    file_truncate_at_open(op, self->description, is_stored);
+    if (is_stored) {
         op_data(op, self->data, DATA_COMMIT, truncation_stored);
     } else {
         truncation_stored(op, 0);
@@ -175,20 +147,16 @@ static bool gives_way(struct open *self)
 {
     struct op *op = &self->op;
     struct knode *knode = self->knode;
-    uint64_t now_us = clock_now_us();
-    /* An appender uses no pages, but its position begins at the knode's size. */
-    bool uses_knode = access_of(self) != O_WRONLY || needs_bytes(self);
-    const struct description *rival =
-        pages_rival(knode, needs_draft(self) ? NULL : self->data, uses_knode);
-    if (rival != NULL && op_refuse_once(op, knode)) {
+    if (pages_are_retired(knode) && op_refuse_once(op, knode)) {
         return true;
     }
-    bool waits = rival != NULL && now_us < rival->opened_us + RIVAL_US &&
-                 now_us < op->started_us + 2 * RIVAL_US;
-    if (waits && knode->avoided_until_us < now_us + AVOID_US) {
-        knode->avoided_until_us = now_us + AVOID_US;
+    if (pages_are_retired(knode) && knode->protection != NULL && !is_change(self)) {
+        data_close(self->data);
+        self->data = data_ref(pages_data(knode)); /* the version that its lookup has found */
+        return false;
     }
-    if (waits || (!knode_is_awaited(knode) && !cache_covers_name(op->mount->cache, knode))) {
+    pages_rejoin(knode, self->data);
+    if (!knode_is_awaited(knode) && !cache_covers_name(op->mount->cache, knode)) {
         op_poll(op, open_checked);
         return true;
     }
@@ -223,8 +191,8 @@ static void open_checked(struct op *op, int error)
     bool prefers_successor = is_missing && (is_change(self) || data_is_behind(data));
     if (error != 0 && error != ESTALE) {
         op_fail(op, error);
-    } else if (data->role == DATA_DRAFT ? !data_is_changed(data) : error == ESTALE && !is_missing) {
-        open_begin(op, 0); /* a draft was finished meanwhile, or changes were dropped */
+    } else if (error == ESTALE && !is_missing) {
+        open_begin(op, 0); /* changes were dropped */
     } else if (lacks_bytes && knode->protection != NULL) {
         op_fail(op, ENOENT);
     } else if (lacks_bytes || refusal_is_due_for_change(op->mount, knode, is_missing)) {
@@ -238,32 +206,10 @@ static void open_checked(struct op *op, int error)
     }
 }
 
-/* A user who may not read the file replaces it without other hosts' appends. */
-static void origin_loaded(struct op *op, int error)
-{
-    if (error == 0) {
-        draft_keep_origin(OP_STATE(struct open, op)->draft);
-    }
-    open_checked(op, error == EACCES ? 0 : error);
-}
-
-static bool needs_origin(const struct open *self)
-{
-    return (self->file.flags & O_APPEND) && access_of(self) != O_RDONLY && self->draft == NULL &&
-           needs_draft(self) && !data_is_unstored(self->data) && !data_is_local(self->data);
-}
-
 static void open_begin(struct op *op, int error)
 {
     struct open *self = OP_STATE(struct open, op);
-    struct inode *inode = self->knode->inode;
-    const struct description *owner = pages_owner(self->knode);
-    struct data *draft = self->file.flags & O_TRUNC ? NULL : drafts_find(inode, op->thread);
-    if (owner != NULL && owner->data->role == DATA_DRAFT && data_is_local(owner->data) &&
-        !(self->file.flags & O_TRUNC) && sharers_are_family(owner->sharers.process, op->thread)) {
-        draft = owner->data; /* it was unlinked, and is opened again through /proc */
-    }
-    struct data *data = draft != NULL ? data_ref(draft) : data_open(op->mount, inode);
+    struct data *data = data_open(op->mount, self->knode->inode);
     data_close(self->data);
     self->data = data;
     /* Without a cache, the lookup just before has refreshed a file that has readers. */
@@ -273,10 +219,7 @@ static void open_begin(struct op *op, int error)
         op_fail(op, EROFS);
     } else if (is_change(self) && !cairn_may_write(op->mount->cairn, data->key, data->key_size)) {
         op_fail(op, EACCES); /* few programs would notice an error from close */
-    } else if (needs_origin(self)) {
-        self->draft = data_open_copy(data, DATA_DRAFT);
-        op_data(op, self->draft, DATA_LOAD, origin_loaded);
-    } else if (draft != NULL || is_fresh || !needs_bytes(self)) {
+    } else if (is_fresh || !needs_bytes(self)) {
         open_checked(op, 0);
     } else {
         op_data(op, data, DATA_REFRESH, open_checked);
@@ -287,7 +230,6 @@ void ops_open(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file
 {
     struct knode *knode = mount_knode(request, number);
     if (knode != NULL) {
-        orphans_finish_within(mount_of(request), knode->inode); /* before a later draft begins */
         struct open *self = OP_START(struct open, request, open_finish);
         self->op.knode = self->knode = knode;
         self->file = *file;

@@ -21,20 +21,7 @@ bool file_is_unstored(const struct inode *inode)
            !inode->is_detached;
 }
 
-/* Its first write replaces the other host's bytes, so it must not build on them. */
-static bool is_rewriting(const struct data *data, pid_t caller)
-{
-    LIST_FOR(link, &data->descriptions)
-    {
-        const struct description *at = DESCRIPTION(link);
-        if (description_has_truncated(at) && sharers_are_family(at->sharers.process, caller)) {
-            return true;
-        }
-    }
-    return false;
-}
-
-bool file_may_hide_other(const struct data *data, pid_t caller)
+bool file_may_hide_other(const struct data *data)
 {
     struct mapping_target target;
     if (data == NULL || data->role != DATA_WORKING_COPY || !file_is_unstored(data->inode) ||
@@ -44,7 +31,7 @@ bool file_may_hide_other(const struct data *data, pid_t caller)
         return false;
     }
     const struct cache_name *name = cache_find(data->mount->cache, &target);
-    return (name == NULL || name->has_value) && !is_rewriting(data, caller);
+    return name == NULL || name->has_value;
 }
 
 bool file_has_unstored_below(const struct mount *mount, const struct inode *directory)
@@ -59,9 +46,9 @@ bool file_has_unstored_below(const struct mount *mount, const struct inode *dire
     return false;
 }
 
-bool file_view(const struct inode *inode, pid_t caller, struct cairn_meta *meta)
+bool file_view(const struct inode *inode, struct cairn_meta *meta)
 {
-    struct data *data = drafts_or_data(inode, caller);
+    struct data *data = inode->data;
     bool is_seen = data_is_changed(data);
     if (is_seen) {
         *meta = data_show(data);
@@ -72,7 +59,7 @@ bool file_view(const struct inode *inode, pid_t caller, struct cairn_meta *meta)
 bool file_defer_attributes(struct op *op, struct inode *inode,
                            const struct cairn_attributes *attributes)
 {
-    struct data *data = drafts_or_data(inode, op->thread);
+    struct data *data = inode->data;
     if (data_is_changed(data)) {
         data_set_attributes(data, attributes);
         data_note_label(data, op_label(op));
@@ -99,8 +86,7 @@ void file_drop_privileges(fuse_req_t request, struct data *data)
     const struct fuse_ctx *caller = fuse_req_ctx(request);
     struct cairn_attributes now =
         (data_is_unstored(data) ? &data->meta : &data->inode->meta)->attributes;
-    struct cairn_attributes pending = data_pending_attributes(data);
-    data_merge_attributes(&now, &pending);
+    data_merge_attributes(&now, &data->changes.attributes);
     if (caller->uid == 0 || !(now.mask & CAIRN_ATTR_MODE) || !(now.mode & (S_ISUID | S_ISGID))) {
         return;
     }
@@ -114,23 +100,14 @@ void file_drop_privileges(fuse_req_t request, struct data *data)
     }
 }
 
-void file_truncate_at_open(struct op *op, struct description *description)
+void file_truncate_at_open(struct op *op, struct description *description, bool is_stored)
 {
     struct data *data = description->data;
     struct knode *knode = description->knode;
     data->writer = op->uid;
-    description_truncate(description, true);
+    description_truncate(description, is_stored);
     file_drop_privileges(op->request, data);
-    if (data->role == DATA_WORKING_COPY) {
-        data->inode->resized_us = clock_now_us();
-    }
-    /* If this is a retry, it has its knode, and later opens must share their mappings again. */
-    LIST_FOR(link, &data->inode->knodes)
-    {
-        if (pages_may_be_written(KNODE(link), data->inode->data)) {
-            KNODE(link)->avoided_until_us = 0;
-        }
-    }
+    data->inode->resized_us = clock_now_us();
     knode->size = 0;
     knode->has_other_size = false;
     pages_note_change(data, knode, true);
@@ -181,7 +158,7 @@ void file_keep_end(struct file_keep *keep)
     }
     if (data != NULL) {
         op_queue_wake(&data->progress);
-        data_dispatch_all(data->inode);
+        data_dispatch(data);
     }
     data_close(data);
     *keep = (struct file_keep){ 0 };

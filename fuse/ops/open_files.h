@@ -14,12 +14,12 @@ bool tmpfile_link(fuse_req_t request, struct knode *knode, fuse_ino_t parent, co
 
 /* Whether the file was created on this host and is not in the cluster yet. Accepts NULL. */
 bool file_is_unstored(const struct inode *inode);
-/* Whether the data is a new, empty file that needs a refresh before this caller sees it, because
- * another host may have stored its name. Accepts NULL. */
-bool file_may_hide_other(const struct data *data, pid_t caller);
+/* Whether the data is a new, empty file that needs a refresh before it is shown, because another
+ * host may have stored its name. Accepts NULL. */
+bool file_may_hide_other(const struct data *data);
 bool file_has_unstored_below(const struct mount *mount, const struct inode *directory);
-/* Whether the caller sees the open file instead of the record; *meta describes it then. */
-bool file_view(const struct inode *inode, pid_t caller, struct cairn_meta *meta);
+/* Whether local programs see the open file instead of the record; *meta describes it then. */
+bool file_view(const struct inode *inode, struct cairn_meta *meta);
 /* Whether the file has unstored changes, with which these attributes will now be stored. */
 bool file_defer_attributes(struct op *op, struct inode *inode,
                            const struct cairn_attributes *attributes);
@@ -28,9 +28,9 @@ struct refresh;
 void file_note_attributes(const struct refresh *change, const struct cairn_attributes *set,
                           bool was_written);
 
-/* Carries out O_TRUNC. The kernel empties the knode itself. */
+/* Carries out O_TRUNC by description_truncate. The kernel empties the knode itself. */
 struct description;
-void file_truncate_at_open(struct op *op, struct description *description);
+void file_truncate_at_open(struct op *op, struct description *description, bool is_stored);
 /* The caller has changed the file's bytes, which may cost it its set-ID bits. */
 void file_drop_privileges(fuse_req_t request, struct data *data);
 

@@ -188,7 +188,7 @@ static bool describe_cached(struct readdir *self, const char *name, struct fuse_
         return false;
     }
     knode_place(knode, self->number, name);
-    reply_fill_entry(mount, knode, dentry_add(mount, knode, self->number, name), NULL, out);
+    reply_fill_entry(mount, knode, dentry_add(mount, knode, self->number, name), out);
     return true;
 }
 

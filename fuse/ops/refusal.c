@@ -78,7 +78,6 @@ void op_refuse(struct op *op, struct knode *knode)
     }
     knode->refused_threads |= thread_bit(op);
     mount->refused_names[knode->name_hash % REFUSED_NAME_SLOTS].use_us = now_us;
-    mount->refused_names[knode->name_hash % REFUSED_NAME_SLOTS].directory = knode->parent;
     LIST_FOR(link, &knode->dentries)
     {
         mount->refused_names[slot_of(DENTRY(link)->name)].use_us = now_us;
@@ -99,7 +98,6 @@ bool op_refuse_once(struct op *op, struct knode *knode)
     if (is_back(op, knode) || knode->protection != NULL) {
         return false;
     }
-    knode->avoided_until_us = clock_now_us() + RETRY_US;
     op_refuse(op, knode);
     return true;
 }
@@ -133,11 +131,6 @@ enum refusal_retry refusal_retry_of(const struct mount *mount, const char *name)
     return may_be_retrying(mount, refused->use_us)      ? REFUSAL_OF_USE
            : may_be_retrying(mount, refused->change_us) ? REFUSAL_OF_CHANGE
                                                         : REFUSAL_NO_RETRY;
-}
-
-bool refusal_was_in(const struct mount *mount, uint64_t directory, const char *name)
-{
-    return mount->refused_names[slot_of(name)].directory == directory;
 }
 
 void refusal_protect(struct knode *knode, struct data *data)

@@ -41,8 +41,6 @@ enum refusal_retry {
 };
 /* What kind of call may be looking this name up again. */
 enum refusal_retry refusal_retry_of(const struct mount *mount, const char *name);
-/* Whether the last refusal of a use of this name was in this directory knode. */
-bool refusal_was_in(const struct mount *mount, uint64_t directory, const char *name);
 /* Keeps the data loaded, and the knode from being refused, while a retry may be using it. */
 void refusal_protect(struct knode *knode, struct data *data);
 void refusal_tick(struct mount *mount, uint64_t now_us);

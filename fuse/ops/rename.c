@@ -401,7 +401,7 @@ static void links_stored(struct rename *self)
 }
 
 /* A linked inode keeps its key, so its later requests need not wait for the rename. As for other
- * files, only a rename of the file itself finishes a draft. */
+ * files, only a rename of the file itself stores it while it is open. */
 static void store_links(struct op *op, int error)
 {
     struct rename *self = OP_STATE(struct rename, op);

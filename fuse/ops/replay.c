@@ -45,16 +45,16 @@ void replay_end_setattr(struct knode *knode)
 static bool can_raise(const struct knode *knode, const struct data *data)
 {
     const struct description *owner = pages_owner(knode);
-    return owner->data == data && (description_can_read(owner) || owner->is_append) &&
-           data_is_loaded(data) && reply_shows_data(data) && !pages_may_be_written(knode, data) &&
+    return (description_can_read(owner) || owner->is_append) && data_is_loaded(data) &&
+           reply_shows_data(data) && !pages_may_be_written(knode) &&
            data_settled_size(data) == data_size(data);
 }
 
-bool replay_correct_size(const struct op *op, struct knode *knode, struct data *data)
+bool replay_correct_size(const struct op *op, struct knode *knode)
 {
+    struct data *data = pages_data(knode);
     struct replayed *replayed = &knode->replayed;
     if (!replayed->is_used || pages_owner(knode) == NULL ||
-        pages_rival(knode, data, false) != NULL ||
         notifier_visit_of(op->mount->notifier, op->thread) != NULL) {
         return true;
     }

@@ -12,6 +12,6 @@ void replay_end_setattr(struct knode *knode);
 
 /* Call this before the reply to a GETATTR that shows `data`, which may be NULL. If it returns false,
  * poll and call it again. Otherwise the kernel has the size once the inode's page_drops have ended. */
-bool replay_correct_size(const struct op *op, struct knode *knode, struct data *data);
+bool replay_correct_size(const struct op *op, struct knode *knode);
 
 #endif

@@ -21,9 +21,10 @@ bool reply_shows_data(const struct data *data)
     return data != NULL && (data_is_changed(data) || data_is_held(data) || data_is_ready(data));
 }
 
-static void describe(struct mount *mount, const struct inode *inode, struct data *data,
-                     struct stat *out)
+static void describe(struct mount *mount, const struct knode *knode, struct stat *out)
 {
+    const struct inode *inode = knode->inode;
+    struct data *data = pages_data(knode);
     if (!reply_shows_data(data)) {
         mount_stat(mount, inode, record_of(inode), out);
         return;
@@ -31,7 +32,6 @@ static void describe(struct mount *mount, const struct inode *inode, struct data
     struct cairn_meta meta = data_show(data);
     mount_stat(mount, inode, &meta, out);
     out->st_ino = data->role == DATA_OLD_VERSION ? data->shown_number : out->st_ino;
-    out->st_nlink = data->naming == NAMING_TAKEN ? 0 : out->st_nlink;
 }
 
 static bool has_same_rights(const struct knode *knode, const struct stat *attributes)
@@ -40,10 +40,10 @@ static bool has_same_rights(const struct knode *knode, const struct stat *attrib
            attributes->st_gid == knode->gid;
 }
 
-bool reply_has_new_rights(struct mount *mount, const struct knode *knode, struct data *data)
+bool reply_has_new_rights(struct mount *mount, const struct knode *knode)
 {
     struct stat attributes;
-    describe(mount, knode->inode, data, &attributes);
+    describe(mount, knode, &attributes);
     return !has_same_rights(knode, &attributes);
 }
 
@@ -53,36 +53,24 @@ static bool would_cut_with_rights(const struct knode *knode, const struct stat *
            !has_same_rights(knode, attributes);
 }
 
-bool reply_must_await_drop(struct mount *mount, struct knode *knode, struct data *data)
+bool reply_must_await_drop(struct mount *mount, struct knode *knode)
 {
     struct stat attributes;
     if (!pages_would_be_cut(knode, 0)) {
         return false;
     }
-    describe(mount, knode->inode, data, &attributes);
+    describe(mount, knode, &attributes);
     return would_cut_with_rights(knode, &attributes) &&
            pages_prepare_size(mount, knode, (uint64_t)attributes.st_size);
 }
 
-/* An append's position begins at the kernel's size. */
-static bool would_move_appends(const struct knode *knode, const struct data *data)
+/* An invalidation just before the reply makes the kernel pass the attributes on without keeping
+ * them. That holds back a size that is not raised yet (file/pages.c, P6). */
+static void show(struct mount *mount, struct knode *knode, struct stat *out)
 {
-    const struct description *rival = pages_rival(knode, data, true);
-    return rival != NULL && rival->is_append;
-}
-
-/* A size that is not that of the pages' owner would cut its reads and mappings, or give its appends
- * a wrong position. An invalidation just before the reply makes the kernel pass the attributes on
- * without keeping them. The same holds back a size that is not raised yet (file/pages.c, P6). */
-static void show(struct mount *mount, struct knode *knode, struct data *data, struct stat *out)
-{
-    if (pages_rival(knode, data, false) != NULL ||
-        (would_move_appends(knode, data) && has_same_rights(knode, out))) {
-        notifier_drop_attributes(mount->notifier, knode->number);
-        return;
-    }
     if (has_same_rights(knode, out) &&
-        (pages_lag(knode, data) || pages_prepare_size(mount, knode, (uint64_t)out->st_size))) {
+        (pages_lag(knode, pages_data(knode)) ||
+         pages_prepare_size(mount, knode, (uint64_t)out->st_size))) {
         notifier_drop_attributes(mount->notifier, knode->number);
     }
     pages_note_attributes(knode, out);
@@ -92,7 +80,7 @@ static double grant(struct mount *mount, struct knode *knode, struct dentry *den
 {
     const struct inode *inode = knode->inode;
     bool must_ask =
-        knode->name_serial != inode->name_serial ||
+        knode->name_serial != inode->name_serial || pages_are_retired(knode) ||
         (mount->awaits_event != NULL && mount->awaits_event(mount, knode)) ||
         (inode->is_directory && (!knode_is_in_place(mount, knode) ||
                                  meta_asks_to_yield(&inode->meta, clock_wall_us(mount))));
@@ -111,8 +99,9 @@ static double attribute_timeout(const struct mount *mount, const struct knode *k
 }
 
 void reply_fill_entry(struct mount *mount, struct knode *knode, struct dentry *dentry,
-                      struct data *data, struct fuse_entry_param *out)
+                      struct fuse_entry_param *out)
 {
+    struct data *data = pages_data(knode);
     double seconds = dentry != NULL ? grant(mount, knode, dentry) : 0;
     *out = (struct fuse_entry_param){
         .ino = knode->number,
@@ -120,7 +109,7 @@ void reply_fill_entry(struct mount *mount, struct knode *knode, struct dentry *d
         .attr_timeout = attribute_timeout(mount, knode, seconds),
         .entry_timeout = dentry != NULL && !dentry->is_reset ? seconds : 0,
     };
-    describe(mount, knode->inode, data, &out->attr);
+    describe(mount, knode, &out->attr);
     /* The kernel must keep new rights, so they come with the size that it has. A smaller one would
      * cut an open reader's splice, which does not ask. */
     if (pages_would_show_padding(knode, data) && !has_same_rights(knode, &out->attr)) {
@@ -132,17 +121,16 @@ void reply_fill_entry(struct mount *mount, struct knode *knode, struct dentry *d
         out->attr.st_size = (off_t)knode->size;
         out->attr_timeout = 0;
     }
-    show(mount, knode, data, &out->attr);
+    show(mount, knode, &out->attr);
     knode->lookups++;
     knode_record(mount, knode);
 }
 
-void reply_entry(struct op *op, struct knode *knode, struct dentry *dentry, struct data *data)
+void reply_entry(struct op *op, struct knode *knode, struct dentry *dentry)
 {
     struct fuse_entry_param entry;
-    bool is_ignored =
-        revisit_spares_size(op, knode) && !reply_has_new_rights(op->mount, knode, data);
-    reply_fill_entry(op->mount, knode, dentry, data, &entry);
+    bool is_ignored = revisit_spares_size(op, knode) && !reply_has_new_rights(op->mount, knode);
+    reply_fill_entry(op->mount, knode, dentry, &entry);
     if (is_ignored) {
         notifier_drop_attributes(op->mount->notifier, knode->number);
     }
@@ -152,12 +140,12 @@ void reply_entry(struct op *op, struct knode *knode, struct dentry *dentry, stru
     op_free(op);
 }
 
-void reply_attr(struct op *op, struct knode *knode, struct data *data, bool may_cache)
+void reply_attr(struct op *op, struct knode *knode, bool may_cache)
 {
     struct stat attributes;
     double seconds = may_cache ? grant(op->mount, knode, NULL) : 0;
-    describe(op->mount, knode->inode, data, &attributes);
-    show(op->mount, knode, data, &attributes);
+    describe(op->mount, knode, &attributes);
+    show(op->mount, knode, &attributes);
     knode_record(op->mount, knode);
     fuse_reply_attr(op->request, &attributes, attribute_timeout(op->mount, knode, seconds));
     op_free(op);
@@ -165,17 +153,14 @@ void reply_attr(struct op *op, struct knode *knode, struct data *data, bool may_
 
 void reply_setattr(struct op *op, struct knode *knode)
 {
-    const struct description *owner = pages_owner(knode);
-    reply_attr(op, knode, owner != NULL ? owner->data : knode->inode->data, false);
+    reply_attr(op, knode, false);
     pages_note_setattr(knode);
 }
 
-void reply_owners_size(struct op *op, struct knode *knode)
+void reply_size(struct op *op, struct knode *knode)
 {
-    const struct description *owner = pages_owner(knode);
     struct stat attributes;
-    describe(op->mount, knode->inode, owner != NULL ? owner->data : knode->inode->data,
-             &attributes);
+    describe(op->mount, knode, &attributes);
     pages_note_attributes(knode, &attributes);
     knode_record(op->mount, knode);
     fuse_reply_attr(op->request, &attributes, 0);

@@ -1,12 +1,14 @@
 /* SETATTR with a size: ftruncate(2), which names its description, and truncate(2). The latter has no
- * close that would store it, so it is stored before the reply. To size 0, it is an empty draft like
- * that of `: >file`, so readers keep their version. */
+ * close that would store it, so it is stored before the reply. So is the ftruncate that empties a
+ * log: nobody needs that whole, and its followers would repeat the lines that a late truncation
+ * keeps (file/truncation.c). */
 #include <errno.h>
 #include <fcntl.h>
 
-#include "fuse/file/carry.h"
 #include "fuse/file/pages.h"
 #include "fuse/file/twins.h"
+#include "fuse/inode/meta.h"
+#include "fuse/names/refresh.h"
 #include "fuse/op/errors.h"
 #include "fuse/sys/host.h"
 #include "handlers.h"
@@ -17,7 +19,7 @@
 
 enum { PAGES_WAIT_US = 200 * 1000 };
 
-struct truncation {
+struct resize {
     struct op op;
     struct knode *knode;
     struct description *description; /* NULL: truncate(2) */
@@ -25,17 +27,15 @@ struct truncation {
     struct cairn_attributes set;
     uint64_t size;
     uint64_t changed_us;
-    struct carry carry;
-    int carry_error;
+    struct refresh refresh;
     bool has_visited;
 };
 
 static void truncation_finish(struct op *op)
 {
-    struct truncation *self = OP_STATE(struct truncation, op);
+    struct resize *self = OP_STATE(struct resize, op);
     self->knode->inode->resizes--;
     self->knode->inode->resized_us = clock_now_us();
-    carry_end(&self->carry);
     data_close(self->data);
 }
 
@@ -43,7 +43,7 @@ static void truncation_finish(struct op *op)
  * for them. So the wait for the pages of other knodes has a limit. */
 static void truncation_reply(struct op *op, int error)
 {
-    struct truncation *self = OP_STATE(struct truncation, op);
+    struct resize *self = OP_STATE(struct resize, op);
     if (op_failed(op, error)) {
         return;
     }
@@ -56,45 +56,35 @@ static void truncation_reply(struct op *op, int error)
     }
 }
 
-/* The put of a failed truncate(2) may have landed. Storing it again could undo a later write. */
+/* The put of a failed truncation may have landed. Storing it again could undo a later write. */
 static void truncation_stored(struct op *op, int error)
 {
-    struct truncation *self = OP_STATE(struct truncation, op);
+    struct resize *self = OP_STATE(struct resize, op);
     struct data *data = self->data;
     if (error != 0 && data->writers == 0 && !data_is_unstored(data) && data->closes == 0) {
         data_cancel(data);
+    } else if (error != 0 && data->changes.kind == DATA_REPLACED) {
+        data_set_overdue(data, clock_now_us());
     }
-    if (error == ESTALE) {
+    if (error == ESTALE && self->description == NULL) {
         op_refuse(op, self->knode);
     } else {
-        truncation_reply(op, error != 0 ? error : self->carry_error);
+        truncation_reply(op, error);
     }
 }
 
-static void find_data(struct truncation *self)
+/* Whether the file's last write was an append. */
+static bool is_log(const struct data *data)
 {
-    struct inode *inode = self->knode->inode;
-    struct data *data = self->description != NULL
-                            ? self->description->data
-                            : drafts_or_data_to_change(inode, self->op.thread);
-    data = data != NULL ? data_ref(data) : data_open(self->op.mount, inode);
-    data_close(self->data);
-    self->data = data;
+    return data->changes.kind == DATA_CLEAN ? meta_is_log(&data->inode->meta) && data->inode->meta.size > 0
+                                            : data->changes.kind == DATA_APPENDED;
 }
 
-static bool needs_draft(const struct truncation *self)
-{
-    const struct data *data = self->data;
-    return self->description == NULL && self->size == 0 && data->role == DATA_WORKING_COPY &&
-           !data_is_local(data) && !data_is_new(data) &&
-           description_needs_draft(data, O_WRONLY | O_TRUNC, self->op.thread);
-}
-
-static int change_size(struct truncation *self)
+static int change_size(struct resize *self, bool is_stored)
 {
     struct description *description = self->description;
     struct data *data = self->data;
-    if (description == NULL) {
+    if (description == NULL && data_is_unstored(data)) {
         struct opener caller = opener_of(&self->op, O_WRONLY, data->inode, &data->inode->meta);
         openers_note_absent(data, &caller);
     }
@@ -104,58 +94,15 @@ static int change_size(struct truncation *self)
                                                : DATA_EDITED);
     }
     if (description != NULL) {
-        description_truncate(description, false);
-        find_data(self);
+        description_truncate(description, is_stored);
     } else {
-        if (needs_draft(self)) {
-            self->data = data_open_copy(data, DATA_DRAFT);
-            data_close(data);
-        }
-        data_replace(self->data);
+        data_replace(data);
     }
     return 0;
 }
 
-/* A truncation to nothing begins another replacement, and so does not reach the drafts. Neither do
- * later changes through its description. */
-static bool reaches_drafts(const struct truncation *self)
-{
-    return self->size > 0 &&
-           (self->description == NULL || !description_has_truncated(self->description));
-}
-
-static int resize_draft(struct op *op, struct data *draft, bool is_again)
-{
-    int error = data_resize(draft, OP_STATE(struct truncation, op)->size, DATA_EDITED);
-    if (error != EAGAIN) {
-        file_drop_privileges(op->request, draft);
-        pages_note_change(draft, NULL, false);
-    }
-    return error;
-}
-
-static void resize_drafts(struct op *op, int error)
-{
-    struct truncation *self = OP_STATE(struct truncation, op);
-    const struct description *description = self->description;
-    const struct label *label = description != NULL ? &description->opener.label : op_label(op);
-    error = error != 0 ? error : carry_finish(&self->carry, op, label, resize_draft, resize_drafts);
-    if (error == EAGAIN) {
-        return;
-    }
-    /* A draft is left to its writer, unless that has closed it already. */
-    const struct data *data = self->data;
-    if (description == NULL &&
-        (data->role != DATA_DRAFT || data->writers == 0 || data->closes > 0)) {
-        self->carry_error = error;
-        op_data(op, self->data, DATA_COMMIT, truncation_stored);
-    } else {
-        truncation_reply(op, error);
-    }
-}
-
 /* cp sets the size last if its source ends in a hole. */
-static bool has_failed(struct truncation *self, int error)
+static bool has_failed(struct resize *self, int error)
 {
     if (self->description != NULL && (error == EFBIG || error_lacks_room(error))) {
         data_note_failed_resize(self->description->data, self->size, error);
@@ -165,7 +112,7 @@ static bool has_failed(struct truncation *self, int error)
 
 static void resize(struct op *op, int error)
 {
-    struct truncation *self = OP_STATE(struct truncation, op);
+    struct resize *self = OP_STATE(struct resize, op);
     struct description *description = self->description;
     if (description == NULL &&
         refusal_is_due_for_change(op->mount, self->knode, self->knode->inode->is_detached)) {
@@ -176,20 +123,18 @@ static void resize(struct op *op, int error)
     if (has_failed(self, error)) {
         return;
     }
-    find_data(self);
-    if (needs_draft(self) && pages_rival(self->knode, NULL, false) != NULL &&
-        op_refuse_once(op, self->knode)) {
-        return; /* the reply would empty the readers' pages (ops/open.c) */
+    bool is_retired = pages_are_retired(self->knode);
+    if (is_retired && op_refuse_once(op, self->knode)) {
+        return; /* the reply would cut the readers' pages */
     }
-    if (self->size > 0 && !data_is_ready(self->data)) {
+    if ((self->size > 0 || is_retired) && !data_is_ready(self->data)) {
         op_data(op, self->data, DATA_LOAD, resize);
         return;
     }
-    if (reaches_drafts(self) && carry_begin(&self->carry, op, self->data, resize) == EAGAIN) {
-        return;
-    }
+    pages_rejoin(self->knode, self->data);
     self->data->writer = op->uid;
-    error = change_size(self);
+    bool is_stored = description == NULL || (self->size == 0 && is_log(self->data));
+    error = change_size(self, is_stored);
     if (error == EAGAIN) {
         op_data_progress(op, self->data, resize);
         return;
@@ -207,20 +152,27 @@ static void resize(struct op *op, int error)
     if (description != NULL) {
         description_note_change(description, DATA_EDITED);
     } else {
-        if (self->size == 0 || self->data->role == DATA_DRAFT) {
-            self->data->draft.has_own_bytes = self->size > 0;
-        }
         data_note_label(self->data, op_label(op));
     }
-    resize_drafts(op, 0);
+    if (is_stored) {
+        op_data(op, self->data, DATA_COMMIT, truncation_stored);
+    } else {
+        truncation_reply(op, 0);
+    }
+}
+
+static void record_refreshed(struct op *op, int error)
+{
+    resize(op, error_is_missing(error) ? 0 : error);
 }
 
 void truncate_file(fuse_req_t request, struct knode *knode, uint64_t size,
                    const struct cairn_attributes *set, const struct fuse_file_info *file)
 {
-    struct truncation *self = OP_START(struct truncation, request, truncation_finish);
+    struct resize *self = OP_START(struct resize, request, truncation_finish);
     self->op.knode = self->knode = knode;
     self->description = file != NULL ? description_of(file) : NULL;
+    self->data = data_open(self->op.mount, knode->inode);
     self->set = *set;
     self->size = size;
     knode->inode->resizes++;
@@ -230,5 +182,12 @@ void truncate_file(fuse_req_t request, struct knode *knode, uint64_t size,
     } else if (self->description != NULL) {
         description_handle(self->description, FD_RESTARTED);
     }
-    resize(&self->op, size > data_bytes_max(self->op.mount) ? EFBIG : 0);
+    /* What others have written before a late truncation must go with it. */
+    if (self->description != NULL && size == 0 && !data_is_unstored(self->data) &&
+        !data_is_local(self->data)) {
+        self->refresh.inode = knode->inode;
+        op_refresh_inode(&self->op, &self->refresh, record_refreshed);
+    } else {
+        resize(&self->op, size > data_bytes_max(self->op.mount) ? EFBIG : 0);
+    }
 }

@@ -233,7 +233,7 @@ bool revisit_awaits_appenders(const struct op *op, const struct knode *knode, bo
         }
         if (!*has_visited && pages_may_exceed(at->knode, data)) {
             revisit_start(data->mount, at->knode);
-            revisit_description(data->mount, at, at->sharers.process); /* if it has no path */
+            revisit_description(data->mount, at, at->opener.process.thread); /* if it has no path */
         }
         is_pending |= revisit_is_pending(op, at->knode);
     }

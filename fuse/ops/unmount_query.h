@@ -6,7 +6,7 @@
  * kernel needs no attributes for the namespace "system.".
  *
  * Each name is followed by a decimal serial, which leaves out later closes and unlinks. 0 stands for
- * now. No query gives up a change, or publishes a draft.
+ * now. No query gives up a change.
  *
  *   EOPNOTSUPP   the mount shows the past
  *   EPERM        the caller is neither root nor the user who mounted */

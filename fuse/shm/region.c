@@ -84,7 +84,8 @@ static bool has_process(const struct ownership *self, const struct description *
 {
     LIST_FOR(link, &self->members)
     {
-        if (MEMBER(link)->description->sharers.process == description->sharers.process) {
+        if (MEMBER(link)->description->opener.process.thread ==
+            description->opener.process.thread) {
             return true;
         }
     }

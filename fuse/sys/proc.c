@@ -28,22 +28,6 @@ const char *proc_read(pid_t thread, const char *name, char *text, size_t capacit
     return thread > 0 ? proc_read_at(AT_FDCWD, path, text, capacity) : text;
 }
 
-uint64_t proc_count_forks(void)
-{
-    char *line = NULL;
-    size_t capacity = 0;
-    uint64_t count = 0;
-    FILE *file = fopen("/proc/stat", "re");
-    while (file != NULL && count == 0 && getline(&line, &capacity, file) > 0) {
-        count = proc_number(line, "processes ", 10);
-    }
-    if (file != NULL) {
-        fclose(file);
-    }
-    free(line);
-    return count;
-}
-
 unsigned long long proc_number(const char *text, const char *label, int base)
 {
     const char *found = strstr(text, label);

@@ -11,8 +11,6 @@
 const char *proc_read(pid_t thread, const char *name, char *text, size_t capacity);
 /* The same for a file in an open directory. */
 const char *proc_read_at(int directory, const char *name, char *text, size_t capacity);
-/* The processes and threads that the host has made since it booted; 0 if /proc does not say. */
-uint64_t proc_count_forks(void);
 /* The number after the first `label` in the text; 0 if there is none. */
 unsigned long long proc_number(const char *text, const char *label, int base);
 

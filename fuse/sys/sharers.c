@@ -1,15 +1,5 @@
-/* Searches /proc for descriptors of a file. A close counts as the last only if no copy can be left.
- * What /proc shows but cannot identify therefore counts as a copy. has_no_more_descriptors and the
- * last round of find_younger bound the cost, and are no proof.
- *
- * Descriptors are inherited by fork, so only the opener and processes younger than the open can have
- * one. Pids rise, and /proc/loadavg shows the last. If that has not changed, nothing was inherited,
- * which is the usual case. A few younger processes are checked by pid, and many by listing /proc.
- * So are all if the pids may have wrapped around.
- *
- * The descriptor being closed has already left its process's table. /proc is blind to descriptors
- * that were passed over a socket and to processes that we may not inspect, and the file is then
- * stored early.
+/* Searches /proc for descriptors of a file. One that is being closed has already left its process's
+ * table. /proc is blind to processes that the mount may not inspect.
  *
  * The mount must never wait for a process that waits for it. During execve a process closes
  * descriptors while it holds the lock that its links and its `stat` in /proc need. So this reads only
@@ -24,7 +14,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -33,82 +22,32 @@
 #include "proc.h"
 
 enum {
-    YOUNGER_MAX = 256,    /* processes that are checked by pid */
-    GENERATIONS_MAX = 64, /* from a process to the one that opened the file */
-    ROUNDS_MAX = 4,       /* of searching the processes that were forked during the search */
     KNOWN_THREADS = 256,
-    SEARCHED_MAX = 64, /* descriptors of an opener that are always read for a rewrite */
-    /* Pids wrap around at 32,768 or later. That takes over this many forks, and over this time. */
-    WRAP_FORKS = 16384,
-    WRAP_US = 250 * 1000,
-    LISTED_US = 1000, /* per descriptor, so that had_number takes under 1% of the time */
+    WRAP_US = 250 * 1000, /* pids take longer than this to wrap around */
+    LISTED_US = 1000,     /* per descriptor, so that had_number takes under 1% of the time */
 };
 
-static uint32_t read_last_pid(void)
-{
-    static int fd = -1; /* stays open: this is read at every open and close */
-    char text[128];
-    fd = fd >= 0 ? fd : open("/proc/loadavg", O_RDONLY | O_CLOEXEC);
-    ssize_t size = fd >= 0 ? pread(fd, text, sizeof text - 1, 0) : -1;
-    if (size <= 0) {
-        return 0;
-    }
-    text[size] = 0;
-    const char *last = strrchr(text, ' ');
-    return last != NULL ? (uint32_t)strtoul(last, NULL, 10) : 0;
-}
-
-/* The count is up to WRAP_US old, because /proc/stat is slow to read. */
-static uint64_t count_forks(void)
-{
-    static uint64_t forks, until_us;
-    uint64_t now_us = clock_now_us();
-    if (now_us >= until_us) {
-        forks = proc_count_forks();
-        until_us = now_us + WRAP_US;
-    }
-    return forks;
-}
-
-/* Since Linux 6.2 this is the size of the directory. */
-static long count_descriptors(pid_t process)
-{
-    char path[40];
-    struct stat folder;
-    snprintf(path, sizeof path, "/proc/%ld/fd", (long)process);
-    return process > 0 && stat(path, &folder) == 0 ? (long)folder.st_size : 0;
-}
-
 /* Signal 0 is not sent, and the kernel checks the thread before the permission. */
-static bool is_thread_of(pid_t process, pid_t thread)
+bool sharers_is_thread_of(pid_t process, pid_t thread)
 {
     return process > 0 && thread > 0 &&
            (syscall(SYS_tgkill, process, thread, 0) == 0 || errno == EPERM);
 }
 
 /* Reads /proc only at the first open by a thread that is not its process's first. */
-static pid_t process_of(pid_t thread)
+pid_t sharers_process_of(pid_t thread)
 {
     static pid_t guesses[KNOWN_THREADS];
     char status[512];
-    if (thread <= 0 || is_thread_of(thread, thread)) {
+    if (thread <= 0 || sharers_is_thread_of(thread, thread)) {
         return thread;
     }
     pid_t *guess = &guesses[thread % KNOWN_THREADS];
-    if (is_thread_of(*guess, thread)) {
+    if (sharers_is_thread_of(*guess, thread)) {
         return *guess;
     }
     *guess = (pid_t)proc_number(proc_read(thread, "status", status, sizeof status), "\nTgid:", 10);
-    return is_thread_of(*guess, thread) ? *guess : thread;
-}
-
-void sharers_note(struct sharers *sharers, pid_t opener)
-{
-    sharers->opener = opener;
-    sharers->process = process_of(opener);
-    sharers->last_pid = read_last_pid();
-    sharers->forks = count_forks();
-    sharers->descriptors = count_descriptors(opener);
+    return sharers_is_thread_of(*guess, thread) ? *guess : thread;
 }
 
 /* --- Reading a process's descriptors */
@@ -187,39 +126,27 @@ static bool is_of_file(pid_t thread, const char *fdinfo, dev_t device,
     return found == 0 || found == device;
 }
 
-static bool has_no_rival(const struct held_file *file)
+int sharers_find_writable(pid_t thread, int last_fd, dev_t device,
+                          const struct shown_numbers *shown)
 {
-    return file->is_only_writer && file->device != 0;
+    char name[24], fdinfo[512];
+    for (int fd = 0; fd <= last_fd; fd++) {
+        snprintf(name, sizeof name, "fdinfo/%d", fd);
+        proc_read(thread, name, fdinfo, sizeof fdinfo);
+        if ((proc_number(fdinfo, "flags:", 8) & O_ACCMODE) != O_RDONLY &&
+            is_of_file(thread, fdinfo, device, shown)) {
+            return fd;
+        }
+    }
+    return -1;
 }
 
-/* O_APPEND counts only if it must, because fcntl can change it: make sets it on its output. */
 static bool looks_like(pid_t thread, const char *fdinfo, const struct held_file *file)
 {
     unsigned long long flags = proc_number(fdinfo, "flags:", 8);
     unsigned access = file->is_read_only ? O_RDONLY : file->can_read ? O_RDWR : O_WRONLY;
-    return (flags & O_ACCMODE) == access &&
-           !(file->must_survive_exec && (flags & O_CLOEXEC)) &&
-           (has_no_rival(file) || !(flags & O_APPEND) == !file->is_append) &&
+    return (flags & O_ACCMODE) == access && !(flags & O_APPEND) == !file->is_append &&
            is_of_file(thread, fdinfo, file->device, &file->shown);
-}
-
-/* --- Searching for copies */
-
-struct copies {
-    const struct held_file *file;
-    unsigned lookalikes; /* so many writers are no copies */
-    unsigned writers;
-    bool has_position;
-};
-
-static bool is_copy(void *arg, pid_t thread, int fd, const char *fdinfo)
-{
-    struct copies *copies = arg;
-    if (!looks_like(thread, fdinfo, copies->file)) {
-        return false;
-    }
-    copies->has_position |= proc_number(fdinfo, "pos:", 10) == copies->file->position;
-    return ++copies->writers > copies->lookalikes && copies->has_position;
 }
 
 /* The child of `-o notify` opens files for writing, but inherits none and stores nothing. Its name
@@ -235,129 +162,6 @@ static bool may_have_inherited(pid_t process)
     proc_read(getpid(), "status", own, sizeof own);
     return strncmp(status, own, strcspn(own, "\n") + 1) != 0;
 }
-
-static bool holds(pid_t process, const struct held_file *file, unsigned lookalikes)
-{
-    struct copies copies = { file, lookalikes, .has_position = has_no_rival(file) };
-    return search(process, is_copy, &copies) && may_have_inherited(process) &&
-           (file->ancestor == 0 || sharers_stay_family(file->ancestor, process));
-}
-
-/* A thread can have descriptors of its own (unshare(2)), so the opening thread goes first. */
-static bool opener_holds(const struct sharers *sharers, const struct held_file *file)
-{
-    struct held_file own = *file;
-    own.is_only_writer |= file->is_openers_only;
-    bool has_thread =
-        sharers->opener == sharers->process || is_thread_of(sharers->process, sharers->opener);
-    return holds(has_thread ? sharers->opener : sharers->process, &own, file->lookalikes);
-}
-
-static pid_t find_any_other(const struct sharers *sharers, const struct held_file *file)
-{
-    pid_t found = 0;
-    DIR *processes = opendir("/proc");
-    for (pid_t process; found == 0 && (process = next_number(processes)) > 0;) {
-        found = process != sharers->process && holds(process, file, 0) ? process : 0;
-    }
-    close_listing(processes);
-    return found;
-}
-
-/* Whether all pids given out since the open are above sharers->last_pid, and at most `last`. */
-static bool pids_have_risen(const struct sharers *sharers, uint32_t last)
-{
-    return sharers->last_pid != 0 && last >= sharers->last_pid &&
-           count_forks() - sharers->forks < WRAP_FORKS;
-}
-
-static bool are_few(uint32_t searched, uint32_t last)
-{
-    return last >= searched && last - searched <= YOUNGER_MAX;
-}
-
-/* A process may fork and close its copy just before it is searched, as a daemon does. So the search
- * goes on with the pids that were given out meanwhile. If the host forks faster than that, /proc
- * counts as blind: the mount must neither stall, nor answer a last close without storing. */
-static pid_t find_younger(const struct sharers *sharers, const struct held_file *file)
-{
-    uint32_t searched = sharers->last_pid, last = read_last_pid();
-    if (!pids_have_risen(sharers, last) || !are_few(searched, last)) {
-        pid_t found = find_any_other(sharers, file);
-        if (found != 0) {
-            return found;
-        }
-        searched = last;
-        last = read_last_pid();
-    }
-    for (int round = 0; round < ROUNDS_MAX && last != searched && are_few(searched, last);
-         round++) {
-        for (uint32_t pid = searched + 1; pid <= last; pid++) {
-            if (!is_thread_of(sharers->process, (pid_t)pid) && holds((pid_t)pid, file, 0)) {
-                return (pid_t)pid;
-            }
-        }
-        searched = last;
-        last = read_last_pid();
-    }
-    return 0;
-}
-
-/* Reading a descriptor takes about 7 microseconds, and a server can have thousands. So they are not
- * all read if the opener has one fewer than after the open. A copy must then have taken the place of
- * another descriptor. Before the first write that is usual: a shell does it for `>`. A rewrite must
- * appear whole, so it is worth the search unless there are many. */
-static bool has_no_more_descriptors(const struct sharers *sharers, pid_t closing,
-                                    const struct held_file *file)
-{
-    return file->position > 0 && sharers->descriptors > (file->is_rewritten ? SEARCHED_MAX : 0) &&
-           count_descriptors(closing) + 1 == sharers->descriptors;
-}
-
-/* After a write, it is what a daemon does with its output. */
-static bool is_redirected(pid_t thread, const struct held_file *file)
-{
-    char fdinfo[512];
-    struct copies copies = { file, .has_position = has_no_rival(file) };
-    return is_copy(&copies, thread, 1, proc_read(thread, "fdinfo/1", fdinfo, sizeof fdinfo)) ||
-           is_copy(&copies, thread, 2, proc_read(thread, "fdinfo/2", fdinfo, sizeof fdinfo));
-}
-
-pid_t sharers_find_copy(const struct sharers *sharers, pid_t closing, const struct held_file *file)
-{
-    if (sharers->opener <= 0) {
-        return 0;
-    }
-    bool is_opener = closing == sharers->opener || is_thread_of(sharers->process, closing);
-    bool has_copy = is_opener && has_no_more_descriptors(sharers, closing, file)
-                        ? file->is_rewritten && is_redirected(closing, file)
-                        : opener_holds(sharers, file);
-    if (has_copy) {
-        return sharers->process;
-    }
-    bool has_own = !is_opener && closing > 0 && holds(closing, file, 0);
-    return has_own ? closing : find_younger(sharers, file);
-}
-
-/* The directory has two links, and one for each thread. */
-static bool has_several_threads(pid_t process)
-{
-    char path[40];
-    struct stat tasks;
-    snprintf(path, sizeof path, "/proc/%ld/task", (long)process);
-    return stat(path, &tasks) == 0 && tasks.st_nlink > 3;
-}
-
-bool sharers_may_be_spawning(const struct sharers *sharers, pid_t closing,
-                             const struct held_file *file)
-{
-    struct held_file lasting = *file;
-    lasting.must_survive_exec = true;
-    return is_thread_of(sharers->process, closing) && has_several_threads(sharers->process) &&
-           !opener_holds(sharers, file) && find_younger(sharers, &lasting) == 0;
-}
-
-/* --- Other questions */
 
 bool sharers_are_visible(pid_t thread)
 {
@@ -396,67 +200,6 @@ void sharers_list(pid_t thread, const struct held_file *file, void (*each)(void 
     if (sharers_are_visible(thread)) {
         search(thread, list_match, &(struct listing){ file, each, arg });
     }
-}
-
-static pid_t parent_of(pid_t thread)
-{
-    char status[512];
-    return (pid_t)proc_number(proc_read(thread, "status", status, sizeof status), "\nPPid:", 10);
-}
-
-bool sharers_are_family(pid_t process, pid_t asking)
-{
-    if (process == asking || is_thread_of(process, asking)) {
-        return true;
-    }
-    for (int i = 0; i < GENERATIONS_MAX && process > 0 && asking > 1 && asking != process; i++) {
-        asking = parent_of(asking);
-    }
-    return process > 0 && asking == process;
-}
-
-static bool has_descriptor_table(pid_t thread)
-{
-    char status[512];
-    return proc_number(proc_read(thread, "status", status, sizeof status), "\nFDSize:", 10) > 0;
-}
-
-/* Each exiting thread gives up the table of descriptors, and the last one then closes them. */
-static bool is_exiting(pid_t process)
-{
-    bool has_table = has_descriptor_table(process);
-    DIR *threads = has_table ? NULL : open_listing(process, "task");
-    for (pid_t thread; !has_table && (thread = next_number(threads)) > 0;) {
-        has_table = has_descriptor_table(thread);
-    }
-    close_listing(threads);
-    return !has_table;
-}
-
-bool sharers_stay_family(pid_t process, pid_t asking)
-{
-    if (process == asking || is_thread_of(process, asking)) {
-        return true;
-    }
-    for (int i = 0; i < GENERATIONS_MAX && asking > 1 && asking != process; i++) {
-        asking = parent_of(asking);
-        if (asking == 0 || is_exiting(asking)) {
-            return false;
-        }
-    }
-    return asking == process;
-}
-
-bool sharers_have_heir(const struct sharers *sharers, pid_t asking, const struct held_file *file)
-{
-    pid_t eldest = pids_have_risen(sharers, read_last_pid()) ? (pid_t)sharers->last_pid + 1 : 2;
-    for (int i = 0; i < GENERATIONS_MAX && sharers->opener > 0 && asking >= eldest; i++) {
-        if (holds(asking, file, 0)) {
-            return true;
-        }
-        asking = parent_of(asking);
-    }
-    return false;
 }
 
 static bool is_descriptor_of(void *arg, pid_t thread, int fd, const char *fdinfo)
