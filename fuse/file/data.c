@@ -907,6 +907,7 @@ void data_replace(struct data *data)
     data->torn_error = 0;
     data->overdue_us = 0;
     data->truncation = (struct truncation){ 0 };
+    description_forget_ranges(data);
     if (data->changes.kind != DATA_REPLACED) {
         data->due_us = 0; /* the time of the former changes would publish an empty file */
     }

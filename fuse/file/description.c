@@ -9,7 +9,10 @@
  * O3  A description never continues in a file that has taken its file's name. Only a new file, which
  *     the cluster does not have yet, joins the one that another host has stored first (merge_step.c).
  * O4  Attributes and lookups do not wait for unstored data (ops/attr.c). custody.c says which closes
- *     store it, and background.c when the mount does so by itself. */
+ *     store it, and background.c when the mount does so by itself.
+ * O5  Writes through one description that leave no byte of the stored file are a rewrite, also
+ *     without a truncation. Go's build cache and others write so, to let concurrent writers agree.
+ *     Appends do not count, and neither do mapped pages, which have bytes that nobody has written. */
 #include "description.h"
 
 #include <errno.h>
@@ -21,6 +24,8 @@
 #include "fuse/sys/sharers.h"
 #include "pages.h"
 #include "task.h"
+
+enum { WRITTEN_RANGES_MAX = 1024 }; /* adding a range takes time in proportion to their number */
 
 static void join_data(struct description *description, struct data *data)
 {
@@ -87,6 +92,7 @@ void description_close(struct description *description)
         ranges_clear(description->new_pages);
         free(description->new_pages);
     }
+    ranges_clear(&description->written);
     free(description);
 }
 
@@ -145,13 +151,53 @@ void description_note_change(struct description *description, enum data_change k
     data_note_label(data, &description->opener.label);
 }
 
-enum data_change description_change_kind(const struct description *description)
+/* A client that overwrites an owned file takes no lock, so its version must be neither patched nor
+ * replaced. */
+static bool is_owner(const struct description *description)
 {
     const struct data *data = description->data;
-    /* A client that overwrites an owned file takes no lock, so its version must not be patched. */
-    bool is_owner =
-        data->databases > 0 || (data->ownerships > 0 && description->memory_use != MEMORY_EXEMPT);
-    return description_has_range_lock(description) && !is_owner ? DATA_PATCHED : DATA_EDITED;
+    return data->databases > 0 ||
+           (data->ownerships > 0 && description->memory_use != MEMORY_EXEMPT);
+}
+
+void description_note_range(struct description *description, uint64_t start, uint64_t end)
+{
+    if (description->data->changes.kind == DATA_EDITED &&
+        description->written.count < WRITTEN_RANGES_MAX) {
+        ranges_add(&description->written, start, end);
+    }
+}
+
+bool description_has_overwritten(const struct data *data, uint64_t size)
+{
+    if (data->changes.kind != DATA_EDITED || data->changes.appends.count > 0) {
+        return false;
+    }
+    uint64_t kept = data->base.size < data_size(data) ? data->base.size : data_size(data);
+    uint64_t end = kept > size ? kept : size;
+    LIST_FOR(link, &data->descriptions)
+    {
+        const struct description *at = DESCRIPTION(link);
+        if (at->written.count > 0 && !at->is_stale && !is_owner(at) &&
+            (end == 0 || ranges_cover(&at->written, 0, end))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void description_forget_ranges(struct data *data)
+{
+    LIST_FOR(link, &data->descriptions)
+    {
+        ranges_clear(&DESCRIPTION(link)->written);
+    }
+}
+
+enum data_change description_change_kind(const struct description *description)
+{
+    return description_has_range_lock(description) && !is_owner(description) ? DATA_PATCHED
+                                                                             : DATA_EDITED;
 }
 
 int description_write_error(const struct description *description)
@@ -175,6 +221,7 @@ int description_store_error(const struct description *description, int error)
 
 void description_note_stored(struct data *data, enum data_change rest)
 {
+    description_forget_ranges(data);
     LIST_FOR(link, &data->descriptions)
     {
         if (rest != DATA_REPLACED) {

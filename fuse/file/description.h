@@ -30,6 +30,7 @@ struct description {
     struct opener opener;   /* if it can write, its `thread` is the process, which lives longer */
     uint64_t opened_us;     /* monotonic */
     uint64_t pins_until_us; /* its latest write may pin the size until then (P10) */
+    struct ranges written;   /* by its unstored edits, as far as they can make a rewrite */
     struct locker *locker; /* belongs to ops/file_lock.c; NULL until its first lock request */
     /* pages.c, P7: the pages of its knode that are not of a former version; NULL: all. */
     struct ranges *new_pages;
@@ -94,6 +95,13 @@ void description_end_truncation(struct data *data, bool is_refused);
 /* Call these before and after each write, allocation or resize. */
 void description_begin_change(struct description *description);
 void description_note_change(struct description *description, enum data_change kind);
+/* A call of `write` that is no append has changed these bytes. */
+void description_note_range(struct description *description, uint64_t start, uint64_t end);
+/* Whether one description's edits have overwritten all of the base and of a version of this size,
+ * so that they are a rewrite (O5). */
+bool description_has_overwritten(const struct data *data, uint64_t size);
+/* The edits so far do not count for that any more. */
+void description_forget_ranges(struct data *data);
 /* How a change through this description that is not an append counts. */
 enum data_change description_change_kind(const struct description *description);
 /* ESTALE or EIO if the description may no longer change the file; else 0. */

@@ -264,6 +264,7 @@ static struct merge_facts gather_facts(const struct data *data, const struct cai
         .found = found,
         .bytes = bytes,
         .since_truncation = truncation_compare(data, record),
+        .is_overwritten = description_has_overwritten(data, record->size),
         .is_seen_version = record->version == data->seen_version,
         .is_special = meta_type(record) != 0 || key_is_marker(record),
         .denies_creator =
@@ -278,6 +279,8 @@ static void decide(struct data *data, struct cairn_result *result, enum merge_fo
     enum merge_step step = merge_next_step(&facts);
     switch (step) {
     case MERGE_REPLACE:
+        data->changes.kind = DATA_REPLACED;
+        changes_cover_all(&data->changes);
         data->truncation.is_pending = false;
         data->meta = result->meta;
         commit_send(data);

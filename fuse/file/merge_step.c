@@ -7,6 +7,8 @@
  *   edited      ESTALE if the bytes differ     ESTALE
  *   replaced    see truncation.c               ESTALE, unless it was only emptied
  *
+ * Edits that overwrite all of the other version replace it (description.c, O5).
+ *
  * Changes that get ESTALE are saved (data_abandon). The appends among such edits go on alone. If a
  * truncation gives way, what other descriptions have written since counts as edits or appends.
  *
@@ -45,6 +47,9 @@ static enum merge_step meet_same_file(const struct merge_facts *facts)
     if (facts->kind == DATA_REPLACED) {
         return meet_after_truncation(facts);
     }
+    if (facts->is_overwritten && facts->bytes != BYTES_EQUAL && !facts->is_overdue) {
+        return MERGE_REPLACE;
+    }
     if (facts->bytes == BYTES_UNKNOWN) {
         return MERGE_COMPARE;
     }
@@ -80,7 +85,8 @@ static enum merge_step meet_first_creator(const struct merge_facts *facts)
     }
     /* Appends overwrite nothing, so they may come late. */
     bool is_in_time = !facts->is_in_doubt && (facts->kind == DATA_APPENDED || !facts->is_overdue);
-    if (!is_in_time || facts->is_special || (!facts->has_appends && facts->kind != DATA_REPLACED)) {
+    bool needs_no_base = facts->has_appends || facts->kind == DATA_REPLACED || facts->is_overwritten;
+    if (!is_in_time || !needs_no_base || facts->is_special) {
         return MERGE_REFUSE;
     }
     return facts->denies_creator ? MERGE_DENY : MERGE_JOIN;

@@ -26,6 +26,7 @@ struct merge_facts {
     enum merge_found found;
     enum merge_bytes bytes;
     enum meta_change since_truncation; /* META_SAME if none is pending */
+    bool is_overwritten;               /* by the edits, which are a rewrite then */
     bool is_seen_version;
     bool is_special;     /* not a regular file */
     bool denies_creator; /* data_may_join */

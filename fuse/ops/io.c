@@ -325,6 +325,9 @@ static int write_bytes(fuse_req_t request, struct description *description, stru
         pages_note_change(data, knode, is_applied);
     }
     if (error == 0 && !is_page) {
+        if (write->kind != DATA_APPENDED) {
+            description_note_range(description, start, end);
+        }
         custody_note_write(description, fuse_req_ctx(request)->pid);
         file_drop_privileges(request, data);
     }
