@@ -35,6 +35,7 @@
 #include "base/mem.h"
 #include "base/patch.h"
 #include "client/file_access.h"
+#include "custody.h"
 #include "description.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
@@ -382,8 +383,11 @@ static void describe_change(const struct data *data, struct cairn_request *reque
     enum meta_change change = request->verb == CAIRN_SETATTR            ? META_SAME
                               : is_known || data_is_unstored(data) ? change_to_store(data)
                                                                         : META_REWRITTEN;
+    bool is_unfinished = change == META_SAME && !data->changes.is_finished
+                             ? meta_is_unfinished(&data->meta)
+                             : custody_is_unfinished(data);
     meta_describe_change(data->mount->cairn, &request->attributes, is_known ? &data->meta : NULL,
-                         change, change == META_SAME && meta_is_unfinished(&data->meta));
+                         change, is_unfinished);
 }
 
 /* The rules at the head of this file. */
@@ -414,6 +418,9 @@ void commit_send(struct data *data)
         task_end(data, ESTALE);
         return;
     }
+    /* After another host's rewrite, any mark is that host's. */
+    data->changes.is_finished &= meta_is_unfinished(&data->meta) &&
+                                 meta_change_since(&data->origin, &data->meta) != META_REWRITTEN;
     if (task->is_refresh && !data_is_dirty(data) && !data_is_ready(data)) {
         task->is_refresh = false; /* a truncation has given way, and has left no bytes */
         task->attempts = 0;

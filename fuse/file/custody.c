@@ -9,13 +9,54 @@
  *
  * Other hosts would otherwise see an empty file. In both cases the opener's FLUSH is certain to
  * follow, because every way of losing a descriptor sends one. In any doubt the FLUSH stores, which
- * is always right. So /proc decides only when the file is stored, and never what. */
+ * is always right. So /proc decides only when the file is stored, and never what.
+ *
+ * A description that has created or truncated the file is its *maker*. A store before the maker's
+ * close marks the record as *unfinished*, so that a job queue skips it. The close clears the mark,
+ * which costs a request only if it has no bytes to store. A sync or an unlock by the maker counts as
+ * its close. Programs call those when the file is complete, and would otherwise pay twice. */
 #include "custody.h"
 
+#include <fcntl.h>
 #include <unistd.h>
 
 #include "fuse/sys/host.h"
 #include "fuse/sys/sharers.h"
+
+/* A shell's scripts can name the descriptors up to 9, and it keeps its own copies from 10 on. */
+enum { SHELL_FD_MAX = 10 };
+
+static bool is_making(const struct description *description)
+{
+    return description->is_maker && !description->is_flushed;
+}
+
+/* O_EXCL stores the empty file before it has a description. */
+bool custody_is_unfinished(const struct data *data)
+{
+    LIST_FOR(link, &data->descriptions)
+    {
+        if (is_making(DESCRIPTION(link))) {
+            return true;
+        }
+    }
+    return data->creation == CREATION_EXCLUSIVE && (data->creator.flags & O_ACCMODE) != O_RDONLY;
+}
+
+/* A file that has lost the maker's bytes stays unfinished. */
+static void end_making(struct description *description, enum description_event event)
+{
+    bool was_making = is_making(description);
+    description_handle(description, event);
+    if (was_making && !description->is_stale && !custody_is_unfinished(description->data)) {
+        data_finish(description->data);
+    }
+}
+
+void custody_finish(struct description *description)
+{
+    end_making(description, FD_FINISHED);
+}
 
 static bool is_opener(const struct description *description, pid_t thread)
 {
@@ -55,14 +96,17 @@ static void warn_if_hidden(const struct description *description, pid_t thread)
 
 static void note_openers_close(struct description *description, pid_t thread)
 {
+    int last_fd = description->is_maker ? SHELL_FD_MAX : STDERR_FILENO;
     int fd = may_be_redirection(description)
-                 ? sharers_find_writable(thread, STDERR_FILENO, description->data->mount->device,
+                 ? sharers_find_writable(thread, last_fd, description->data->mount->device,
                                          &description->knode->shown)
                  : -1;
     if (fd < 0) {
         warn_if_hidden(description, thread);
     }
-    description_handle(description, fd < 0 ? FD_GIVEN_UP : FD_KEPT_AS_STREAM);
+    description_handle(description, fd < 0                 ? FD_GIVEN_UP
+                                    : fd <= STDERR_FILENO ? FD_KEPT_AS_STREAM
+                                                          : FD_KEPT_OTHERWISE);
 }
 
 /* A thread that the mount cannot see may be the opener's. */
@@ -76,7 +120,7 @@ bool custody_note_close(struct description *description, pid_t thread)
         note_openers_close(description, thread);
     }
     if (description->custody == CUSTODY_NONE) {
-        description_handle(description, FD_FLUSHED);
+        end_making(description, FD_FLUSHED);
     }
     return description->custody == CUSTODY_NONE || description->custody == CUSTODY_SHARED;
 }

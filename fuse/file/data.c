@@ -743,13 +743,14 @@ static void note_truncation(struct data *data)
 }
 
 /* A file that is written in place is an array if it fits into one value, because only then can its
- * commits be patches. If that fails, the file stays as it is. A file in chunks that only grows is
- * still being written whole (commit.c). Returns 0 or EAGAIN. */
+ * commits be patches. If that fails, the file stays as it is. An unfinished file that only grows
+ * is still being written whole (commit.c), and so is one in chunks. Returns 0 or EAGAIN. */
 static int choose_form(struct data *data, enum data_change kind, uint64_t size)
 {
     struct buffer *buffer = &data->buffer;
-    bool extends_chunks = buffer->content != NULL && size > buffer->size;
-    data->inode->is_edited |= kind != DATA_APPENDED && kind != DATA_REPLACED && !extends_chunks &&
+    bool is_being_filled =
+        size > buffer->size && (buffer->content != NULL || meta_is_unfinished(&data->meta));
+    data->inode->is_edited |= kind != DATA_APPENDED && kind != DATA_REPLACED && !is_being_filled &&
                               data->changes.kind != DATA_REPLACED && data->base.size > 0;
     if (data_is_changed(data) || data->task != NULL) {
         return 0;
@@ -928,6 +929,18 @@ void data_set_attributes(struct data *data, const struct cairn_attributes *attri
     }
     background_note_change(data);
     backlog_note_late_change(data);
+}
+
+void data_finish(struct data *data)
+{
+    bool is_sending = data->task != NULL && data->task->is_sending;
+    if (is_sending) {
+        data->task->recent.is_finished = true; /* I2 */
+    }
+    if (is_sending || meta_is_unfinished(&data->meta)) {
+        data->changes.is_finished = true;
+        background_note_change(data);
+    }
 }
 
 void data_note_attributes(struct data *data, const struct cairn_attributes *set, uint64_t version)

@@ -35,6 +35,7 @@ struct changes {
     struct ranges appends;              /* with any kind: the bytes that O_APPEND wrote */
     bool has_edits;                     /* other than appends, since the last truncation */
     struct cairn_attributes attributes; /* to set */
+    bool is_finished;                   /* the record's mark is to be cleared (custody.c) */
     bool has_old_pages;                 /* so they can never be stored (pages.c, P7) */
     struct labels labels;               /* of all who have made them */
 };
@@ -202,7 +203,7 @@ static inline bool data_needs_commit(const struct data *data)
 {
     return (!data_is_local(data) || data->naming == NAMING_UNLINKING) &&
            (data->changes.kind != DATA_CLEAN || data->changes.attributes.mask != 0 ||
-            data_is_unstored(data));
+            data->changes.is_finished || data_is_unstored(data));
 }
 
 /* Whether there is anything to store now. */
@@ -331,6 +332,8 @@ void data_refuse_creator(struct data *data, int error);
 void data_take_name(struct data *data);
 /* The attributes go with the next commit. */
 void data_set_attributes(struct data *data, const struct cairn_attributes *attributes);
+/* The next commit clears the mark of an unfinished file, if the record has one. */
+void data_finish(struct data *data);
 /* These attributes were stored by themselves, over `version` (0: unknown), giving inode->meta. */
 void data_note_attributes(struct data *data, const struct cairn_attributes *set, uint64_t version);
 /* Takes in the version of the inode's record. Unchanged data of another version is outdated. */

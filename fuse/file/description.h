@@ -23,6 +23,7 @@ struct description {
     enum description_memory_use memory_use;
     bool is_replacing; /* its truncation is not stored yet, so its writes fill a replacement */
     bool is_flushed;   /* since its last write, by a close that may have been the last */
+    bool is_maker;     /* it has created or truncated the file, and not synced or unlocked it */
     bool is_stale;     /* its changes were dropped */
     bool has_locked;   /* ever; it then counts as a writer, even if it cannot write */
     bool is_expelled;  /* it counts as having lost a lock (shm/) */

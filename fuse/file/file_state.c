@@ -206,8 +206,12 @@ static const struct move memory_moves[] = {
 static void move_description(struct description *self, enum description_event event)
 {
     switch (event) {
+    case FD_CREATED:
+    case FD_FINISHED:
+        self->is_maker = event == FD_CREATED;
+        break;
     case FD_TRUNCATED:
-        self->is_replacing = true;
+        self->is_replacing = self->is_maker = true;
         self->is_stale = self->is_flushed = false;
         break;
     case FD_TRUNCATION_POSTPONED:

@@ -141,6 +141,7 @@ enum description_memory_use {
 
 enum description_event {
     /* Changes */
+    FD_CREATED, /* its open has made the file */
     FD_TRUNCATED,
     FD_TRUNCATION_POSTPONED,
     FD_CHANGE_BEGUN,
@@ -156,6 +157,7 @@ enum description_event {
     FD_KEPT_OTHERWISE,
     FD_GIVEN_UP, /* the opener may have no descriptor left */
     FD_FLUSHED,  /* by a close that may be the last */
+    FD_FINISHED, /* by fsync, an unlock or RELEASE */
     FD_CHANGES_DROPPED,
     FD_RESTARTED, /* it is about to truncate, so the dropped changes no longer matter */
     FD_LOCKED,

@@ -118,6 +118,7 @@ static void sync_admitted(fuse_req_t request, struct shm_call *call)
     if (description_lock_is_lost(description)) {
         fuse_reply_err(request, EIO);
     } else {
+        custody_finish(description);
         commit(request, description, false); /* first, so that it still counts as the owner's */
         region_note_sync(description);
     }
@@ -175,6 +176,7 @@ void ops_release(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
         description->knode->untimed_until_us = clock_now_us() + UNTIMED_US;
     }
     bool is_late = has_written && !description->is_flushed;
+    custody_finish(description);
     lock_release(file);
     description_close(description);
     if (!is_late || !writeback_start_late(data)) {

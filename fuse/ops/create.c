@@ -55,6 +55,9 @@ static void create_reply(struct create *self, bool truncates)
     } else if (truncation_is_pending(self->data) && (self->file.flags & O_TRUNC)) {
         description_handle(description, FD_TRUNCATED); /* data_create has done that */
     }
+    if (description_can_write(description) && self->data->creation != CREATION_TMPFILE) {
+        description_handle(description, FD_CREATED); /* the link of O_TMPFILE is like a close */
+    }
     struct fuse_entry_param entry;
     reply_fill_entry(op->mount, knode, NULL, &entry);
     pages_note_open(description);

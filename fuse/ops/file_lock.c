@@ -12,6 +12,7 @@
 
 #include "client/file_access.h"
 #include "fuse/file/backlog.h"
+#include "fuse/file/custody.h"
 #include "fuse/file/holder.h"
 #include "fuse/file/lock_place.h"
 #include "fuse/file/pages.h"
@@ -396,6 +397,7 @@ static void release(struct op *op, int error)
 static void unlock(struct op *op)
 {
     struct description *description = LOCKING(op)->description;
+    custody_finish(description);
     region_note_sync(description);
     region_note_lock_call(description);
     if (description->access == OPEN_READ_WRITE && description->memory_use != MEMORY_LOCAL) {
