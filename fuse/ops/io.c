@@ -13,6 +13,7 @@
 #include "fuse/file/description.h"
 #include "fuse/file/pages.h"
 #include "fuse/file/twins.h"
+#include "fuse/op/clock.h"
 #include "fuse/op/errors.h"
 #include "fuse/shm/region.h"
 #include "handlers.h"
@@ -535,6 +536,16 @@ static void allocate(struct op *op, int error)
     }
 }
 
+/* As on ext4, the time moves even if no byte changes. */
+static void note_allocation(struct description *description)
+{
+    struct data *data = description->data;
+    struct cairn_attributes time = { .mask = CAIRN_ATTR_MTIME,
+                                     .mtime_us = clock_wall_us(data->mount) };
+    data_set_attributes(data, &time);
+    data_note_label(data, &description->opener.label);
+}
+
 void ops_fallocate(fuse_req_t request, fuse_ino_t number, int mode, off_t offset, off_t length,
                    struct fuse_file_info *file)
 {
@@ -546,6 +557,9 @@ void ops_fallocate(fuse_req_t request, fuse_ino_t number, int mode, off_t offset
                 : grows && end > data_bytes_max(mount_of(request))
                     ? EFBIG
                     : description_write_error(description);
+    if (error == 0) {
+        note_allocation(description);
+    }
     if (error != 0 || mode == FALLOC_FL_KEEP_SIZE) {
         fuse_reply_err(request, error);
         return;
