@@ -16,6 +16,8 @@
 #include "fuse/file/description.h"
 #include "fuse/bytes/ranges.h"
 #include "fuse/file/background.h"
+#include "fuse/file/custody.h"
+#include "fuse/inode/meta.h"
 #include "fuse/ops/tick.h"
 #include "fuse/sys/notifier.h"
 #include "fuse/sys/spill.h"
@@ -138,6 +140,31 @@ static void put(struct cairn *cairn, const char *key, const char *value)
     assert_int_equal(cairn_call(cairn, &request, &result), 0);
 }
 
+/* Stores the whole value, and says how another mount has changed the file. */
+static void change_theirs(struct world *world, const char *key, const char *value,
+                          enum meta_change change)
+{
+    struct cairn_request request = { .verb = CAIRN_GET_META, .key = key, .key_size = strlen(key) };
+    struct cairn_result before, result;
+    bool exists = cairn_call(world->other, &request, &before) == 0;
+    request.verb = CAIRN_PUT;
+    request.value = value;
+    request.value_size = strlen(value);
+    request.id = exists ? cairn_file_id(key, strlen(key), &before.meta) : inode_draw_id();
+    request.attributes = (struct cairn_attributes){ .mask = CAIRN_ATTR_UID };
+    meta_describe_change(world->other, &request.attributes, exists ? &before.meta : NULL, change,
+                         false);
+    assert_int_equal(cairn_call(world->other, &request, &result), 0);
+}
+
+static struct cairn_meta read_record(struct world *world, const char *key)
+{
+    struct cairn_request request = { .verb = CAIRN_GET_META, .key = key, .key_size = strlen(key) };
+    struct cairn_result result;
+    assert_int_equal(cairn_call(world->other, &request, &result), 0);
+    return result.meta;
+}
+
 static void delete (struct cairn *cairn, const char *key)
 {
     struct cairn_request request = { .verb = CAIRN_DELETE, .key = key, .key_size = strlen(key) };
@@ -173,7 +200,7 @@ static int write_as(struct world *world, enum data_change kind, uint64_t offset,
         .kind = kind, .offset = offset, .bytes = text, .size = strlen(text)
     };
     /* As description_note_change does, if the writer is the one that has truncated. */
-    world->data->draft.has_own_bytes |= kind != DATA_APPENDED;
+    world->data->truncation.is_filled |= kind != DATA_APPENDED;
     return data_write(world->data, &write);
 }
 
@@ -196,6 +223,33 @@ static struct description *open_and_write(struct world *world, enum data_change 
     assert_int_equal(write_as(world, kind, offset, text), 0);
     description_note_change(writer, kind);
     return writer;
+}
+
+/* Does what a call of `write` through the description does. */
+static void write_through(struct description *writer, uint64_t offset, const char *text)
+{
+    struct data_write write = { .kind = writer->is_append ? DATA_APPENDED : DATA_EDITED,
+                                .offset = offset,
+                                .bytes = text,
+                                .size = strlen(text) };
+    description_begin_change(writer);
+    assert_int_equal(data_write(writer->data, &write), 0);
+    description_note_change(writer, write.kind);
+    if (!writer->is_append) {
+        description_note_range(writer, offset, offset + write.size);
+    }
+}
+
+/* Closes everything, and opens the key with this value. */
+static void begin_case(struct world *world, const char *value)
+{
+    while (world->description_count > 0) {
+        description_close(world->descriptions[--world->description_count]);
+    }
+    data_close(world->data);
+    change_theirs(world, "k", value, META_REWRITTEN);
+    open_key(world, "k");
+    assert_int_equal(refresh(world), 0);
 }
 
 /* --- One writer */
@@ -355,18 +409,190 @@ static void test_a_conflict_drops_edits_but_not_appends(void **state)
     assert_stored(world, "k", "theirs+");
 }
 
-static void test_only_inplace_shows_a_truncation_to_readers(void **state)
+/* --- Late truncations */
+
+static struct description *truncate_file(struct world *world)
+{
+    struct description *writer = describe(world, O_WRONLY);
+    description_truncate(writer, false);
+    return writer;
+}
+
+static void test_local_readers_see_a_truncation(void **state)
 {
     struct world *world = *state;
-    put(world->other, "k", "old");
-    open_key(world, "k");
-    assert_int_equal(refresh(world), 0);
+    begin_case(world, "old");
     const struct description *reader = describe(world, O_RDONLY);
-    description_truncate(describe(world, O_WRONLY), false);
-    assert_bytes(reader->data, "old");
-    world->mount.is_inplace = true;
-    description_truncate(describe(world, O_WRONLY), false);
+    truncate_file(world);
     assert_int_equal(data_size(reader->data), 0);
+    assert_stored(world, "k", "old");
+}
+
+static void test_a_truncation_removes_only_what_came_before_it(void **state)
+{
+    static const struct {
+        const char *written, *appended; /* by the truncating description, and by another */
+        const char *theirs, *stored;
+        enum meta_change change;
+        int error;
+    } cases[] = {
+        { "", "", "old+", "+", META_APPENDED, 0 },
+        { "new", "", "old+", "new+", META_APPENDED, 0 },
+        { "", "line", "old+", "+line", META_APPENDED, 0 },
+        { "", "", "Old", "Old", META_EDITED, ESTALE },
+        { "new", "", "Old", "Old", META_EDITED, ESTALE },
+        { "new", "line", "Old", "Oldline", META_EDITED, ESTALE },
+        { "", "", "old+", "old+", META_REWRITTEN, 0 },
+        { "", "line", "two", "twoline", META_REWRITTEN, 0 },
+        { "new", "", "old+", "new", META_REWRITTEN, 0 },
+        { "", "", "old", "", META_SAME, 0 },
+    };
+    struct world *world = *state;
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        begin_case(world, "old");
+        struct description *writer = truncate_file(world);
+        struct description *appender = describe(world, O_WRONLY | O_APPEND);
+        if (cases[i].written[0] != 0) {
+            write_through(writer, 0, cases[i].written);
+        }
+        if (cases[i].appended[0] != 0) {
+            write_through(appender, 0, cases[i].appended);
+        }
+        change_theirs(world, "k", cases[i].theirs, cases[i].change);
+        int error = commit(world);
+        assert_int_equal(description_store_error(writer, error), cases[i].error);
+        assert_int_equal(description_store_error(appender, error), 0);
+        assert_stored(world, "k", cases[i].stored);
+    }
+}
+
+static void test_an_overtaken_truncation_is_repeated_at_the_first_write(void **state)
+{
+    struct world *world = *state;
+    begin_case(world, "old");
+    struct description *writer = truncate_file(world);
+    change_theirs(world, "k", "their version", META_REWRITTEN);
+    assert_int_equal(refresh(world), 0);
+    assert_bytes(world->data, "their version");
+    write_through(writer, 0, "mine");
+    assert_int_equal(commit(world), 0);
+    assert_stored(world, "k", "mine");
+}
+
+static void test_a_local_edit_of_an_emptied_file_erases_no_rewrite(void **state)
+{
+    struct world *world = *state;
+    begin_case(world, "old");
+    truncate_file(world);
+    struct description *editor = describe(world, O_WRONLY);
+    write_through(editor, 0, "edit");
+    change_theirs(world, "k", "their version", META_REWRITTEN);
+    assert_int_equal(description_store_error(editor, commit(world)), ESTALE);
+    assert_stored(world, "k", "their version");
+}
+
+struct busy_log {
+    struct world *world;
+    char text[32];
+};
+
+static void append_before_put(void *ctx, const struct cairn_request *request)
+{
+    struct busy_log *log = ctx;
+    size_t size = strlen(log->text);
+    if (request->verb == CAIRN_PUT && size < 15) {
+        log->text[size] = '+';
+        change_theirs(log->world, "k", log->text, META_APPENDED);
+    }
+}
+
+static void test_a_truncation_that_keeps_losing_erases_no_line(void **state)
+{
+    struct world *world = *state;
+    struct busy_log log = { world, "old" };
+    begin_case(world, log.text);
+    truncate_file(world);
+    fake_cairn_hook(world->cairn, append_before_put, &log);
+    assert_int_equal(commit(world), 0);
+    fake_cairn_hook(world->cairn, NULL, NULL);
+    assert_stored(world, "k", "++++++++++++");
+}
+
+/* --- Writes that cover the file */
+
+static void test_writes_that_cover_the_stored_file_are_a_rewrite(void **state)
+{
+    static const struct {
+        const char *first, *second; /* written one after the other */
+        bool has_two_writers;
+        const char *theirs, *stored;
+    } cases[] = {
+        { "mi", "ne", false, "they", "mine" },
+        { "mi", "ne", false, "t", "mine" },
+        { "mi", "ne", false, "theirs", "theirs" },
+        { "m", "i", false, "t", "t" }, /* a byte of the base is left */
+        { "mi", "ne", true, "they", "they" },
+    };
+    struct world *world = *state;
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        begin_case(world, "old");
+        struct description *writer = describe(world, O_WRONLY);
+        write_through(cases[i].has_two_writers ? describe(world, O_WRONLY) : writer,
+                      strlen(cases[i].first), cases[i].second);
+        write_through(writer, 0, cases[i].first);
+        change_theirs(world, "k", cases[i].theirs, META_REWRITTEN);
+        assert_int_equal(commit(world), strcmp(cases[i].stored, "mine") == 0 ? 0 : ESTALE);
+        assert_stored(world, "k", cases[i].stored);
+    }
+}
+
+static void test_stored_writes_cover_nothing(void **state)
+{
+    struct world *world = *state;
+    begin_case(world, "old");
+    struct cairn_meta before = read_record(world, "k");
+    struct description *writer = describe(world, O_WRONLY);
+    write_through(writer, 0, "new");
+    assert_int_equal(commit(world), 0);
+    struct cairn_meta after = read_record(world, "k");
+    assert_int_equal(meta_change_since(&before, &after), META_REWRITTEN);
+    write_through(writer, 0, "N");
+    change_theirs(world, "k", "neW", META_EDITED);
+    assert_int_equal(commit(world), ESTALE);
+    assert_stored(world, "k", "neW");
+}
+
+/* --- The mark of an unfinished file */
+
+static void test_a_store_before_the_close_is_marked(void **state)
+{
+    struct world *world = *state;
+    begin_case(world, "old");
+    struct description *writer = truncate_file(world);
+    write_through(writer, 0, "half");
+    assert_int_equal(commit(world), 0);
+    struct cairn_meta early = read_record(world, "k");
+    assert_true(meta_is_unfinished(&early));
+    assert_true(custody_note_close(writer, 0));
+    assert_int_equal(commit(world), 0);
+    struct cairn_meta closed = read_record(world, "k");
+    assert_false(meta_is_unfinished(&closed));
+    assert_int_equal(meta_change_since(&early, &closed), META_SAME);
+    assert_int_equal(meta_mtime_us(&closed), meta_mtime_us(&early));
+}
+
+static void test_a_synced_rewrite_needs_no_second_store(void **state)
+{
+    struct world *world = *state;
+    begin_case(world, "old");
+    struct description *writer = truncate_file(world);
+    write_through(writer, 0, "whole");
+    custody_finish(writer);
+    assert_int_equal(commit(world), 0);
+    struct cairn_meta synced = read_record(world, "k");
+    assert_false(meta_is_unfinished(&synced));
+    assert_true(custody_note_close(writer, 0));
+    assert_false(data_needs_commit(world->data));
 }
 
 /* --- Files that two clients create */
@@ -446,7 +672,7 @@ static void test_truncating_makes_no_file(void **state)
     struct world *world = *state;
     put(world->other, "k", "abc");
     open_key(world, "k");
-    data_replace(world->data);
+    truncate_file(world);
     delete (world->other, "k");
     assert_int_equal(commit(world), 0);
     assert_stored(world, "k", NULL);
@@ -460,6 +686,16 @@ static void test_appending_to_what_another_created_loses_nothing(void **state)
     put(world->other, "log", "theirs\n");
     assert_int_equal(commit(world), 0);
     assert_stored(world, "log", "theirs\nmine\n");
+}
+
+static void test_a_new_file_keeps_another_hosts_lines(void **state)
+{
+    struct world *world = *state;
+    create(world, "log", true);
+    assert_int_equal(write_text(world, 0, "header\n"), 0);
+    change_theirs(world, "log", "line\n", META_APPENDED);
+    assert_int_equal(commit(world), 0);
+    assert_stored(world, "log", "header\nline\n");
 }
 
 static void test_writing_to_what_another_created(void **state)
@@ -532,6 +768,15 @@ static void test_readers_see_what_is_appended(void **state)
     assert_false(world->data->inode->is_detached);
 }
 
+static void test_readers_see_edits(void **state)
+{
+    struct world *world = *state;
+    const struct description *reader = hold(world, "k", "one");
+    change_theirs(world, "k", "One", META_EDITED);
+    assert_int_equal(refresh(world), 0);
+    assert_bytes(reader->data, "One");
+}
+
 static void test_readers_keep_what_was_deleted(void **state)
 {
     struct world *world = *state;
@@ -541,7 +786,7 @@ static void test_readers_keep_what_was_deleted(void **state)
     assert_bytes(world->data, "one");
 }
 
-/* Who may write shares the file with other clients. */
+/* A writer shares the file with other clients, and its host's readers share it with the writer. */
 static void test_writers_see_other_versions(void **state)
 {
     struct world *world = *state;
@@ -549,7 +794,7 @@ static void test_writers_see_other_versions(void **state)
     put(world->other, "k", "two!");
     assert_int_equal(refresh(world), 0);
     assert_bytes(writer->data, "two!");
-    assert_bytes(reader->data, "one");
+    assert_bytes(reader->data, "two!");
 }
 
 /* --- Logs that are rotated */
@@ -1098,29 +1343,21 @@ static void test_ranges_are_limited(void **state)
 
 /* --- Files that another file replaces */
 
-static void test_only_appends_and_replacements_continue_under_the_name(void **state)
+static void test_no_change_continues_under_the_name(void **state)
 {
-    static const struct {
-        enum data_change kind;
-        int error;
-        const char *stored;
-    } cases[] = {
-        { DATA_EDITED, ESTALE, "same" },
-        { DATA_PATCHED, ESTALE, "same" },
-        { DATA_APPENDED, 0, "sameX" },
-        { DATA_REPLACED, 0, "Xame" },
-    };
+    static const enum data_change kinds[] = { DATA_EDITED, DATA_PATCHED, DATA_APPENDED,
+                                              DATA_REPLACED };
     struct world *world = *state;
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
         put(world->other, "k", "same");
         data_close(world->data);
         open_key(world, "k");
         assert_int_equal(refresh(world), 0);
         put(world->other, "t", "same");
         rename_theirs(world, "t", "k", true);
-        assert_int_equal(write_as(world, cases[i].kind, 0, "X"), 0);
-        assert_int_equal(commit(world), cases[i].error);
-        assert_stored(world, "k", cases[i].stored);
+        assert_int_equal(write_as(world, kinds[i], 0, "X"), 0);
+        assert_int_equal(commit(world), ESTALE);
+        assert_stored(world, "k", "same");
     }
 }
 
@@ -1258,7 +1495,17 @@ int main(void)
         TEST(test_writers_see_other_versions),
         TEST(test_appends_of_two_writers_both_stay),
         TEST(test_a_conflict_drops_edits_but_not_appends),
-        TEST(test_only_inplace_shows_a_truncation_to_readers),
+        TEST(test_local_readers_see_a_truncation),
+        TEST(test_a_truncation_removes_only_what_came_before_it),
+        TEST(test_an_overtaken_truncation_is_repeated_at_the_first_write),
+        TEST(test_a_local_edit_of_an_emptied_file_erases_no_rewrite),
+        TEST(test_a_truncation_that_keeps_losing_erases_no_line),
+        TEST(test_writes_that_cover_the_stored_file_are_a_rewrite),
+        TEST(test_stored_writes_cover_nothing),
+        TEST(test_a_store_before_the_close_is_marked),
+        TEST(test_a_synced_rewrite_needs_no_second_store),
+        TEST(test_a_new_file_keeps_another_hosts_lines),
+        TEST(test_readers_see_edits),
         TEST(test_lines_follow_a_renamed_log),
         TEST(test_a_copy_gets_no_lines),
         TEST(test_a_failed_attempt_to_follow_loses_no_lines),
@@ -1295,7 +1542,7 @@ int main(void)
         TEST(test_a_fingerprint_follows_the_changes),
         TEST(test_ranges_are_merged),
         TEST(test_ranges_are_limited),
-        TEST(test_only_appends_and_replacements_continue_under_the_name),
+        TEST(test_no_change_continues_under_the_name),
     };
     notifier = notifier_new(-1, NULL);
     notifier_note_unmount(notifier);

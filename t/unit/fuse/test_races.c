@@ -848,29 +848,6 @@ static void end_single(struct host *host)
     inode_table_fini(&host->mount.inodes);
 }
 
-static void test_a_draft_gets_all_of_a_blocked_append(void **state)
-{
-    static const char line[] = "a line that begins in one chunk";
-    struct host *host = begin_single();
-    struct fuse_req append = { .host = host };
-    struct fuse_file_info log = open_single(host, O_WRONLY | O_APPEND);
-    struct data *working = description_of(&log)->data;
-    assert_int_equal(buffer_make_large(&working->buffer), 0);
-    fake_cairn_block_writes(host->mount.cairn, 20);
-    mount_operations.write(&append, host->node, line, strlen(line), 3, &log);
-    assert_false(append.is_answered);
-
-    struct fuse_file_info rewrite = open_single(host, O_WRONLY | O_TRUNC);
-    fake_cairn_block_writes(host->mount.cairn, 0);
-    working->owner.on_progress(&working->owner);
-    await_reply(&append);
-    release_single(host, &rewrite);
-    release_single(host, &log);
-    stop_host(host);
-    assert_string_equal(read_tree(host->mount.cairn).files[0], line);
-    end_single(host);
-}
-
 static void start_chmod(struct host *host, mode_t mode)
 {
     mount_operations.setattr(&host->request, host->node, &(struct stat){ .st_mode = mode },
@@ -1503,20 +1480,15 @@ static void test_an_early_signal_ends_an_upgrade(void **state)
     end_single(host);
 }
 
-/* The stat waits behind a draft's commit, and the only reader closes the file meanwhile. */
+/* The stat waits behind a rename's pause, and the only reader closes the file meanwhile. */
 static void test_a_killed_stat_may_be_the_last_user_of_a_file(void **state)
 {
     struct host *host = begin_single();
-    struct fuse_req sync = { .host = host }, stat = { .host = host };
+    struct fuse_req stat = { .host = host };
     struct fuse_file_info reader = open_single(host, O_RDONLY);
     struct inode *inode = description_of(&reader)->data->inode;
-    struct data *draft = data_open_copy(inode->data, DATA_DRAFT);
-    struct fuse_file_info writer = { .flags = O_WRONLY | O_TRUNC };
-    description_truncate(
-        description_open(knode_new(&host->mount, inode), draft, &writer, &(struct opener){ 0 }),
-        true);
-    data_close(draft);
-    mount_operations.fsync(&sync, host->node, false, &writer);
+    struct file_pause pause = { .inode = inode, .is_holding = true };
+    list_append(&host->mount.pool.pauses, &pause.link);
     mount_operations.getattr(&stat, host->node, NULL);
     struct op *waiting = host->mount.ops;
     mount_operations.release(&host->request, host->node, &reader);
@@ -1524,8 +1496,7 @@ static void test_a_killed_stat_may_be_the_last_user_of_a_file(void **state)
     assert_int_equal(inode->data->references, 1);
     waiting->cancel(waiting);
     assert_int_equal(await_result(&stat), EINTR);
-    await_reply(&sync);
-    release_single(host, &writer);
+    list_remove(&pause.link);
     end_single(host);
 }
 
@@ -1921,17 +1892,20 @@ static void test_a_full_backlog_stops_writes(void **state)
     end_single(host);
 }
 
-static void test_an_edit_is_stored_within_25_seconds_but_no_draft(void **state)
+static void test_a_busy_file_is_stored_after_five_seconds(void **state)
 {
-    for (int is_draft = 0; is_draft < 2; is_draft++) {
+    for (int is_rewrite = 0; is_rewrite < 2; is_rewrite++) {
         struct host *host = begin_single();
-        struct fuse_file_info file = open_single(host, is_draft ? O_WRONLY | O_TRUNC : O_RDWR);
-        for (int second = 0; second < 25; second++) {
+        struct fuse_file_info file = open_single(host, is_rewrite ? O_WRONLY | O_TRUNC : O_RDWR);
+        for (int second = 0; second < 6; second++) {
+            if (second < 5) {
+                assert_file(host, 0, "old");
+            }
             mount_operations.write(&host->request, host->node, "x", 1, 0, &file);
             await_reply(&host->request);
             pass_seconds(host, 1);
         }
-        assert_file(host, 0, is_draft ? "old" : "xld");
+        assert_file(host, 0, is_rewrite ? "x" : "xld");
         release_single(host, &file);
         end_single(host);
     }
@@ -2050,7 +2024,6 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_some_order_explains_all),
         cmocka_unit_test(test_a_renamed_folder_stays_away),
-        cmocka_unit_test(test_a_draft_gets_all_of_a_blocked_append),
         cmocka_unit_test(test_an_overtaken_chmod_leaves_the_bytes_outdated),
         cmocka_unit_test(test_a_chmod_claims_only_its_own_version),
         cmocka_unit_test(test_a_store_waits_for_a_removal),
@@ -2090,7 +2063,7 @@ int main(void)
         cmocka_unit_test(test_a_lost_lock_costs_later_writers_nothing),
         cmocka_unit_test(test_a_command_awaits_its_appends_to_an_open_log),
         cmocka_unit_test(test_a_stopped_cairn_lock_loses_its_tenure),
-        cmocka_unit_test(test_an_edit_is_stored_within_25_seconds_but_no_draft),
+        cmocka_unit_test(test_a_busy_file_is_stored_after_five_seconds),
         cmocka_unit_test(test_the_past_of_an_overlong_path_is_refused),
     };
     notifier = notifier_new(-1, NULL);
