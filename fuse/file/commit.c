@@ -180,6 +180,13 @@ static void stored(struct data *data, const struct cairn_meta *written)
         truncation_note_record(data);
     }
     data->seen_version = written->version;
+    /* A rewrite whose first bytes came during the put of its empty file is still one. */
+    if (is_replacement && meta->size == 0 && data->truncation.is_filled &&
+        task->recent.kind == DATA_EDITED) {
+        data->truncation.is_pending = true;
+        task->recent.kind = DATA_REPLACED;
+        changes_cover_all(&task->recent);
+    }
     changes_clear(&data->changes);
     data->changes = task->recent;
     task->recent = (struct changes){ 0 };

@@ -133,11 +133,20 @@ void description_end_truncation(struct data *data, bool is_refused)
     }
 }
 
+/* Whether its truncation was stored before its first write, and the file is still empty. */
+static bool begins_late(const struct description *description)
+{
+    const struct data *data = description->data;
+    return description->writing == WRITING_REPLACEMENT && description->is_maker &&
+           !description->has_locked && data->changes.kind == DATA_CLEAN && data_is_ready(data) &&
+           data_size(data) == 0 && data->inode->meta.size == 0;
+}
+
 /* Of two hosts' rewrites, one must stay whole. An appender's lines follow the other host's. */
 void description_begin_change(struct description *description)
 {
-    if (description->writing == WRITING_POSTPONED && !description->is_append &&
-        description_write_error(description) == 0) {
+    if ((description->writing == WRITING_POSTPONED || begins_late(description)) &&
+        !description->is_append && description_write_error(description) == 0) {
         description_truncate(description, false);
     }
     description_handle(description, FD_CHANGE_BEGUN);
