@@ -7,11 +7,13 @@ another descriptor changes it on M. Prints one line for each: its name and what 
 import glob
 import os
 import sys
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from typing import Callable, Iterator
 
-from drafts import APPEND, TRUNCATE, Child, replace, write_at
 from open_files import MIB, attempt, get, put
+from rewrites import APPEND, TRUNCATE, Child, replace, write_at
 
 THEIRS = b"precious;"
 LINE = b"line;"
@@ -58,16 +60,20 @@ def idle_truncation(m: str, n: str, rescue: str, remote: str, local: str, paddin
         os.write(fd, old)
         os.fsync(fd)
     idle.step()
-    time.sleep(0.02)  # a close within 10 ms can count as truncate(2)
     REMOTE_CHANGES[remote](n)
-    theirs = get(n)
+    theirs = THEIRS if remote == "append" else get(n)
     written = attempt(change, fd, text)
     closed = idle.step()
     errors = {written, attempt(os.close, fd)} & {"ESTALE"}
     found = get(n)
-    if closed != "None":
+    is_refused = remote == "edit" or (remote == "append" and local != "append" and bool(errors))
+    if closed != repr("ESTALE" if is_refused else None):
         return f"the idle close gives {closed}"
-    if local == "append":
+    if remote == "append" and is_refused:
+        theirs = old + THEIRS
+    if remote == "rename" and not errors:
+        return "a write to the replaced file succeeds"
+    if local == "append" and remote != "rename":
         wanted = theirs + text
     elif errors:
         wanted = theirs
@@ -116,7 +122,6 @@ def chmod_beside_truncation(m: str, n: str) -> str:
     os.chmod(n, 0o600)
     idle = Child(truncate_and_close(m))
     idle.step()
-    time.sleep(0.02)
     put(n, THEIRS)
     os.chmod(m, 0o644)
     idle.step()
@@ -129,9 +134,8 @@ def read_beside_truncation(m: str, n: str, remote: str) -> str:
     put(n, b"old;")
     idle = Child(truncate_and_close(m))
     idle.step()
-    time.sleep(0.02)
     REMOTE_CHANGES[remote](n)
-    theirs, seen = get(n), get(m)
+    theirs, seen = THEIRS if remote == "append" else get(n), get(m)
     idle.step()
     return "ok" if seen == theirs == get(n) else f"it reads {seen!r}, and {get(n)!r} is stored"
 
@@ -139,12 +143,68 @@ def read_beside_truncation(m: str, n: str, remote: str) -> str:
 def rewrite_after_read(m: str, n: str) -> str:
     put(n, b"old;")
     fd = os.open(m, TRUNCATE)
-    time.sleep(0.02)
     put(n, THEIRS)
     get(m)
     os.write(fd, LINE)
     os.close(fd)
     return "ok" if get(n) == get(m) == LINE else f"the file has {get(n)!r}"
+
+
+def busy_log(m: str, n: str, truncate: Callable[[str], int]) -> str:
+    """Each line whose append began after the truncation must stay, and none that had ended."""
+    put(n, b"")
+    log, done, stop = os.open(n, APPEND), [0], threading.Event()
+
+    def append() -> None:
+        while not stop.is_set():
+            os.write(log, b"%d\n" % done[0])
+            os.fsync(log)
+            done[0] += 1
+
+    appender = threading.Thread(target=append)
+    appender.start()
+    try:
+        for _ in range(30):
+            before = done[0]
+            fd = truncate(m)
+            after = done[0]
+            while done[0] < after + 3:
+                time.sleep(0.001)
+            os.close(fd)
+            kept = [int(line) for line in get(n).split()]
+            if not kept or not before <= kept[0] <= after + 1:
+                return f"the log has {kept[:3]} after a truncation between {before} and {after}"
+            if kept != list(range(kept[0], kept[0] + len(kept))):
+                return f"the log has {kept}"
+        return "ok"
+    finally:
+        stop.set()
+        appender.join()
+        os.close(log)
+
+
+def open_and_empty(path: str) -> int:
+    fd = os.open(path, os.O_WRONLY)
+    os.ftruncate(fd, 0)
+    return fd
+
+
+def quick_rewrites(m: str, n: str) -> str:
+    versions = [b"a" * 100, b"b" * 5000, b"c" * 300]
+    put(m, versions[0])
+
+    def rewrite() -> Iterator[None]:
+        for i in range(1000):
+            put(m, versions[i % 3])
+        yield
+
+    pool, seen = ThreadPoolExecutor(1), set()
+    rewriting = pool.submit(Child(rewrite()).step)
+    while not rewriting.done():
+        seen.add(get(n))
+    if rewriting.result() != "None" or seen != set(versions):
+        return f"{rewriting.result()}, with sizes {sorted(len(text) for text in seen)}"
+    return "ok"
 
 
 def main(m: str, n: str, rescue: str) -> None:
@@ -162,6 +222,9 @@ def main(m: str, n: str, rescue: str) -> None:
     print(f"creation there, append to a new file here: {idle_creator(m + '/h', n + '/h')}")
     print(f"creation there, creation and write here: {writing_creator(m + '/j', n + '/j')}")
     print(f"rewrite there, chmod here: {chmod_beside_truncation(m + '/g', n + '/g')}")
+    for name, truncate in ("O_TRUNC", lambda f: os.open(f, TRUNCATE)), ("ftruncate", open_and_empty):
+        print(f"a busy log there, {name} here: {busy_log(m + '/k', n + '/k', truncate)}")
+    print(f"1,000 rewrites here are whole there: {quick_rewrites(m + '/l', n + '/l')}")
 
 
 if __name__ == "__main__":

@@ -61,10 +61,9 @@ def empty_file(m, n):
 
 def reader_of_new_file(m, n):
     started = time.monotonic()
-    writer = start_writer('exec 9>"$1"; printf half >&9', m + "/f")
-    seen = get(m + "/f"), not os.path.exists(n + "/f") or time.monotonic() > started + 5
-    writer.communicate()
-    return seen
+    os.write(os.open(m + "/f", CREATE | os.O_TRUNC), b"half")
+    seen = subprocess.check_output(["cat", m + "/f"])
+    return seen, not os.path.exists(n + "/f") or time.monotonic() > started + 5
 
 
 def slow_creator(m, n):
@@ -77,11 +76,11 @@ def slow_creator(m, n):
 
 def pid_file(m, n):
     put(m + "/pid", b"111")
-    put(m + "/unlocked", b"111")
-    writer = start_writer('exec 8>"$1/unlocked" 9>"$1/pid"; printf 222 >&8; flock 9; printf 222 >&9', m)
-    seen = wait_for(n + "/pid", b"222"), get(m + "/pid"), get(n + "/unlocked")
-    writer.communicate()
-    return seen
+    fd = os.open(m + "/pid", os.O_RDWR)
+    fcntl.lockf(fd, fcntl.LOCK_EX)
+    os.ftruncate(fd, 0)
+    os.write(fd, b"222")
+    return wait_for(n + "/pid", b"222"), os.pread(fd, 9, 0)
 
 
 def locked_replacement(m, n):
@@ -91,14 +90,14 @@ def locked_replacement(m, n):
     return get(n + "/f")
 
 
-def two_truncating_openers(m, n):
-    put(m + "/f", b"old")
-    first = os.open(m + "/f", os.O_WRONLY | os.O_TRUNC)
-    os.write(first, b"the first")
-    put(m + "/f", b"second")
-    between = get(n + "/f")
-    os.close(first)
-    return between, get(n + "/f")
+def allocation_moves_mtime(m, n):
+    moved = []
+    for options in [], ["--keep-size"]:
+        put(m + "/f", b"contents")
+        os.utime(m + "/f", (1000, 1000))
+        subprocess.run(["fallocate", *options, "-l", "5", m + "/f"], check=True)
+        moved.append(os.stat(n + "/f").st_mtime > 1000)
+    return moved
 
 
 def close_keeps_mtime(m, n):
@@ -192,14 +191,14 @@ def chmod_by_name(m, n):
     return oct(os.stat(n + "/f").st_mode)
 
 
-def appender_continues(m, n):
+def replaced_log(m, n):
     put(m + "/log", b"old ")
     fd = os.open(m + "/log", os.O_WRONLY | os.O_APPEND)
     put(n + "/t", b"new ")
     os.rename(n + "/t", n + "/log")
     os.fstat(fd)
-    os.write(fd, b"line")
-    return attempt(os.close, fd), get(n + "/log")
+    errors = attempt(os.write, fd, b"line"), attempt(os.close, fd)
+    return "ESTALE" in errors, get(n + "/log")
 
 
 def renamed(m, n):
@@ -300,16 +299,12 @@ def mapped_at_exit(m, n):
 
 def blind(m, n):
     put(m + "/f", b"old")
-    first, second = [start_writer('exec 9>"$1"; exec 8>&9 9>&-', m + "/f") for _ in range(2)]
-    during = get(m + "/f"), get(n + "/f")
-    first.communicate()
-    second.communicate()
-    truncated = get(m + "/f"), wait_for(n + "/f", b"")
-    fds = [os.open(m + "/f", os.O_WRONLY | os.O_TRUNC) for _ in range(2)]
-    for fd, text in zip(fds * 2, (b"a", b"b", b"A", b"B")):
-        os.write(fd, text)
-        os.close(os.dup(fd))
-    return during, truncated, [attempt(os.close, fd) for fd in fds], get(n + "/f")
+    fd = os.open(m + "/f", os.O_WRONLY | os.O_TRUNC)
+    subprocess.run(["true"], check=True)
+    truncated = get(n + "/f")
+    os.write(fd, b"new")
+    os.close(os.dup(fd))
+    return truncated, get(n + "/f")
 
 
 if __name__ == "__main__":

@@ -15,7 +15,6 @@ from open_files import attempt, get, put, wait_for
 
 APPEND = os.O_WRONLY | os.O_APPEND
 REWRITE = os.O_WRONLY | os.O_TRUNC
-NOBODY = 65534
 
 
 def opened(path, flags, data=b""):
@@ -30,7 +29,7 @@ def shell(script, *arguments):
 
 
 @contextlib.contextmanager
-def other_writer(path, flags, data=b"", user=None):
+def other_writer(path, flags, data=b""):
     """A child writes the data, and keeps the file open during the block."""
     ready, finish = os.pipe(), os.pipe()
     child = os.fork()
@@ -38,9 +37,6 @@ def other_writer(path, flags, data=b"", user=None):
         try:
             os.close(finish[1])
             os.chdir(os.path.dirname(path))
-            if user:
-                os.setgid(user)
-                os.setuid(user)
             fd = opened(os.path.basename(path), flags, data)
             os.write(ready[1], b".")
             os.read(finish[0], 1)
@@ -98,7 +94,7 @@ def removed_lock_file(m, n):
     holder = opened(m + "/lock", REWRITE | os.O_CREAT)
     fcntl.flock(holder, fcntl.LOCK_EX)
     waiter = opened(n + "/lock", REWRITE | os.O_CREAT)
-    time.sleep(1.2)  # until the kernel has no cached name, and the pause of a pid file is over
+    time.sleep(1.2)  # until the kernel has no cached name
     os.unlink(m + "/lock")
     os.close(holder)
     fcntl.flock(waiter, fcntl.LOCK_EX)
@@ -197,7 +193,7 @@ def reader_beside_appender(m, n):
         return first, get(n + "/f")[:1], os.pread(reader, 1, 199999)
 
 
-def read_write_draft(m, n):
+def lock_beside_rewrite(m, n):
     put(m + "/f", b"old")
     with other_writer(m + "/f", os.O_RDWR | os.O_TRUNC, b"new"):
         shell('flock -s "$1" true', m + "/f")
@@ -205,15 +201,7 @@ def read_write_draft(m, n):
     return during, get(n + "/f")
 
 
-def append_during_draft(m, n):
-    put(m + "/f", b"old")
-    with other_writer(m + "/f", REWRITE, b"new"):
-        os.close(opened(m + "/f", APPEND, b" line"))
-        during = get(n + "/f")
-    return during, get(n + "/f")
-
-
-def draft_discards_edit(m, n):
+def rewrite_discards_edit(m, n):
     put(m + "/f", b"old")
     editor = opened(m + "/f", os.O_RDWR, b"x")
     put(m + "/f", b"new")
@@ -236,14 +224,6 @@ def conflict_spares_appender(m, n):
     put(n + "/f", b"new")
     attempt(os.close, editor)
     return attempt(os.write, appender, b" line"), attempt(os.close, appender), get(n + "/f")
-
-
-def recreation_needs_permission(m, n):
-    put(m + "/f", b"old")
-    os.chmod(m + "/f", 0o666)
-    with other_writer(m + "/f", REWRITE, b"new", user=NOBODY):
-        os.unlink(n + "/f")
-    return os.listdir(n)
 
 
 def chmod_beside_writer(m, n):
@@ -284,7 +264,7 @@ def inner_rewrite(m, n):
     return seen
 
 
-def draft_keeps_pending_mode(m, n):
+def rewrite_keeps_pending_mode(m, n):
     fd = os.open(m + "/f", os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o644)
     os.fchmod(fd, 0o600)
     put(m + "/f", b"secret")
@@ -292,22 +272,14 @@ def draft_keeps_pending_mode(m, n):
     return oct(os.stat(n + "/f").st_mode), get(n + "/f")
 
 
-def widened_draft(m, n):
-    seen = []
-    for rival_mode in None, 0o400:
-        put(m + "/f", b"secret")
-        os.chmod(m + "/f", 0o600)
-        fd = os.open(m + "/f", os.O_WRONLY | os.O_TRUNC)
-        os.fchmod(fd, 0o744)
-        seen.append(os.stat(n + "/f").st_mode)
-        if rival_mode:
-            os.chmod(n + "/f", rival_mode)
-        os.close(fd)
-        seen.append(os.stat(n + "/f").st_mode)
-    return " ".join("%o" % (mode & 0o777) for mode in seen)
+def widened_rewrite(m, n):
+    put(m + "/f", b"secret")
+    os.chmod(m + "/f", 0o600)
+    os.fchmod(os.open(m + "/f", os.O_WRONLY | os.O_TRUNC), 0o744)
+    return oct(os.stat(n + "/f").st_mode), get(n + "/f")
 
 
-def unlinked_draft(m, n):
+def unlinked_rewrite(m, n):
     put(m + "/f", b"old")
     fd = os.open(m + "/f", os.O_WRONLY | os.O_TRUNC)
     os.write(fd, b"new")
@@ -402,12 +374,12 @@ def rewrite_during_replacement(m, n):
     pool = ThreadPoolExecutor(2)
     replacing = pool.submit(replace)
     rewriting = pool.submit(repeat, put, m + "/f", b"here")
-    results = repeat(get, m + "/f") | rewriting.result()
+    results = repeat(get, m + "/f") | rewriting.result() - {"ESTALE"}  # its file was replaced
     replacing.result()
     return sorted(result for result in results if isinstance(result, str))
 
 
-# --- M has -o inplace
+# --- Rewrites on one host
 
 def service_log(m, n):
     put(m + "/log", b"previous run")

@@ -87,7 +87,8 @@ my $silent = mount();
 my $holder = new_shell($silent->root);
 $holder->('echo old | tee state >victim');
 my $before_locks = time;
-$holder->('exec 8>>asked 9>>unasked; flock 8; flock 9; exec 3<>state; printf new >&3');
+$holder->('exec 8>>asked 9>>unasked; flock 8; flock 9');
+$holder->(q{perl -e 'open F, "+<", "state"; syswrite F, "new"; kill STOP => $$' & editor=$!; until grep -q new state; do :; done});
 my $silent_worker = $silent->worker;
 kill 'STOP', $silent_worker;
 my $stopped = time;
@@ -135,7 +136,7 @@ print(get(bf) == "x" * size)
 END
 is(py(<<'END'), 'ESTALE EIO ok', 'a saved file cannot be linked, but another host can rename it');
 fd = begin(a + "new", O_WRONLY | O_CREAT | O_EXCL, "A")
-put(b + "new", "B", 0)
+put(b + "new", "BB", 0)
 print(attempt(os.close, fd), attempt(os.link, a + "new", a + "g"), attempt(os.rename, b + "new", b + "h"))
 END
 
@@ -188,9 +189,10 @@ my ($mode, $owner, $time) = (stat saved('f'))[ 2, 4, 9 ];
 is_deeply([ $mode & 07777, $owner, $time > 1000 ], [ 0600, 0, 1 ], 'a saved file has its own owner, mode and time');
 
 my %flags = (edit => 0, append => 'O_APPEND', rewrite => 'O_TRUNC');
-for my $what (sort keys %flags) {
-    is(py(qq{fd = begin(af, O_WRONLY | O_TRUNC, "A"); put(bf, "BB", $flags{$what}); os.close(fd); print(get(bf))}),
-        'A', "a rewrite wins over another host's $what");
+for ([ append => 'ok ABB' ], [ edit => 'ESTALE BBd' ], [ rewrite => 'ok A' ]) {
+    my ($what, $expected) = @$_;
+    is(py(qq{fd = begin(af, O_WRONLY | O_TRUNC, "A"); put(bf, "BB", $flags{$what}); print(attempt(os.close, fd), get(bf))}),
+        $expected, "a rewrite meets another host's $what");
 }
 is(py(<<'END'), 'ESTALE B', 'after its first store, a rewrite is an edit');
 fd = begin(af, O_WRONLY | O_TRUNC, "A")
@@ -203,10 +205,10 @@ my %fates = (replaced => 'put(b + "new", "new"); os.rename(b + "new", bf)', remo
 for (
     [ edit    => replaced => 'ESTALE new',    'Ald' ],
     [ edit    => removed  => 'ESTALE absent', 'Ald' ],
-    [ append  => replaced => 'ok newA' ],
+    [ append  => replaced => 'ESTALE new',    'oldA' ],
     [ append  => removed  => 'ESTALE absent', 'oldA' ],
-    [ rewrite => replaced => 'ok A' ],
-    [ rewrite => removed  => 'ok A' ],
+    [ rewrite => replaced => 'ESTALE new',    'A' ],
+    [ rewrite => removed  => 'ESTALE absent', 'A' ],
 ) {
     my ($way, $fate, @expected) = @$_;
 
@@ -219,14 +221,6 @@ print(attempt(lambda: (os.write(fd, b"$late"), os.close(fd))), get(bf))
 END
     is_deeply([ $result, @expected > 1 ? read_bytes(saved('f')) : () ], \@expected, "$way, while the file is $fate");
 }
-is(py(<<'END'), 'ESTALE absent', 'a rewrite that may not create its file again gets ESTALE');
-os.chmod(af, 0o666)
-os.seteuid(65534)
-fd = begin(af, O_WRONLY | O_TRUNC, "A")
-os.seteuid(0)
-os.unlink(bf)
-print(attempt(os.close, fd), get(bf))
-END
 
 # --- Names
 is(py(<<'END'), '2', 'st_ino of a key that no mount has written changes with each put');
@@ -241,10 +235,16 @@ print(name in os.listdir(b))
 END
 
 # --- Descriptors
-my %changes = (edit => 'put(bf, "B", 0)', truncation => 'os.truncate(bf, 1)', replacement => $fates{replaced});
+my %changes = (rewrite => 'put(bf, "B")', truncation => 'os.truncate(bf, 1)', replacement => $fates{replaced});
 for my $what (sort keys %changes) {
     is(py(qq{fd = os.open(af, O_RDONLY); $changes{$what}; print(get(af) != "old", read(fd))}),
         'True old', "a reader keeps its version after another host's $what");
+}
+is(py('fd = os.open(af, O_RDONLY); read(fd); put(bf, "B", 0); os.fstat(fd); print(read(fd))'),
+    'Bld', "a reader sees another host's edit after fstat");
+for my $user ('os.open(af, O_WRONLY | O_APPEND)', 'fcntl.flock(os.open(af, O_RDONLY), fcntl.LOCK_SH)') {
+    is(py(qq{fd = os.open(af, O_RDONLY); read(fd); $user; put(bf, "B"); os.fstat(fd); print(read(fd))}),
+        'B', "a reader follows a rewrite beside $user");
 }
 my %looks = (open => 'os.open(af, O_RDONLY)', fstat => 'os.fstat(fd)');
 for my $call (sort keys %looks) {
@@ -394,7 +394,8 @@ is(join(' ', map { $holder->($_) } 'echo x >victim', 'rm victim', 'mkdir new', '
     'EIO EIO EIO EIO EIO', 'a former holder and its children can change nothing');
 wait_until('the copy', sub { $silent->log_text =~ /changes saved path=state reason=lock-lost/ });
 is_deeply([ read_bytes($there->path('state')), @{ saved_files($silent) } ], [ "old\n", "new\n" ], 'its unstored changes are saved');
-$holder->("exec $_>&-") for 3, 8, 9;    # If one close fails, bash keeps copies of the others in that command.
+$holder->('kill -9 $editor; wait $editor 2>/dev/null; true');
+$holder->("exec $_>&-") for 8, 9;    # If one close fails, bash keeps copies of the others in that command.
 becomes(sub { $holder->('flock asked sh -c "echo again >victim"') }, '',
     'after closing its lock files, it can lock and write again');
 $holder->();
@@ -402,16 +403,18 @@ $holder->();
 # --- Crashes
 my $crashing = mount();
 my $writer   = new_shell($crashing->root);
-$writer->('echo old >lost; exec 3>lost; echo new >&3');
+$writer->('echo old >lost');
+$writer->(q{perl -e 'open F, ">", "lost"; syswrite F, "new"; kill STOP => $$' & editor=$!; until grep -q new lost; do :; done});
 $crashing->crash;
+$writer->('kill -9 $editor');
 $writer->();
 is($crashing->unmount, 0, 'a mount ends after a crash');
 is_deeply([ read_bytes($there->path('lost')), @{ saved_files($crashing) } ], ["old\n"], 'a crash loses unstored data, and saves nothing');
 
-my $unkept = mount(without => 'recover: a crash must leave the mount dead');
+my $unkept = mount(options => 'norecover');
 kill 'KILL', $unkept->pid;
 $unkept->reap;
-is(error_of(sub { mkdir $unkept->path('new') }), 'ENOTCONN', 'without recover, a crash leaves the mount dead');
+is(error_of(sub { mkdir $unkept->path('new') }), 'ENOTCONN', 'with norecover, a crash leaves the mount dead');
 
 # --- A full cluster
 my $small = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 2 --map-bytes 16MiB --flush-bytes 1MiB)]);

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that no write is lost when two hosts and several processes use a file at once. Two mounts of
 # one cluster stand for the two hosts. Every result must be one that a local disk could give, or a
-# safer one. A third mount has drafts.
+# safer one.
 #
 # Tier: slow
 use strict;
@@ -22,8 +22,6 @@ plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => ['--value-bytes', '8MiB']);
 my ($m, $n) = map { Cairn::Mount->new(source => $cluster->endpoints) } 1, 2;
-my $drafts = Cairn::Mount->new(source => $cluster->endpoints, without => 'inplace: some cases are about drafts');
-$ENV{D} = $drafts->root;
 $ENV{M} = $m->root;
 $ENV{N} = $n->root;
 
@@ -58,7 +56,7 @@ sub next_bytes {
 #     checked at the end.
 my $service = opened($m->path('service'), O_WRONLY | O_CREAT | O_APPEND);
 syswrite $service, "started\n";
-my $replacing = do { write_bytes($m->path('whole'), 'old'); opened($drafts->path('whole'), O_WRONLY | O_TRUNC) };
+my $replacing = do { write_bytes($m->path('whole'), 'old'); opened($m->path('whole'), O_WRONLY | O_TRUNC) };
 syswrite $replacing, 'half';
 my $new = opened($m->path('report'), O_WRONLY | O_CREAT | O_TRUNC);
 syswrite $new, 'first page';
@@ -123,32 +121,24 @@ sub seen {
     my $seen = read_bytes("$in");
     return $said . join ' ', $seen =~ s/ $//r, "then $after";
 }
-for my $root ($m->root, $drafts->root) {
-    local $ENV{M} = $root;
-    is(seen('shell', '{ echo head; /bin/echo middle; sleep .1; echo tail; } > $M/shell'), 'old| head|middle|tail| then head|middle|tail|', 'a shell and its children write a file');
-    is(seen('copies', 'exec 7>$M/copies; echo a >&7; exec 8>&7 7>&-; sleep .1; echo b >&8; exec 8>&-'), 'old| a|b| then a|b|', 'a copied descriptor');
-    is(seen('killed', '(bash -c "exec > \$M/killed; echo half; kill -9 \$\$"; true) 2>/dev/null; until grep -q half $M/killed; do sleep .02; done'), "old| half| then half|", 'a process that is killed leaves what it wrote');
-    is(seen('apart', 'exec 7>$M/apart; echo a >&7; (echo b >> $M/apart); /bin/true; exec 7<&-'), 'old| a|b| then a|b|', 'children that close nothing else');
-    is(sh('head -c 9000000 /dev/zero 2>/dev/null > $M/shell; cat $M/shell'), "head\nmiddle\ntail\n", 'what is too large leaves the old file');
-    like(sh('head -c 9000000 /dev/zero > $M/toolarge; ls $M/toolarge'), qr/No such file/, 'or none');
+is(seen('shell', '{ echo head; /bin/echo middle; sleep .1; echo tail; } > $M/shell'), 'old| head|middle|tail| then head|middle|tail|', 'a shell and its children write a file');
+is(sh('exec 7>$M/copies; echo a >&7; cat $N/copies; exec 8>&7 7>&-; echo b >&8; cat $N/copies'), "a\na\nb\n", 'each close of a copied descriptor stores the file');
+is(seen('killed', '(bash -c "exec > \$M/killed; echo half; kill -9 \$\$"; true) 2>/dev/null; until grep -q half $M/killed; do sleep .02; done'), "old| half| then half|", 'a process that is killed leaves what it wrote');
+is(seen('apart', '{ echo a; (echo b >> $M/apart); /bin/true; } >$M/apart'), 'old| a|b| then a|b|', 'children that close nothing else');
+is(sh('head -c 9000000 /dev/zero 2>/dev/null > $M/shell; cat $M/shell'), "head\nmiddle\ntail\n", 'what is too large leaves the old file');
+like(sh('head -c 9000000 /dev/zero > $M/toolarge; ls $M/toolarge'), qr/No such file/, 'or none');
 
-    # The same holds on the writer's host.
-    is(sh('echo old > $M/own; { echo new; cat $M/own; } > $M/own2; cat $M/own2'), "new\nold\n", 'a file is read while another is written');
-    is(sh('echo old > $M/own; (exec > $M/own; echo new; cat $M/own >&2; stat -c "%s %h" $M/own >&2)'), "new\n4 1\n", 'a program reads what it has written');
-    is(sh('echo old > $M/own; begin $M/own "echo new"; rm $M/own; finish; ls $M/own'), "exit 2" =~ s/^/ls: cannot access '$ENV{M}\/own': No such file or directory\n/r, 'what is deleted meanwhile stays deleted');
-    is(sh('echo old > $M/own; begin $M/own "echo new"; mv $M/own $M/moved; finish; cat $M/moved; ls $M/own 2>/dev/null'), "new\nexit 2", 'what is moved meanwhile goes on');
-    is(sh('(for i in $(seq 60); do echo x > $M/busy; done) & for i in $(seq 60); do cat $M/busy $N/busy; done 2>&1 | sort | uniq -c | grep -cv " x$\|No such"; wait'), "0\n", 'never nothing, never an error');
-}
+# The same holds on the writer's host.
+is(sh('echo old > $M/own; { echo new; cat $M/own; } > $M/own2; cat $M/own2'), "new\nold\n", 'a file is read while another is written');
+is(sh('echo old > $M/own; (exec > $M/own; echo new; cat $M/own >&2; stat -c "%s %h" $M/own >&2)'), "new\n4 1\n", 'a program reads what it has written');
+is(sh('echo old > $M/own; begin $M/own "echo new"; rm $M/own; finish; ls $M/own'), "exit 2" =~ s/^/ls: cannot access '$ENV{M}\/own': No such file or directory\n/r, 'what is deleted meanwhile stays deleted');
+is(sh('echo old > $M/own; begin $M/own "echo new"; mv $M/own $M/moved; finish; cat $M/moved; ls $M/own 2>/dev/null'), "new\nexit 2", 'what is moved meanwhile goes on');
+is(sh('(for i in $(seq 60); do echo x > $M/busy; done) & for i in $(seq 60); do cat $M/busy $N/busy; done 2>&1 | sort | uniq -c | grep -cv " x$\|No such"; wait'), "0\n", 'never nothing, never an error');
 
-# A draft is finished by its orphans. Until then, only the writing program and its children can
-# read the new contents.
-is(seen('orphan', 'sh -c "(until grep -q early $SEEN; do sleep .02; done; echo late) & echo early" > $D/orphan; until grep -q late $SEEN; do sleep .02; done'),
+is(seen('orphan', 'sh -c "(until grep -q early $SEEN; do sleep .02; done; echo late) & echo early" > $M/orphan; until grep -q late $SEEN; do sleep .02; done'),
     "old| early| early|late| then early|late|", 'a process whose parent is gone');
-is(seen('other', 'begin $D/other "echo x"; echo y >> $D/other; until grep -q y $SEEN; do sleep .01; done; finish'), 'old| old|y| x|y| then x|y|', 'an append beside it goes to what is stored, and to the draft');
-is(sh('echo old > $D/own; begin $D/own "echo new"; cat $D/own; finish; cat $D/own'), "old\nnew\n", 'others read what is stored');
-is(sh('echo old > $D/own; exec 7<$D/own; echo newer > $D/own; cat $D/own <&7; cat <&7'), "newer\nold\n", 'and those who have it open, what they opened');
 
-# In place, everybody on that host reads them, as on a disk.
+# Everybody on that host reads the new contents at once, as on a disk.
 is(sh('echo old > $M/own; begin $M/own "echo new"; cat $M/own; finish; cat $M/own'), "new\nnew\n", 'others read what is being written');
 is(sh('echo old > $M/own; exec 7<$M/own; echo newer > $M/own; cat <&7'), "newer\n", 'and so do those who have it open');
 
@@ -158,7 +148,7 @@ is(sh('echo old > $M/lock; exec 8>$M/lock; flock -n 8; echo $$ >&8
     (flock -n 9 && echo 1) 9>$M/lock; flock -n $M/lock echo 2; (flock -n 9 && echo 3) 9>>$M/lock; python3 -c "' . $taker . '" $M/lock 2>/dev/null
     exec 8>&-; flock -n $M/lock echo free'), "free\n", 'a lock keeps out all others on its host');
 
-# Each round has its own time limit. On a host that forks quickly, its closes search all of /proc.
+# Each round has its own time limit.
 my $round = 'rm -f $M/new.lock $M/count; for who in 1 2 3 4; do (for i in 1 2 3; do
     (flock 9; read -r n <$M/count; echo $((n + 1)) >$M/count) 9>$M/new.lock 2>/dev/null; done) & done; wait; cat $M/count';
 is(join('', map { sh($round) } 1 .. 8), "12\n" x 8, 'also while it is being made by several at once');
@@ -200,17 +190,13 @@ for my $how (['by rename', sub { write_bytes($m->path('next'), $_[0]) == 1 && re
     is(stored('log'), 'new', 'and is stored');
 }
 
-# --- Beside a draft, a reader on the writer's host gets the stored value, even if the writer asks
-#     for the file's size
-is(sh('printf "old value" >$D/anew; exec 5<$D/anew 6<$D/anew; begin $D/anew "sleep .02; stat -L /dev/stdout >/dev/null"; cat <&5
-    cat $D/anew; finish'), 'old valueold value', 'a file that is being written anew is not empty for others');
-is(sh('printf old >$D/anew; exec 5<$D/anew; begin $D/anew "echo a longer one; stat -L /dev/stdout >/dev/null"; cat <&5; finish; cat $D/anew'),
-    "olda longer one\n", 'nor cut, nor filled up with zeros');
+# --- New and removed files
 is(sh('begin $M/both true; printf stored >$N/both; cat $M/both; finish; cat $M/both'), 'storedstored',
     'a new file that nothing was written to hides no other that is stored meanwhile');
 is(sh('echo kept >$M/gone; exec 5<$M/gone; exec 7>>$M/gone; rm $N/gone; ls $M >/dev/null; cat <&5'), "kept\n",
     'deleted elsewhere while somebody here could write: readers go on');
 is(sh('echo kept >$M/gone; exec 5<$M/gone; rm $M/gone; cat /dev/fd/5'), "kept\n", 'what has no name any more is opened again through /proc');
+write_bytes($m->path('anew'), "a longer one\n");
 is(sh(q{python3 -c '
 import mmap, sys
 with open(sys.argv[1], "rb") as f: print(mmap.mmap(f.fileno(), 0, access=mmap.ACCESS_READ)[:3].decode())
@@ -295,7 +281,7 @@ cmp_ok($seconds, '<', 4, 'a log is stored while it is open, sooner than a new fi
 timing_ok($seconds, '<', 0.3, "within 100 ms, plus the time to look ($seconds)");
 wait_until('the new file to be stored', sub { -e $n->path('report') });
 is(read_bytes($n->path('report')), 'first page', 'a new file as well');
-is(stored('whole'), 'old', 'a draft is not');
+ok(eval { wait_until('the rewrite', sub { stored('whole') eq 'half' }) }, 'and a rewrite');
 my $follower = opened($n->path('service'), O_RDONLY);
 is(next_bytes($follower), "started\n", 'another host reads the log');
 syswrite $service, "stopped\n";
@@ -305,6 +291,6 @@ is(next_bytes($follower), "stopped\n", 'and follows it');
 is(stored('report'), 'first page, second page', 'the file goes on');
 is(stored('whole'), 'half', 'the replacement is there when closed');
 close $follower;
-is($_->unmount, 0, 'umount') for $m, $n, $drafts;
+is($_->unmount, 0, 'umount') for $m, $n;
 
 done_testing();

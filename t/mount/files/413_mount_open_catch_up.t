@@ -16,7 +16,6 @@ plan skip_all => 'no /dev/fuse here' unless can_mount();
 my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 8)]);
 sub mount { return Cairn::Mount->new(source => $cluster->endpoints, @_) }
 my ($cached, $uncached, $there) = map { mount(options => $_) } '', 'noac', '';
-my @drafts = map { mount(options => $_, without => 'inplace: a draft replaces what was stored after its open') } '', 'noac';
 
 sub contents {
     my ($file) = @_;
@@ -33,8 +32,8 @@ my %size_by = (
 );
 my %flags = (reader => O_RDONLY, editor => O_RDWR, appender => O_RDWR | O_APPEND);
 
-for ([ cached => $cached, $drafts[0] ], [ noac => $uncached, $drafts[1] ]) {
-    my ($mode, $here, $drafts) = @$_;
+for ([ cached => $cached ], [ noac => $uncached ]) {
+    my ($mode, $here) = @$_;
     my ($H, $T) = map { $_->path($mode) } $here, $there;
     mkdir $H or die "mkdir: $!";
 
@@ -48,15 +47,11 @@ for ([ cached => $cached, $drafts[0] ], [ noac => $uncached, $drafts[1] ]) {
         }
     }
 
-    for ([ $here, 'ownirs', 'overwrites its first bytes, as on a disk' ], [ $drafts, 'own', 'still replaces the file, as a draft' ]) {
-        my ($mount, $result, $effect) = @$_;
-        my $path = $mount->path($mode, $result);
-        open my $rewriter, '|-', 'sh', '-c', 'exec cat >"$0"', $path or die "sh: $!";
-        wait_until('the file is created', sub { -e $path });
-        write_bytes("$T/$result", 'theirs');
-        is(-s $path, 6, "stat sees it beside another process's truncating open");
-        is(syswrite($rewriter, 'own') && close($rewriter) && read_bytes("$T/$result"), $result, "whose first write $effect");
-    }
+    open my $rewriter, '|-', 'sh', '-c', 'exec cat >"$0"', "$H/own" or die "sh: $!";
+    wait_until('the file is created', sub { -e "$H/own" });
+    write_bytes("$T/own", 'theirs');
+    is(-s "$H/own", 6, "stat sees it beside another process's truncating open");
+    is(syswrite($rewriter, 'own') && close($rewriter) && read_bytes("$T/own"), 'own', 'whose first write replaces the file');
 
     my $writer = Cairn::Sqlite->new("$T/db", query => 'vfs=unix-dotfile', timeout => 30);
     $writer->run('create table t (x)');
@@ -69,11 +64,11 @@ for ([ cached => $cached, $drafts[0] ], [ noac => $uncached, $drafts[1] ]) {
     $reader->finish;
 
     open my $copier, '<', "$H/db" or die "open: $!";
-    my $copied = contents($copier);
+    contents($copier);
     $writer->run('delete from t');
     $writer->finish;
     run_command([ 'mkdir', "$H/db.lock" ]);
-    ok(rmdir("$H/db.lock") && contents($copier) eq $copied, "another process's lock does not move a reader");
+    ok(rmdir("$H/db.lock") && contents($copier) eq read_bytes("$T/db"), "the lock moves other processes' readers too");
     close $copier;
 
     write_bytes("$T/f", 'old');
@@ -90,5 +85,5 @@ print(os.pread(fd, 9, 0))
 END
     is("$out$err", "b'new'\n", 'the lock also covers what an ended thread has opened');
 }
-is($_->unmount, 0, 'the mount stops') for $cached, $uncached, $there, @drafts;
+is($_->unmount, 0, 'the mount stops') for $cached, $uncached, $there;
 done_testing;

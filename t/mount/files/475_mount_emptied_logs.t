@@ -19,9 +19,8 @@ plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 4)]);
 my $shim    = abs_path($ENV{BUILD} // 'build') . '/t/kernel_shim.so';
 my %hosts   = (
-    'the recipe' => [],
-    'drafts'     => [ without  => 'inplace: a draft empties the log through another kernel inode' ],
-    'Linux 6.1'  => [ launcher => [ 'env', "LD_PRELOAD=$shim", 'SHIM_NO_DIRECT_MMAP=1' ] ],
+    'this kernel' => [],
+    'Linux 6.1'   => [ launcher => [ 'env', "LD_PRELOAD=$shim", 'SHIM_NO_DIRECT_MMAP=1' ] ],
 );
 my $other = Cairn::Mount->new(source => $cluster->endpoints);
 my $logs  = 0;
@@ -30,17 +29,11 @@ sub follow {
     my ($name, $here, $cutter, $view) = @_;
     return if @ARGV && index($name, $ARGV[0]) < 0;
     my $log = 'log' . ++$logs;
-
-    # A reader that bypasses the kernel's pages keeps its version when another host empties the file.
-    # Before Linux 6.6 none of these does so. Later that depends on a cache lease.
-    my $followers = $cutter == $here || $name =~ /6\.1/ ? 'node,fgets,sendfile,tail' : 'tail';
+    my $followers = 'node,fgets,sendfile,tail';
     my (undef, $out, $err) = run_command(
         [ qw(python3 -B t/lib/log_followers.py), $here->path($log), "$view/$log", $cutter->path($log), $followers ],
         timeout => 300);
     my $faults = eval { decode_json($out) } or return fail("$name: $out$err");
-
-    # The reference lists this for tail -F, which is told of a new file after it has followed the old one.
-    $faults->{tail} =~ s/^repeated lines$// if $cutter != $here;
     is($faults->{$_}, '', "$name: $_") for sort keys %$faults;
 }
 
@@ -90,7 +83,7 @@ for my $kind (sort keys %hosts) {
     compare_numbers($kind, $here);
     follow("$kind, emptied by another host", $here, $other, $here->root);
     follow("$kind, emptied by this host",    $here, $here,  $here->root);
-    if ($kind eq 'the recipe' && $> == 0) {
+    if ($kind eq 'this kernel' && $> == 0) {
         my $view = tempdir();
         system(qw(mount --bind -o ro), $here->root, $view) == 0 or die 'cannot bind the mount';
         follow("$kind, read through a read-only bind mount", $here, $other, $view);

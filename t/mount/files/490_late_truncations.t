@@ -1,8 +1,7 @@
 #!/usr/bin/perl
 # Shows that a truncation which is stored late erases nothing that another host has synced since,
 # whatever other local descriptors do meanwhile. Their appends follow the other host's bytes, and
-# their edits fail and are saved. The same histories (t/lib/late_truncations.py) run with the guides'
-# options and with drafts.
+# their edits fail and are saved. The histories are in t/lib/late_truncations.py.
 #
 # Tier: short, sanitized
 use strict;
@@ -16,9 +15,7 @@ plan skip_all => 'no /dev/fuse here' unless can_mount();
 my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 8)]);
 my $there   = Cairn::Mount->new(source => $cluster->endpoints);
 
-for my $case ([ 'inplace' ], [ 'noac', options => 'noac' ],
-    [ 'drafts', without => 'inplace: drafts must give the same results' ])
-{
+for my $case ([ 'cached' ], [ 'noac', options => 'noac' ]) {
     my ($name, @settings) = @$case;
     my $here = Cairn::Mount->new(source => $cluster->endpoints, @settings);
     mkdir $here->path($name) or die "mkdir: $!";

@@ -7,8 +7,7 @@
 # are left out. A new file also exists there before it is stored, so where files are created, each
 # mount's readers are judged separately against all writes.
 #
-# Several processes rewrite a file at once only with drafts. In place, they would truncate each
-# other's bytes, as on a disk.
+# Only one process rewrites a file. Several would truncate each other's bytes, as on a disk.
 #
 # Tier: slow
 use strict;
@@ -28,7 +27,6 @@ plan skip_all => 'no /dev/fuse here' unless can_mount;
 my $WORD_BYTES = 16;
 my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 4)]);
 my %mounts = map { $_ => Cairn::Mount->new(source => $cluster->endpoints, options => 'ac') } qw(near far);
-my $drafts = Cairn::Mount->new(source => $cluster->endpoints, options => 'ac', without => 'inplace: concurrent rewrites must not mix');
 
 sub now_ns { return int(clock_gettime(CLOCK_MONOTONIC) * 1e9) }
 sub contents { my ($word, $size) = @_; return pack("A$WORD_BYTES", $word) x ($size / $WORD_BYTES) }
@@ -130,10 +128,6 @@ my @readers = ('near read', 'far read') x 2;
 for ([ 64, 100 ], [ 64, 6 ], [ 2 << 20, 12 ], [ 9 << 20, 6 ]) {
     is_linear('renames and removals on both mounts', run(@$_, @readers, map {"$_ replace replace remove"} qw(near near far)));
     is_linear_on_each('rewrites in place and removals', run(@$_, @readers, 'near rewrite rewrite remove'));
-
-    local $mounts{near} = $drafts;
-    is_linear('drafts', without_local_parts(run(@$_, @readers, ('near rewrite') x 3)));
-    is_linear_on_each('drafts and removals', run(@$_, @readers, ('near rewrite rewrite remove') x 3));
 }
 
 done_testing;

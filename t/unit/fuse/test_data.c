@@ -546,6 +546,16 @@ static void test_writes_that_cover_the_stored_file_are_a_rewrite(void **state)
     }
 }
 
+static void test_covering_writes_erase_no_append(void **state)
+{
+    struct world *world = *state;
+    begin_case(world, "old");
+    write_through(describe(world, O_WRONLY), 0, "a longer text");
+    change_theirs(world, "k", "old+", META_APPENDED);
+    assert_int_equal(commit(world), ESTALE);
+    assert_stored(world, "k", "old+");
+}
+
 static void test_stored_writes_cover_nothing(void **state)
 {
     struct world *world = *state;
@@ -1501,6 +1511,7 @@ int main(void)
         TEST(test_a_local_edit_of_an_emptied_file_erases_no_rewrite),
         TEST(test_a_truncation_that_keeps_losing_erases_no_line),
         TEST(test_writes_that_cover_the_stored_file_are_a_rewrite),
+        TEST(test_covering_writes_erase_no_append),
         TEST(test_stored_writes_cover_nothing),
         TEST(test_a_store_before_the_close_is_marked),
         TEST(test_a_synced_rewrite_needs_no_second_store),

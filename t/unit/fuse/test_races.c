@@ -405,7 +405,7 @@ static int do_on_disk(struct content *tree, const struct host *host)
     }
 }
 
-/* Who appends opens the file and writes later. Between the two another one may rename it, which takes the writer along, or put another in its place. */
+/* An appender or an exclusive creator opens the file and writes later. Between the two another one may rename it, which takes the writer along, or put another in its place. */
 struct writer {
     bool is_open;
     int at; /* the file's name now; -1: it has none any more */
@@ -440,7 +440,12 @@ static bool step_on_disk(struct content *tree, struct writer *writers, int numbe
         return true; /* a change that was refused did nothing */
     }
     if (writer->is_open) {
-        if (writer->at >= 0) {
+        if (writer->at >= 0 && host->call == EXCLUSIVE) {
+            /* It covers another host's rewrite, but must never erase an append. */
+            char *file = tree->files[writer->at];
+            bool may_cover = *file == 0 || hosts[file[1] - '0'].call == REPLACE;
+            strcpy(file, may_cover ? host->text : "lost");
+        } else if (writer->at >= 0) {
             strcat(tree->files[writer->at], host->text);
         }
         return true;
@@ -487,7 +492,10 @@ static bool is_explained(const struct content *before, const struct content *aft
                 return true;
             }
         }
-        if (hosts[i].call == APPEND && hosts[i].error == 0 && !writers[i].is_open) {
+        bool has_two_steps =
+            hosts[i].call == APPEND ||
+            (hosts[i].call == EXCLUSIVE && strcmp(before->files[hosts[i].file], "-") == 0);
+        if (has_two_steps && hosts[i].error == 0 && !writers[i].is_open) {
             tree = *before;
             memcpy(moved, writers, sizeof moved);
             open_on_disk(&tree, &moved[i], &hosts[i]);
@@ -1868,6 +1876,8 @@ static void test_a_full_backlog_stops_writes(void **state)
     struct host *host = begin_single();
     struct fuse_file_info file = open_single(host, O_WRONLY | O_TRUNC);
     fuse_ino_t node = host->node;
+    uint32_t timeout_ms = host->mount.timeout_ms;
+    host->mount.timeout_ms = 1000; /* the write fails before the truncation is due */
     refusal = CAIRN_UNAVAILABLE;
     fake_cairn_hook(host->mount.cairn, refuse_marked, host->mount.cairn);
     assert_int_equal(write_and_close(host, create_single(host, INODE_ROOT, "b"), "+new"), EIO);
@@ -1880,6 +1890,7 @@ static void test_a_full_backlog_stops_writes(void **state)
     assert_int_equal(await_result(&host->request), EIO);
     mount_operations.fsync(&host->request, node, false, &file); /* the replacement lacks a byte */
     assert_int_equal(await_result(&host->request), EIO);
+    host->mount.timeout_ms = timeout_ms;
     mount_operations.write(&host->request, node, "x", 1, 0, &file);
     pass_seconds(host, 1);
     assert_false(host->request.is_answered);

@@ -1,7 +1,6 @@
-"""The cases of t/mount/files/525_mount_drafts.t. usage: drafts.py CASE M N
+"""The cases of t/mount/files/525_mount_rewrites.t. usage: rewrites.py CASE M N
 
-M and N are one empty directory on two mounts. A case prints what it observed. A draft that this
-process must not see is opened by a child.
+M and N are one empty directory on two mounts. A case prints what it observed.
 """
 import ctypes
 import fcntl
@@ -11,7 +10,7 @@ import sys
 import threading
 import time
 
-from open_files import MIB, attempt, get, put, wait_for
+from open_files import MIB, attempt, get, put
 
 TRUNCATE = os.O_WRONLY | os.O_TRUNC
 APPEND = os.O_WRONLY | os.O_APPEND
@@ -39,7 +38,7 @@ class Child:
         return os.read(self.answers, 4096).decode()
 
 
-def start_draft(path, text, flags=TRUNCATE):
+def start_rewrite(path, text, flags=TRUNCATE):
     """Truncates the file and writes the text in a child, whose next step closes it."""
 
     def steps():
@@ -67,22 +66,21 @@ def replace(path, text):
 
 # --- What happens to the file after its truncation
 
-def idle_draft(m, n):
+def idle_and_replaced(m, n):
     put(m + "/f", b"old")
-    draft = start_draft(m + "/f", b"")
+    writer = start_rewrite(m + "/f", b"")
     replace(n + "/f", b"precious")
-    return draft.step(), get(m + "/f"), get(n + "/f")
+    return writer.step(), get(m + "/f"), get(n + "/f")
 
 
-def idle_draft_then(change):
-    """Returns a case that calls change(m, n) while an empty draft of f is open."""
+def idle_then(change):
+    """Returns a case that calls change(m, n) while f is emptied, and not stored."""
 
     def case(m, n):
         put(m + "/f", b"old")
-        draft = start_draft(m + "/f", b"")
-        time.sleep(0.02)  # a close within 10 ms can count as truncate(2)
+        writer = start_rewrite(m + "/f", b"")
         name = change(m, n) or "/f"
-        return draft.step(), get(m + name), get(n + name)
+        return writer.step(), get(m + name), get(n + name)
 
     return case
 
@@ -92,7 +90,7 @@ def rewrite_there(m, n):
 
 
 def edit_there_and_look(m, n):
-    write_at(n + "/f", os.O_WRONLY, b"new")
+    write_at(n + "/f", os.O_WRONLY, b"O")
     os.stat(m + "/f")
 
 
@@ -122,26 +120,26 @@ def change_here(m, n):
     write_at(m + "/f", APPEND, b"line")
 
 
-idle_and_lookalike = idle_draft_then(replace_with_lookalike)
-idle_and_rewritten = idle_draft_then(rewrite_there)
-idle_and_edited = idle_draft_then(edit_there_and_look)
-idle_and_moved = idle_draft_then(rewrite_there_and_rename)
-idle_and_unchanged = idle_draft_then(change_no_bytes)
-idle_and_changed_here = idle_draft_then(change_here)
+idle_and_lookalike = idle_then(replace_with_lookalike)
+idle_and_rewritten = idle_then(rewrite_there)
+idle_and_edited = idle_then(edit_there_and_look)
+idle_and_moved = idle_then(rewrite_there_and_rename)
+idle_and_unchanged = idle_then(change_no_bytes)
+idle_and_changed_here = idle_then(change_here)
 
 
-def idle_draft_with_appends(m, n):
+def idle_with_appends(m, n):
     put(m + "/f", b"old;")
-    draft = start_draft(m + "/f", b"")
+    writer = start_rewrite(m + "/f", b"")
     write_at(m + "/f", APPEND, b"line;")
     replace(n + "/f", b"precious")
-    return draft.step(), get(n + "/f")
+    return writer.step(), get(n + "/f")
 
 
-def dropped_draft_begins_again(m, n):
+def overtaken_begins_again(m, n):
     put(m + "/f", b"old")
     fd = os.open(m + "/f", TRUNCATE)
-    replace(n + "/f", b"precious")
+    put(n + "/f", b"precious")
     os.fsync(fd)
     kept = get(n + "/f")
     os.write(fd, b"late")
@@ -151,29 +149,29 @@ def dropped_draft_begins_again(m, n):
 
 def rerun(m, n):
     put(m + "/f", b"old")
-    draft = start_draft(m + "/f", b"first run")
+    writer = start_rewrite(m + "/f", b"first run")
     os.unlink(n + "/f")
     put(n + "/f", b"rerun")
-    return draft.step(), get(n + "/f")
+    return writer.step(), get(n + "/f")
 
 
 def second_writer(m, n):
     put(m + "/f", b"previous")
-    draft = start_draft(m + "/f", b"AAAA")
+    writer = start_rewrite(m + "/f", b"AAAA")
     write_at(m + "/f", os.O_WRONLY, b"BBBB", 4)
-    return get(n + "/f"), draft.step(), get(n + "/f")
+    return get(n + "/f"), writer.step(), get(n + "/f")
 
 
 def remote_second_writer(m, n):
     put(m + "/f", b"previous")
-    draft = start_draft(m + "/f", b"AAAA")
+    writer = start_rewrite(m + "/f", b"AAAA")
     write_at(n + "/f", os.O_WRONLY, b"BBBB", 4)
-    return draft.step(), get(n + "/f")
+    return writer.step(), get(n + "/f")
 
 
 def resizes(m, n):
     put(m + "/f", b"previous")
-    draft = start_draft(m + "/f", b"ABCDEF")
+    writer = start_rewrite(m + "/f", b"ABCDEF")
     fd = os.open(m + "/f", os.O_WRONLY)
     os.ftruncate(fd, 5)
     os.truncate(m + "/f", 4)
@@ -181,53 +179,49 @@ def resizes(m, n):
     punch_hole, keep_size = 2, 1
     ctypes.CDLL(None).fallocate(fd, punch_hole | keep_size, ctypes.c_long(1), ctypes.c_long(1))
     os.close(fd)
-    return draft.step(), get(n + "/f").replace(b"\0", b".")
+    return writer.step(), get(n + "/f").replace(b"\0", b".")
 
 
 def large_second_writer(m, n):
     put(m + "/f", b"o" * 9 * MIB)
-    draft = start_draft(m + "/f", b"A" * 12 * MIB)
+    writer = start_rewrite(m + "/f", b"A" * 12 * MIB)
     write_at(m + "/f", os.O_WRONLY, b"BB", MIB - 1)
-    return draft.step(), get(n + "/f") == b"A" * (MIB - 1) + b"BB" + b"A" * (11 * MIB - 1)
-
-
-def replacements_do_not_mix(m, n):
-    put(m + "/f", b"old")
-    draft = start_draft(m + "/f", b"AAAA")
-    fd = os.open(m + "/f", TRUNCATE)
-    os.write(fd, b"B")
-    os.fsync(fd)
-    os.write(fd, b"B")
-    os.close(fd)
-    return get(n + "/f"), draft.step(), get(n + "/f")
+    return writer.step(), get(n + "/f") == b"A" * (MIB - 1) + b"BB" + b"A" * (11 * MIB - 1)
 
 
 def appends_of_both_hosts(m, n, old=b"old;"):
     put(m + "/f", old)
-    draft = start_draft(m + "/f", b"own;", TRUNCATE | os.O_APPEND)
+    writer = start_rewrite(m + "/f", b"own;")
     write_at(n + "/f", APPEND, b"there;")
-    write_at(m + "/f", APPEND, b"here;")
     os.rename(n + "/f", n + "/g")
     write_at(n + "/g", APPEND, b"again;")
-    return draft.step(), get(n + "/g")[:100]
+    return writer.step(), get(n + "/g")[:100]
 
 
 def appends_to_a_growing_log(m, n):
-    return appends_of_both_hosts(m, n, b"o" * (MIB + 1))
+    return appends_of_both_hosts(m, n, b"o" * (MIB - 1))
 
 
 def appends_to_a_large_log(m, n):
     return appends_of_both_hosts(m, n, b"o" * 9 * MIB)
 
 
+def large_appends(m, n):
+    own, theirs = os.urandom(3 * MIB + 1), os.urandom(9 * MIB)
+    put(m + "/f", b"old;")
+    writer = start_rewrite(m + "/f", own)
+    write_at(n + "/f", APPEND, theirs)
+    return writer.step(), get(n + "/f") == own + theirs
+
+
 def appends_after_a_rewrite(m, n):
     put(m + "/f", b"old;")
-    draft = start_draft(m + "/f", b"own;", TRUNCATE | os.O_APPEND)
-    put(n + "/f", b"rewritten;")
-    return draft.step(), get(n + "/f")
+    writer = start_rewrite(m + "/f", b"own;")
+    put(n + "/f", b"old;rewritten;")
+    return writer.step(), get(n + "/f")
 
 
-# --- Whose draft it is
+# --- Whose close stores it
 
 def open_in_thread(path):
     fds = []
@@ -243,58 +237,34 @@ def ended_thread(m, n):
     put(m + "/f", b"previous")
     fd = open_in_thread(m + "/f")
     os.write(fd, b"new")
-    os.close(os.dup(fd))
+    subprocess.run(["true"], pass_fds=[fd], check=True)
     seen = get(n + "/f"), get(m + "/f"), subprocess.check_output(["cat", m + "/f"])
     os.rename(m + "/f", m + "/g")
     return seen, get(n + "/g")
 
 
-def daemon(m, n):
-    def steps():
-        fd = os.open(m + "/f", TRUNCATE)
-        if os.fork() != 0:
-            os._exit(0)
-        yield
-        os.write(fd, b"new")
-        yield get(m + "/f"), subprocess.check_output(["cat", m + "/f"])
-        os.close(fd)
-
-    put(m + "/f", b"previous")
-    child = Child(steps())
-    child.step()
-    os.waitpid(child.pid, 0)
-    stranger = subprocess.check_output(["cat", m + "/f"])
-    return child.step(), stranger, get(n + "/f"), child.step(), get(n + "/f")
-
-
-# --- Which close is the last
-
-def stays_open(m, n, prepare):
-    """`prepare` opens the file and closes a descriptor, and returns one that is left."""
+def redirected_after(m, n, prepare):
+    """The child calls `prepare`, and redirects its output as a shell does."""
 
     def steps():
         fd = prepare(m + "/f")
-        yield
+        os.dup2(fd, 1)
         os.close(fd)
+        yield
+        os.write(1, b"new")
+        os.close(1)
 
     put(m + "/f", b"old")
     child = Child(steps())
     return child.step(), get(n + "/f"), child.step(), get(n + "/f")
 
 
-def write_and_copy(fd):
-    os.write(fd, b"new")
-    copy = os.dup(fd)
-    os.close(fd)
-    return copy
-
-
 def chrooted(m, n):
     def prepare(path):
         os.chroot(os.path.dirname(path))
-        return write_and_copy(os.open("/f", TRUNCATE))
+        return os.open("/f", TRUNCATE)
 
-    return stays_open(m, n, prepare)
+    return redirected_after(m, n, prepare)
 
 
 def new_mount_namespace(m, n):
@@ -302,44 +272,44 @@ def new_mount_namespace(m, n):
         fd = os.open(path, TRUNCATE)
         clone_newns = 0x20000
         assert ctypes.CDLL(None).unshare(clone_newns) == 0
-        return write_and_copy(fd)
+        return fd
 
-    return stays_open(m, n, prepare)
-
-
-def moved_descriptor(m, n):
-    def prepare(path):
-        fd = os.open(path, TRUNCATE)
-        os.write(fd, b"new")
-        os.dup2(fd, 1)
-        os.close(fd)
-        return 1
-
-    return stays_open(m, n, prepare)
+    return redirected_after(m, n, prepare)
 
 
-def pwrite_beside_a_rival(m, n):
-    def steps():
-        fd = os.open(m + "/f", TRUNCATE)
-        yield
-        os.pwrite(fd, b"new", 0)
-        os.close(os.dup(fd))
-        yield
-        os.close(fd)
+# --- Writes without a truncation
 
-    put(m + "/f", b"old")
-    child = Child(steps())
-    rival = start_draft(m + "/f", b"", os.O_WRONLY)
-    child.step()
-    seen = child.step(), get(n + "/f"), child.step(), get(n + "/f")
-    rival.step()
-    return seen
+def both_write(m, n, old, first, second):
+    if old:
+        put(m + "/f", old)
+    fds = [os.open(host + "/f", os.O_RDWR | os.O_CREAT) for host in (m, n)]
+    for fd, text in zip(fds, (first, second)):
+        for start in range(0, len(text), 30000):
+            os.write(fd, text[start:start + 30000])
+    return [attempt(os.close, fd) for fd in fds], get(m + "/f") == second
+
+
+def whole_new_file(m, n):
+    return both_write(m, n, b"", b"one" * 30000, b"two" * 30000)
+
+
+def whole_old_file(m, n):
+    return both_write(m, n, b"old", b"one", b"second")
+
+
+def whole_large_file(m, n):
+    old = os.urandom(9 * MIB)
+    return both_write(m, n, old, b"1" * 9 * MIB, old[:5 * MIB] + b"2" * 4 * MIB)
+
+
+def part_of_file(m, n):
+    return both_write(m, n, b"old", b"the first", b"second")
 
 
 # --- Locks
 
 def locked_file_stays(m, n, flags, takes_name):
-    """The holder's own bytes continue under the name, but its descriptor is not that file."""
+    """The holder's descriptor stays with its own file, and its lock excludes nobody else."""
     put(m + "/f", b"old;")
     fd = os.open(m + "/f", flags)
     fcntl.flock(fd, fcntl.LOCK_EX)
@@ -348,8 +318,9 @@ def locked_file_stays(m, n, flags, takes_name):
         replace(n + "/f", b"new;")
     else:
         os.unlink(n + "/f")
-    os.write(fd, b"one;")
-    os.fsync(fd)
+    errors = attempt(os.write, fd, b"one;"), attempt(os.fsync, fd)
+    if not takes_name:
+        put(n + "/f", b"new;")
     own, named = os.fstat(fd), os.stat(m + "/f")
     locks = []
     for host in m, n:
@@ -357,33 +328,20 @@ def locked_file_stays(m, n, flags, takes_name):
         locks.append(attempt(fcntl.flock, other, fcntl.LOCK_EX | fcntl.LOCK_NB))
         fcntl.flock(other, fcntl.LOCK_UN)
         os.close(other)
-    os.write(fd, b"two;")
-    os.close(fd)
-    return own.st_ino == number != named.st_ino, own.st_nlink, locks, get(n + "/f")
+    attempt(os.close, fd)
+    return "ESTALE" in errors, own.st_ino == number != named.st_ino, own.st_nlink, locks, get(n + "/f")
 
 
-def locked_draft_of_removed_file(m, n):
+def locked_rewrite_of_removed_file(m, n):
     return locked_file_stays(m, n, TRUNCATE, False)
 
 
-def locked_draft_of_replaced_file(m, n):
+def locked_rewrite_of_replaced_file(m, n):
     return locked_file_stays(m, n, TRUNCATE, True)
 
 
 def locked_appender(m, n):
     return locked_file_stays(m, n, APPEND, True)
-
-
-def lock_beside_a_draft(m, n):
-    put(m + "/f", b"old")
-    draft = start_draft(m + "/f", b"draft")
-    fd = os.open(m + "/f", os.O_RDWR | os.O_TRUNC)
-    fcntl.flock(fd, fcntl.LOCK_EX)
-    replace(n + "/f", b"new")
-    draft.step()
-    own, named = os.fstat(fd), os.stat(m + "/f")
-    os.close(fd)
-    return own.st_ino != named.st_ino, own.st_nlink, wait_for(n + "/f", b"draft")
 
 
 if __name__ == "__main__":
