@@ -24,6 +24,7 @@
 
 #include "fake_cairn.h"
 #include "fuse/file/description.h"
+#include "fuse/file/pause.h"
 #include "fuse/file/former.h"
 #include "fuse/lock/object.h"
 #include "fuse/op/op.h"
