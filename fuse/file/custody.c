@@ -23,8 +23,9 @@
 #include "fuse/sys/host.h"
 #include "fuse/sys/sharers.h"
 
-/* A shell's scripts can name the descriptors up to 9, and it keeps its own copies from 10 on. */
-enum { SHELL_FD_MAX = 10 };
+/* A script can name the descriptors up to 9. From 10 on, a shell keeps the standard streams that an
+ * inner redirection has replaced for a moment. */
+enum { SCRIPT_FD_MAX = 9, SHELL_FD_MAX = 15 };
 
 static bool is_making(const struct description *description)
 {
@@ -71,16 +72,17 @@ void custody_note_write(struct description *description, pid_t thread)
                                                                               : FD_WRITTEN_BY_OTHER);
 }
 
-/* A shell closes its first copy before anything is written, so most programs' closes need no look
- * at /proc. That cannot tell two descriptions of a file apart. If it errs for one that has written
- * nothing, RELEASE stores the truncation a moment later. */
-static bool may_be_redirection(const struct description *description)
+/* /proc cannot tell two descriptions of a file apart. If it errs for one that has written nothing,
+ * RELEASE stores the truncation a moment later. Most programs that write before their first close
+ * have no copy, so there it is worth a look only for the mark, and not after O_EXCL, as in tar. */
+static bool may_have_copy(const struct description *description)
 {
     if (description->custody == CUSTODY_IDLE) {
         return description->is_append || data_needs_commit(description->data);
     }
-    return (description->custody == CUSTODY_STREAM || description->custody == CUSTODY_SHARED) &&
-           description->data->writers == 1;
+    bool is_worthwhile = description->custody != CUSTODY_OPENER ||
+                         (description->is_maker && !(description->opener.process.flags & O_EXCL));
+    return is_worthwhile && description->data->writers == 1;
 }
 
 static void warn_if_hidden(const struct description *description, pid_t thread)
@@ -96,17 +98,18 @@ static void warn_if_hidden(const struct description *description, pid_t thread)
 
 static void note_openers_close(struct description *description, pid_t thread)
 {
-    int last_fd = description->is_maker ? SHELL_FD_MAX : STDERR_FILENO;
-    int fd = may_be_redirection(description)
-                 ? sharers_find_writable(thread, last_fd, description->data->mount->device,
+    int fd = may_have_copy(description)
+                 ? sharers_find_writable(thread, SHELL_FD_MAX, description->data->mount->device,
                                          &description->knode->shown)
                  : -1;
     if (fd < 0) {
         warn_if_hidden(description, thread);
+        description_handle(description, FD_GIVEN_UP);
+    } else if (fd <= STDERR_FILENO || (fd > SCRIPT_FD_MAX && description->custody == CUSTODY_STREAM)) {
+        description_handle(description, FD_KEPT_AS_STREAM);
+    } else {
+        description_handle(description, FD_KEPT_OTHERWISE);
     }
-    description_handle(description, fd < 0                 ? FD_GIVEN_UP
-                                    : fd <= STDERR_FILENO ? FD_KEPT_AS_STREAM
-                                                          : FD_KEPT_OTHERWISE);
 }
 
 /* A thread that the mount cannot see may be the opener's. */

@@ -129,16 +129,21 @@ static bool is_of_file(pid_t thread, const char *fdinfo, dev_t device,
 int sharers_find_writable(pid_t thread, int last_fd, dev_t device,
                           const struct shown_numbers *shown)
 {
-    char name[24], fdinfo[512];
-    for (int fd = 0; fd <= last_fd; fd++) {
-        snprintf(name, sizeof name, "fdinfo/%d", fd);
-        proc_read(thread, name, fdinfo, sizeof fdinfo);
-        if ((proc_number(fdinfo, "flags:", 8) & O_ACCMODE) != O_RDONLY &&
-            is_of_file(thread, fdinfo, device, shown)) {
-            return fd;
-        }
+    char path[40], name[16], fdinfo[512];
+    int found = -1;
+    snprintf(path, sizeof path, "/proc/%ld/fdinfo", (long)thread);
+    int directory = open(path, O_PATH | O_CLOEXEC);
+    if (directory < 0) {
+        return -1;
     }
-    return -1;
+    for (int fd = 0; fd <= last_fd && found < 0; fd++) {
+        snprintf(name, sizeof name, "%d", fd);
+        proc_read_at(directory, name, fdinfo, sizeof fdinfo);
+        bool can_write = (proc_number(fdinfo, "flags:", 8) & O_ACCMODE) != O_RDONLY;
+        found = can_write && is_of_file(thread, fdinfo, device, shown) ? fd : -1;
+    }
+    close(directory);
+    return found;
 }
 
 static bool looks_like(pid_t thread, const char *fdinfo, const struct held_file *file)
