@@ -246,6 +246,14 @@ static void refuse_creator(struct data *data, int error)
     task_end(data, error);
 }
 
+/* Another host's appends may have come after the writes, and so must not be erased by them. */
+static bool is_overwritten(const struct data *data, const struct cairn_meta *record)
+{
+    const struct cairn_meta *base = data->origin.version != 0 ? &data->origin : NULL;
+    return description_has_overwritten(data, record->size) &&
+           (record->size == 0 || meta_change_since(base, record) != META_APPENDED);
+}
+
 static struct merge_facts gather_facts(const struct data *data, const struct cairn_meta *record,
                                        enum merge_found found, enum merge_bytes bytes)
 {
@@ -264,7 +272,7 @@ static struct merge_facts gather_facts(const struct data *data, const struct cai
         .found = found,
         .bytes = bytes,
         .since_truncation = truncation_compare(data, record),
-        .is_overwritten = description_has_overwritten(data, record->size),
+        .is_overwritten = is_overwritten(data, record),
         .is_seen_version = record->version == data->seen_version,
         .is_special = meta_type(record) != 0 || key_is_marker(record),
         .denies_creator =

@@ -7,7 +7,8 @@
  *   edited      ESTALE if the bytes differ     ESTALE
  *   replaced    see truncation.c               ESTALE, unless it was only emptied
  *
- * Edits that overwrite all of the other version replace it (description.c, O5).
+ * Edits that overwrite all of the other version replace it (description.c, O5), unless that
+ * version was only appended to.
  *
  * Changes that get ESTALE are saved (data_abandon). The appends among such edits go on alone. If a
  * truncation gives way, what other descriptions have written since counts as edits or appends.
