@@ -4,8 +4,7 @@
 # their keys. Their combined history must be linearizable, and no call may fail. Unlike in
 # 530_linearizable.t, reads therefore overlap the removals of their own mount.
 #
-# The histories alternate between the default options and those that the guide recommends.
-# HISTORIES=20 runs that many, with 10,000 operations each. SEED=n makes other choices.
+# HISTORIES=20 runs that many histories, with 10,000 operations each. SEED=n makes other choices.
 #
 # Tier: short
 use strict;
@@ -27,10 +26,8 @@ $cluster->wait_settled;
 sub count_operations { return sum map { -e $_ ? scalar(() = read_bytes($_) =~ /^[^#]/mg) : 0 } @_ }
 
 for my $number (1 .. $histories) {
-    my ($name, $seed, $is_default) = ("h$number", 1000 * test_seed() + 20 * $number, $number % 2);
-    my $mount = $is_default
-        ? Cairn::Mount->new(source => $cluster->endpoints, without => 'hard,inplace,nowait,recover: the defaults are checked too')
-        : Cairn::Mount->new(source => $cluster->endpoints);
+    my ($name, $seed) = ("h$number", 1000 * test_seed() + 20 * $number);
+    my $mount = Cairn::Mount->new(source => $cluster->endpoints);
     my $folder = $cluster->folder . "/$name";
     mkdir $_ or die "mkdir $_: $!" for $folder, $mount->path($name);
 
@@ -43,7 +40,7 @@ for my $number (1 .. $histories) {
     wait_until("$operations operations", sub { sleep 1; count_operations($first->file, @files) >= $operations }, 300);
     for my $clients (@library, $doors) { $clients->stop }
 
-    my $what = "history $number (" . ($is_default ? 'default' : 'recommended') . ' options)';
+    my $what = "history $number";
     is($first->verdict(@files), '', "$what: " . count_operations($first->file, @files) . ' operations are linearizable');
     is($doors->failures('files'), '', "$what: no call on the mount fails");
     is($mount->unmount, 0, "$what: the mount ends in order");

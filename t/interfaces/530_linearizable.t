@@ -3,12 +3,9 @@
 # clients, four on each interface, read, write and delete two keys concurrently, first without
 # faults and then while nodes are killed. The simulator's checker verifies their combined history.
 #
-# Each client that uses files has its own mount, as if on its own host. Two of these mounts have the
-# recommended options, and two have drafts. Clients that share a mount may see a new value before
-# others do, as on a local disk, and they may see a new file while it is still empty. With drafts,
-# everything else that anybody reads is a whole value. With inplace, such clients would truncate each
-# other's files, so that part uses drafts. Without `>`, a shared mount is linearizable too
-# (461_linearizable_on_one_mount.t).
+# Each client that uses files has its own mount, as if on its own host. Clients that share a mount
+# see each other's unfinished rewrites, as on a local disk, so that part only checks that no call
+# fails. Without `>`, a shared mount is linearizable too (461_linearizable_on_one_mount.t).
 #
 # SEED=n repeats the same operations, and FAULTS_SECONDS=n sets the duration of each part.
 #
@@ -30,9 +27,7 @@ my $seed = test_seed;
 note "SEED=$seed";
 my $cluster = Cairn::Cluster->new(nodes => 3, args => ['--partitions', '16']);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
-my @recommended = map { Cairn::Mount->new(source => $cluster->endpoints) } 1 .. 2;
-my @drafting = map { Cairn::Mount->new(source => $cluster->endpoints, without => 'inplace: drafts are checked too') } 1 .. 2;
-my @mounts = (@recommended, @drafting);
+my @mounts = map { Cairn::Mount->new(source => $cluster->endpoints) } 1 .. 4;
 
 # Runs all clients while the given code injects faults. The file clients use these mounts. Returns
 # the clients' histories and outcomes.
@@ -71,9 +66,8 @@ is($doors->failures('files'), '', 'no file operation failed');
 });
 is($history->verdict($doors->histories), '', 'what all of them saw while nodes were killed is linearizable');
 
-($history, $doors) = run_clients('one-host', [@drafting[0, 0, 0, 0]], sub { $_[0]->wait_progress(1000) });
+($history, $doors) = run_clients('one-host', [@mounts[0, 0, 0, 0]], sub { $_[0]->wait_progress(1000) });
 is($doors->failures('files'), '', 'on one host no file operation failed, either');
-is(Cairn::History::strangers($history->file, $doors->histories), '', 'on one host, too, all that anybody reads is a whole value that somebody wrote');
 
 is($_->unmount, 0, 'a mount ends in order') for @mounts;
 done_testing;

@@ -1,6 +1,6 @@
 #!/usr/bin/perl
-# Shows that caching mounts stay linearizable beside other writers. Three current mounts (one with
-# drafts), two of the latest release (one with -o ac), SQL and the command line share some keys.
+# Shows that caching mounts stay linearizable beside other writers. Three current mounts, two of the
+# latest release (one with -o ac), SQL and the command line share some keys.
 # Unlike in t/interfaces/530_linearizable.t, they write so rarely that the mounts hold leases, which
 # the writes must recall.
 #
@@ -27,9 +27,7 @@ my $seed = test_seed;
 note "SEED=$seed";
 my $cluster = Cairn::Cluster->new(nodes => 3, args => ['--partitions', '16']);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
-my @current = map { Cairn::Mount->new(source => $cluster->endpoints, options => 'ac', flags => ['-d']) } 1 .. 2;
-push @current, Cairn::Mount->new(source => $cluster->endpoints, options => 'ac', flags => ['-d'],
-    without => 'inplace: drafts are checked too');
+my @current = map { Cairn::Mount->new(source => $cluster->endpoints, options => 'ac', flags => ['-d']) } 1 .. 3;
 my @old = map { Cairn::Mount->new(source => $cluster->endpoints, options => $_, program => $released) } '', 'ac';
 
 # A directory with many recalls loses its lease, so each key has its own.

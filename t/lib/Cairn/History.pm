@@ -7,7 +7,6 @@ package Cairn::History;
 #   … a fault …
 #   my $said = $history->stop;                                       # { operations, ok, unknown, failed, gap_ms }
 #   is($history->verdict, '', 'linearizable');                       # '' or what linear says
-#   is(Cairn::History::strangers($history->file), '');               # weaker: what was read was written, as it was written
 #
 # Options of start: clients (8), keys (5), timeout_ms (5000), endpoints (the cluster's), seed (drawn and told by diag on failure).
 # Several processes can share the keys, if each has another `part` (a number) and seed.
@@ -77,24 +76,6 @@ sub verdict {
 }
 
 sub file { my ($self) = @_; return $self->{file} }
-
-# Values that were read and that nobody wrote, in histories that belong together: the lines of the first ones.
-sub strangers {
-    my (@files) = @_;
-    my (%written, @reads);
-    for my $path (@files) {
-        open my $in, '<', $path or die "$path: $!";
-        while (<$in>) {
-            next if /^#/;
-            my (undef, $kind, $key, undef, $value, undef, undef, undef, $outcome) = split;
-            $written{"$key $value"} = 1 if $kind eq 'put';
-            next if /^files\d+ get \S+ - \(empty\) /;    # a new file exists on its own host from open on
-            push @reads, ["$key $value", $_] if $kind eq 'get' && $outcome eq 'ok';
-        }
-    }
-    my @strange = map { $_->[1] } grep { !$written{ $_->[0] } } @reads;
-    return join '', @strange ? (scalar(@strange) . ' of ' . @reads . " reads:\n", splice @strange, 0, 5) : ();
-}
 
 END {
     if ($$ == $owner) {

@@ -19,11 +19,10 @@ package Cairn::UndoCheck;
 # Cairn prints, and Promise.pm computes what each command must do. Renames across the prefix, hard
 # links and extended attributes are left to 334_undo_random.t and 355_undo_round_trip.t.
 #
-# All seeds share one node. The even ones share a mount with the recipe, and the odd ones a mount with
-# drafts. Both mounts have a cluster user. Each seed has its own process, prefix and rule, so it tells
-# the same story alone. The clock still decides where a trim cuts, and how the log groups changes. The
-# caller must be root, and must have called Cairn::Mount::hide_others, because `cairn run` contacts
-# every mount.
+# All seeds share one node and one mount, which has a cluster user. Each seed has its own process,
+# prefix and rule, so it tells the same story alone. The clock still decides where a trim cuts, and how
+# the log groups changes. The caller must be root, and must have called Cairn::Mount::hide_others,
+# because `cairn run` contacts every mount.
 use strict;
 use warnings;
 use Exporter 'import';
@@ -46,17 +45,17 @@ my $SEEDS_AT_ONCE = 4;    # a seed mostly waits, for a trim or in a pause
 # Returns { seed, fault, story, counts } for each seed. It runs the programs of BUILD.
 sub check_seeds {
     my (@seeds) = @_;
-    my $home   = tempdir('cairn-undo-XXXXXX', DIR => '/tmp', CLEANUP => 1);
-    my @mounts = start($home);
+    my $home  = tempdir('cairn-undo-XXXXXX', DIR => '/tmp', CLEANUP => 1);
+    my $mount = start($home);
     my %is_running;
     for my $seed (@seeds) {
         delete $is_running{ wait() } while keys %is_running >= $SEEDS_AT_ONCE;
         my $pid = fork // die "fork: $!";
-        POSIX::_exit(eval { store(check_seed($seed, $mounts[ $seed % 2 ]), "$home/result$seed") } ? 0 : 1) if $pid == 0;
+        POSIX::_exit(eval { store(check_seed($seed, $mount), "$home/result$seed") } ? 0 : 1) if $pid == 0;
         $is_running{$pid} = 1;
     }
     waitpid $_, 0 for keys %is_running;
-    $_->unmount eq '0' or die $_->log_text for @mounts;
+    $mount->unmount eq '0' or die $mount->log_text;
     return map { retrieve("$home/result$_") } @seeds;
 }
 
@@ -65,17 +64,16 @@ sub start {
     my $cluster = start_cluster(nodes => 1, args => [qw(--partitions 4)]);
     cairn(qw(user add team --admin --save), "$home/token");
     @ENV{qw(CAIRN_TOKEN_FILE CAIRN_ENDPOINTS)} = ("$home/token", $cluster->endpoints);
-    my %settings = (source => $cluster->endpoints, program => bin('cairn-fuse'), options => "timeout=60s,allow_other,credentials=$home/token");
-    my @mounts   = map { Cairn::Mount->new(%settings, without => $_) } undef, 'inplace: drafts leave another history';
+    my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => "timeout=60s,allow_other,credentials=$home/token");
 
     # The two users may have no access to the build directory.
     must_run([ 'install', bin('cairn'), $home ]);
     $ENV{PATH} = "$home:$ENV{PATH}";
     isolate_git($home);
     must_run([ qw(git config --global), @$_ ]) for [qw(safe.directory *)], [qw(maintenance.auto false)], [qw(gc.autoDetach false)];
-    chmod 0755, $home, "$home/.gitconfig", map { $_->path('..') } @mounts;
+    chmod 0755, $home, "$home/.gitconfig", $mount->path('..');
     @ENV{qw(GIT_AUTHOR_DATE GIT_COMMITTER_DATE)} = ('2026-01-01T00:00:00Z') x 2;
-    return @mounts;
+    return $mount;
 }
 
 sub check_seed {

@@ -202,17 +202,14 @@ is(read_bytes($mount->path('moved2')), 'm', 'and there under its new name');
 is($other->unmount, 0, 'umount: the daemon ends with 0');
 
 # --- Ending
-my $drafts = Cairn::Mount->new(source => $cluster->endpoints, without => 'inplace: the end must also store a draft');
-for my $ending ($mount, $drafts) {
-    my $root = $ending->root;
-    unlink "$root/unclosed";
+{
     sysopen my $file, "$root/unclosed", O_WRONLY | O_CREAT or die "$!";
     syswrite $file, 'saved';
     write_bytes("$root/rewritten", 'old');
     sysopen my $rewritten, "$root/rewritten", O_WRONLY | O_TRUNC or die "$!";
     syswrite $rewritten, 'so far';
-    kill 'TERM', $ending->pid;
-    is($ending->reap, 0, 'SIGTERM: exit 0');
+    kill 'TERM', $mount->pid;
+    is($mount->reap, 0, 'SIGTERM: exit 0');
     ok(!Cairn::Mount::is_mounted($root), 'unmounted');
     is(get('unclosed'), 'saved', 'what was written is committed before');
     is(get('rewritten'), 'so far', 'also an unfinished replacement, such as the log of a service');

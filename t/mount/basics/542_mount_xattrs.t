@@ -92,13 +92,11 @@ print(len(os.listxattr(m + '/both')))
 P
 
 # A file's first attribute is set while this host has unstored writes.
-my $drafts = Cairn::Mount->new(source => $cluster->endpoints, without => 'inplace: a draft must keep attributes too');
-for ([ $drafts->root, 'O_TRUNC' ], map { [ $m, $_ ] } qw(O_TRUNC O_APPEND O_WRONLY)) {
-    my ($root, $flag) = @$_;
+for my $flag (qw(O_TRUNC O_APPEND O_WRONLY)) {
     my $after = $flag eq 'O_APPEND' ? 'oldnew' : 'new';
     write_bytes("$m/busy", 'old');
     is(py(<<"P"), '', "$flag: two hosts set one each before the close");
-f = os.open('$root/busy', os.O_WRONLY | os.$flag); os.write(f, b'new')
+f = os.open('$m/busy', os.O_WRONLY | os.$flag); os.write(f, b'new')
 os.setxattr(f, 'user.a', b'1'); os.setxattr(n + '/busy', 'user.b', b'2')
 assert '$flag' == 'O_APPEND' or open(n + '/busy').read() == 'old'
 os.close(f)

@@ -52,8 +52,7 @@ sub while_created {
 }
 
 for my $options ('allow_other', 'allow_other,ac') {
-    my $without = $options eq 'allow_other' && 'inplace: a draft needs the same permissions';
-    my ($m, $n) = map { Cairn::Mount->new(source => $cluster->endpoints, options => $options, without => $without) } 1, 2;
+    my ($m, $n) = map { Cairn::Mount->new(source => $cluster->endpoints, options => $options) } 1, 2;
     chmod 0755, "$_->{folder}" for $m, $n;
     my $top = $options =~ tr/,/-/r;
     mkdir $m->path($top), 01777 or die "mkdir: $!";

@@ -112,15 +112,14 @@ cmp_ok($quick, '<', 500, "2000 looks are $quick requests for the nodes");
     is($mixed, 0, 'and reads that to its end');
 }
 
-# A process rewrites a file that others on its host are reading. Only the writer and its children
-# may see data that is not yet stored.
+# A process rewrites a file that others on its host are reading. They see that at once, as on a
+# disk, although the kernel has the old pages.
 {
-    my $drafts = Cairn::Mount->new(source => $cluster->endpoints, options => 'ac', without => 'inplace: a draft stays hidden');
-    my $path   = $drafts->path('d/page3');
+    my $path = $m->path('d/page3');
     write_bytes($path, 'old' x 5000);
     read_bytes($path) for 1 .. 5;
     open my $file, '<', $path or die;
-    read $file, my $begin, 100;
+    sysread $file, my $begin, 100;
     my $writer = open(my $said, '-|') // die "fork: $!";
     if ($writer == 0) {
         # Its open files are closed when it exits.
@@ -131,14 +130,14 @@ cmp_ok($quick, '<', 500, "2000 looks are $quick requests for the nodes");
         sleep 1 while 1;
     }
     is(scalar <$said>, "written\n", 'another program writes it');
-    is(-s $file, 15_000, 'who reads a file sees no other size while it is written anew');
-    { local $/; is(length($begin . <$file>), 15_000, 'and gets all of it'); }
+    is(-s $file, 40_000, 'a reader sees the new size');
+    sysread $file, my $rest, 50_000;
+    is($rest, 'n' x 39_900, 'and the new bytes');
     kill 'TERM', $writer;
     waitpid $writer, 0;
     is(-s $path, 40_000, 'then it is there');
     is(read_bytes($path), 'n' x 40_000, 'whole');
     close $file;
-    is($drafts->unmount, 0, 'the mount ends well');
 }
 
 # --- Entries that were just listed

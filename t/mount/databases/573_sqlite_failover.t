@@ -15,8 +15,6 @@
 # over that many clusters, which run at once with the seeds from SEED on (`make failovers`).
 # DATABASE_MIB sets the size of the database. A failed seed keeps its events, logs and copies.
 #
-# With FAULTS, all hosts have the guides' options. Otherwise one of them has drafts.
-#
 # Tier: slow
 use strict;
 use warnings;
@@ -286,7 +284,6 @@ sub run_cluster {
         args => [qw(--partitions 16)], timeout => '60s');
     $mounts{$_} = Cairn::Mount->new(source => $cluster->endpoints,
         options => "rescue=$run/rescue-$_",
-        without => $_ eq 'a' && !$ENV{FAULTS} && 'inplace: a host with drafts must take turns with the others',
         launcher => $cluster->host_launcher($number{$_})) for @hosts;
     mkdir $mounts{a}->path('app') or die "mkdir: $!";
     must(run_command([ program(prepare => 'a', database('a'), $ENV{DATABASE_MIB} // 0) ]));

@@ -84,8 +84,7 @@ sub result_of { my ($out) = @_; my $text = join '', <$out>; return close $out ? 
 my $rounds = 30;
 my $serial = 0;
 for my $setup (
-    [ 'the recipe',       $here, $there ],
-    [ 'default options',  two_hosts(without  => 'hard,inplace,nowait,recover: TDB needs no option') ],
+    [ 'this kernel',      $here, $there ],
     [ 'before Linux 6.6', two_hosts(launcher => [ 'env', "LD_PRELOAD=$shim", 'SHIM_NO_DIRECT_MMAP=1' ]) ],
 ) {
     my ($what, @hosts) = @$setup;

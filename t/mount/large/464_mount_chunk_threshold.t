@@ -36,8 +36,7 @@ sub forms {
 my $mount = mount();
 my $root  = $mount->root;
 
-for my $way ([ 'recipe', $mount ], [ 'drafts', mount(without => 'inplace: drafts follow the same rule') ],
-    [ 'writeback', mount(options => 'writeback') ]) {
+for my $way ([ 'plain', $mount ], [ 'writeback', mount(options => 'writeback') ]) {
     my ($name, $writer) = @$way;
     mkdir $writer->path($name) or die "mkdir: $!";
     my ($new, $rewritten, $edited, $log) = map { $writer->path("$name/$_") } qw(new rewritten edited log);

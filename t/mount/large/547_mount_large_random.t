@@ -22,8 +22,7 @@ my $calls = $ENV{CALLS} // 120;
 note "SEED=$seed";
 
 my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 16 --keep-replaced 5s)]);
-my @mounts = map { Cairn::Mount->new(source => $cluster->endpoints, @$_) } [],
-    [ without => 'inplace: large drafts must give the same results' ];
+my @mounts = map { Cairn::Mount->new(source => $cluster->endpoints) } 1, 2;
 my $disk = tempdir('cairn-disk-XXXXXX', DIR => '/tmp', CLEANUP => 1);
 
 my ($exit, $out, $err) = run_command(['python3', '-c', <<'P', $seed, $calls, $disk, map { $_->root } @mounts], timeout => 900);

@@ -125,17 +125,6 @@ for my $shape (@shapes) {
     is(read_from($reader, $size - 5), 'local', 'a reader keeps its version if a local append meets an edit');
 }
 
-# --- A draft with O_APPEND takes another host's appends, but not the end of its edit
-my $drafts = Cairn::Mount->new(source => $cluster->endpoints, without => 'inplace: these cases are about drafts');
-for my $case ([ 'an append', 0, 70_004 ], [ 'an edit across the end', 1, 4 ]) {
-    my ($what, $overlap, $expected) = @$case;
-    my ($name, $size) = make_file($shapes[0][1]);
-    my $draft = opened($drafts->path($name), O_WRONLY | O_TRUNC | O_APPEND);
-    edit("$there/$name", $size - $overlap, 'B' x 70_000);
-    syswrite $draft, 'AAAA' and close $draft or die "draft: $!";
-    is(-s opened("$there/$name", O_RDONLY), $expected, "the size of a draft that has met $what");
-}
-
 # --- Costs
 {
     my ($name, $size) = make_file($shapes[0][1]);
@@ -154,5 +143,5 @@ for my $case ([ 'an append', 0, 70_004 ], [ 'an edit across the end', 1, 4 ]) {
     cmp_ok($fetched, '<', 750_000, 'and the reader fetches only the old and the new one');
 }
 
-is($_->unmount, 0, 'unmounted') for @mounts, $drafts;
+is($_->unmount, 0, 'unmounted') for @mounts;
 done_testing;

@@ -43,17 +43,15 @@ wait
 END
 
 my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 16)]);
-my @mounts  = map { Cairn::Mount->new(source => $cluster->endpoints, @$_) } [], [],
-    [ without => 'inplace: a second truncating open must get a draft' ];
+my @mounts  = map { Cairn::Mount->new(source => $cluster->endpoints) } 1 .. 3;
 my $held    = tempdir(CLEANUP => 1) . '/held';
 
 # Two descriptors of a new file that is not stored yet. Its first lock finds another host's file.
-# The second gets a draft only if its process has not just created the file by a truncating open.
 my $count;
-for my $case (map { [ 0, O_TRUNC, $_ ], [ 2, O_TRUNC, $_ ], [ 2, 0, $_ ] } 0, 1) {
-    my ($host, $creation, $first) = @$case;
+for my $case (map { [ O_TRUNC, $_ ], [ 0, $_ ] } 0, 1) {
+    my ($creation, $first) = @$case;
     $count++;
-    my ($here, $there) = map { $_->path("early$count") } @mounts[ $host, 1 ];
+    my ($here, $there) = map { $_->path("early$count") } @mounts[ 0, 1 ];
     my @files = map { sysopen my $file, $here, O_WRONLY | O_CREAT | $_ or die "$here: $!"; $file } $creation, O_TRUNC;
     sysopen my $theirs, $there, O_WRONLY | O_CREAT or die "$there: $!";
     flock $theirs, LOCK_EX or die "flock: $!";

@@ -85,12 +85,11 @@ for my $case (
     unlink "$m/log", "$m/next";
 }
 
-# The writer is the child, because a writer's children see its draft. The reader reaches the writer's
-# kernel inode only through a cached name.
+# The reader reaches the writer's kernel inode through a cached name.
 {
-    my $caching = Cairn::Mount->new(source => $cluster->endpoints, options => 'ac', without => 'inplace: the appender must have a draft');
-    mkdir $caching->path('drafts') or die "mkdir: $!";
-    for my $log (map { $caching->path("drafts/$_") } 1 .. 3) {
+    my $caching = Cairn::Mount->new(source => $cluster->endpoints, options => 'ac');
+    mkdir $caching->path('logs') or die "mkdir: $!";
+    for my $log (map { $caching->path("logs/$_") } 1 .. 3) {
         write_bytes($log, 'a long first line');
         sleep 0.3;
         stat $log;
@@ -103,13 +102,13 @@ syswrite $log, 'new';
 print sysseek($log, 0, 1);
 P
         is(scalar <$from>, "locked\n", 'an appender truncates a file and locks it');
-        is(read_bytes($log), 'a long first line', 'another process still reads the old version');
+        is(read_bytes($log), '', 'another process finds it empty');
         close $to;
-        is(scalar <$from>, 3, 'whose size does not move the append position');
+        is(scalar <$from>, 3, 'the old size does not move the append position');
         waitpid $writing, 0;
         unlink $log;
     }
-    rmdir $caching->path('drafts');
+    rmdir $caching->path('logs');
     $caching->unmount;
 }
 

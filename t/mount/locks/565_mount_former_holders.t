@@ -18,18 +18,32 @@ setpgrp if getpgrp == 0;    # the mount cannot see a group whose leader is outsi
 
 my $cluster = Cairn::Cluster->new(nodes => 1, delay => 0, args => [qw(--partitions 16)]);
 my $cut = Cairn::Mount->new(source => $cluster->endpoints, launcher => $cluster->host_launcher(1),
-    without => 'hard,inplace: a write must time out, and drafts must stay unstored until the locks are lost');
-my ($paused, $other) = map { Cairn::Mount->new(source => $cluster->endpoints, @$_) }
-    [ without => 'inplace: a draft must stay unstored until the lock is lost' ], [];
+    options => 'soft');
+my ($paused, $other) = map { Cairn::Mount->new(source => $cluster->endpoints) } 1, 2;
 my $local = tempdir(CLEANUP => 1);
 my @cairn = (bin('cairn'), '--endpoints', $cluster->endpoints);
+
+# Every close of a copy stores a file, so `printf >&3` leaves nothing unstored. `hold MODE FILE TEXT`
+# writes through a child of the shell that keeps its files open until `release`.
+write_bytes("$local/hold", <<'END');
+hold() {
+    [ "$writer_PID" ] || coproc writer {
+        exec perl -ne '($mode, $name, $text) = /(\S+) (\S+) (.*)/;
+            $file{$name} or open $file{$name}, $mode, $name;
+            syswrite STDOUT, defined syswrite($file{$name}, $text) ? "0\n" : "1\n"'
+    }
+    echo "$*" >&${writer[1]}
+    read -u ${writer[0]} status && return $status
+}
+release() { local pid=$writer_PID; exec {writer[1]}>&-; wait $pid; }
+END
 
 # Starts a shell in the mount, behind the given words. It is ready when this returns.
 sub shell {
     my ($mount, @before) = @_;
     my $pid = open2(my $out, my $in, @before, 'bash');
     my $shell = { pid => $pid, in => $in, out => $out };
-    run($shell, "exec 2>>$local/errors; cd " . $mount->root) eq '0' or die 'no shell';
+    run($shell, "exec 2>>$local/errors; . $local/hold; cd " . $mount->root) eq '0' or die 'no shell';
     return $shell;
 }
 
@@ -51,6 +65,13 @@ sub finish {
     return $? >> 8;
 }
 
+# The shell appends to its descriptor 7 and exits, which is its only close after the write.
+sub append_and_exit {
+    my ($shell, $name) = @_;
+    print { $shell->{in} } "exec >&7; printf appended && : 9>$local/$name; exit\n";
+    return eval { wait_until('the append', sub { -e "$local/$name" }) };
+}
+
 # The contents of what the mount has saved for this file.
 sub saved {
     my ($mount, $name) = @_;
@@ -59,7 +80,7 @@ sub saved {
     return $file ? read_bytes($file) : 'nothing was saved';
 }
 
-my @files = qw(draft edit log brief fleeting daemon bystander reader late state victim);
+my @files = qw(rewrite edit log brief fleeting daemon bystander reader late state victim);
 write_bytes($other->path($_), 'old') for @files;
 
 my $orphan_script = qq{setsid --fork "\$@"; until test -e $local/end; do sleep 0.2; done};
@@ -82,14 +103,10 @@ my %shell = (
     fleeting => shell($cut, 'flock', $cut->path('fleeting.lock'), 'sh', '-c', $orphan_script, '-'),
     command => shell($paused, @cairn,  qw(lock --ttl 10s service --)),
 );
-is(run($shell{holder}, 'exec 3>draft 4<>edit 5>>log 6>late; printf outdated >&3; printf NEW >&4'), 0,
-    'a holder writes');
+is(run($shell{holder}, 'exec 5>>log 6<>late'), 0, 'a holder opens files');
 is(run($shell{bystander}, 'exec 8<orphan.lock'), 0, 'a process without a lock opens a locked file');
 is(run($shell{daemon},    'exec 8<daemon.lock'), 0, 'a daemon opens its lock file again');
 is(run($shell{closer},  'exec 9>closer.lock; flock 9'),          0, 'a shell locks a descriptor');
-is(run($shell{command}, 'exec 3>state; printf half >&3'),        0, 'the command of cairn lock writes');
-is(run($shell{$_},      "exec 7>$_; printf 'by the $_' >&7"), 0, "the $_ writes")
-    for qw(daemon bystander reader);
 is(run($shell{$_}, "exec 7>>$_"), 0, "the $_ holder opens a log") for qw(brief fleeting);
 
 # --- The locks are suspended, and then lost
@@ -97,21 +114,24 @@ is(run($shell{$_}, "exec 7>>$_"), 0, "the $_ holder opens a log") for qw(brief f
 my $delayed = Cairn::Mount->new(source => $cluster->endpoints, launcher => $cluster->host_launcher(2));
 write_bytes($other->path('delayed'), 'old');
 my $appender = shell($delayed, 'flock', $delayed->path('delayed.lock'));
-is(run($appender, 'exec 5>>delayed'), 0, 'a holder on another host opens a log');
+is(run($appender, 'hold ">>" delayed ""'), 0, 'a holder on another host opens a log');
 $cluster->host_link(2, is_cut => 1);
-is(run($appender, 'printf late >&5; sleep 0.5'), 0, 'and appends to it');
+is(run($appender, 'hold ">>" delayed late && sleep 0.5'), 0, 'and appends to it');
 kill 'STOP', $delayed->pid;
 
-$cluster->host_link(1, is_cut => 1);
-is(run($shell{brief}, 'printf appended >&7'), 0, 'a daemon appends, and exits before its lock is suspended');
-finish($shell{brief});
-is(run($shell{fleeting}, 'printf appended >&7'), 0, 'so does an orphan');
-print { $shell{fleeting}{in} } "exit\n";
-is(run($shell{holder}, '/usr/bin/printf appended >&5'), 0, 'a child of the holder appends, and exits');
+# The mounts would store these changes after five seconds.
+is(run($shell{command}, 'hold ">" state half'), 0, 'the command of cairn lock writes');
 kill 'STOP', $paused->pid, $shell{command}{pid};
+is(run($shell{holder}, 'hold ">" rewrite outdated && hold "+<" edit NEW'), 0, 'a holder writes');
+is(run($shell{$_}, "hold '>' $_ by the $_"), 0, "the $_ writes") for qw(daemon bystander reader);
+$cluster->host_link(1, is_cut => 1);
+ok(append_and_exit($shell{brief}, 'brief'), 'a daemon appends, and exits before its lock is suspended');
+finish($shell{brief});
+ok(append_and_exit($shell{fleeting}, 'fleeting'), 'so does an orphan');
+is(run($shell{holder}, '(exec >&5; printf appended)'), 0, 'a child of the holder appends, and exits');
 my ($status) = run_command([ @cairn, qw(lock service -- sh -c), 'printf successor >' . $other->path('state') ]);
 is($status, 0, 'cairn lock passes to the next command');
-($status) = run_command([ 'flock', $other->path('holder.lock'), 'sh', '-c', 'printf successor >' . $other->path('draft') ]);
+($status) = run_command([ 'flock', $other->path('holder.lock'), 'sh', '-c', 'printf successor >' . $other->path('rewrite') ]);
 is($status, 0, 'a rival gets the file lock');
 ($status) = run_command([ 'flock', $other->path('delayed.lock'), 'true' ]);
 is($status, 0, 'and that of the stopped mount');
@@ -120,17 +140,18 @@ sleep 1;
 is(read_bytes($other->path('delayed')), 'old', 'the node refuses the append that arrives now');
 kill 'CONT', $delayed->pid;
 is(saved($delayed, 'delayed'), 'oldlate', 'and the mount saves it');
+run($appender, 'release');
 finish($appender);
 is($delayed->unmount, 0, 'that mount stops');
 isnt(run($shell{holder},  'printf late >&6'),     0, 'the holder cannot write while it is cut off');
-is(run($shell{bystander}, 'printf ", twice" >&7'), 0, 'but a process without a lock can');
+is(run($shell{bystander}, 'hold ">" bystander , twice'), 0, 'but a process without a lock can');
 $cluster->host_link(1);
 kill 'CONT', $paused->pid, $shell{command}{pid};
 
-is(saved($cut, 'draft'),  'outdated',      "the former holder's draft is saved");
+is(saved($cut, 'rewrite'), 'outdated',     "the former holder's rewrite is saved");
 is(saved($cut, 'edit'),   'NEW',           'and its edit');
 is(saved($cut, 'log'),    'oldappended',   'and the append of its child');
-is(saved($cut, 'daemon'), 'by the daemon', 'and the draft of a daemon that inherited its lock');
+is(saved($cut, 'daemon'), 'by the daemon', 'and the rewrite of a daemon that inherited its lock');
 is(saved($cut, 'brief'),  'oldappended',   'and the append of the one that has exited');
 is(saved($cut, 'fleeting'), 'oldappended',  'and that of the orphan');
 for my $change ('printf x >victim', 'printf x >>victim', 'printf x >new', 'mkdir new', 'rm victim',
@@ -146,15 +167,16 @@ isnt(run($shell{closer}, 'printf x >closer'), 0, 'the shell that opened a locked
 is(run($shell{closer}, 'exec 9>&-'), 0, 'it closes the descriptor');
 ok(wait_until('the refusal to end', sub { run($shell{closer}, 'printf again >closer') eq '0' }),
     'and can write again');
-is(run($shell{$_}, 'exec 7>&-'), 0, "the $_ closes its file") for qw(bystander reader daemon);
+is(run($shell{$_}, 'release'), 0, "the $_ closes its file") for qw(bystander reader daemon);
+run($shell{holder}, 'release');
 finish($shell{$_}) for qw(holder reader bystander closer daemon orphan stray timed many fleeting);
 is(finish($shell{command}), 125,    'cairn lock reports its loss');
-is(saved($paused, 'state'), 'half', "its command's draft is saved");
+is(saved($paused, 'state'), 'half', "its command's rewrite is saved");
 
 is($_->unmount, 0, 'the mount stops, with nothing left to store') for $cut, $paused;
 my %wanted = (
     (map { $_ => 'old' } @files),
-    draft     => 'successor',
+    rewrite   => 'successor',
     state     => 'successor',
     bystander => 'by the bystander, twice',
     reader    => 'by the reader',

@@ -1,6 +1,6 @@
 #!/usr/bin/perl
 # Shows that a mount behaves like a local folder: thousands of random operations done in both, with the same results, the same errors and
-# the same trees. The second half runs on a mount with drafts. SEED=n repeats a run, OPERATIONS=n makes it longer.
+# the same trees. The second half runs on a new mount. SEED=n repeats a run, OPERATIONS=n makes it longer.
 #
 # Tier: short
 use strict;
@@ -99,7 +99,7 @@ my $same = 1;
 for my $n (1 .. $operations) {
     if ($n == 1 + int($operations / 2)) {
         is($mount->unmount, 0, 'umount');
-        $mount = Cairn::Mount->new(source => $cluster->endpoints, without => 'inplace: drafts must give the same results');
+        $mount = Cairn::Mount->new(source => $cluster->endpoints);
     }
     my ($path, $other, $bytes, $offset) = (random_path(), random_path(), random_bytes(), int rand 4000);
     my (undef, $name, $code) = @{ pick(@bag) };

@@ -9,8 +9,6 @@
 # once. Their results and the final tree must match those of some order of the operations on a local
 # disk.
 #
-# Directories with an even seed use two mounts with the recipe, and the others two with drafts.
-#
 # SEED=n repeats a run, and SECONDS=n sets the duration of each part. Each directory has its own
 # seed, which a failure prints. With FOLDERS=1 only that directory runs. REPEAT=n tries each
 # concurrent case n times. CALLS='rename unlink' limits the concurrent part to these calls and skips
@@ -42,12 +40,8 @@ note "SEED=$seed";
 umask 022;
 
 my $cluster = Cairn::Cluster->new(standalone => 1, args => ['--partitions', '16']);
-my @mounts = map { Cairn::Mount->new(source => $cluster->endpoints, without => $_) }
-    (undef) x 2, ('inplace: drafts are released too') x 2;
+my @mounts = map { Cairn::Mount->new(source => $cluster->endpoints) } 1, 2;
 my $disk = tempdir('cairn-disk-XXXXXX', DIR => '/tmp', CLEANUP => 1);
-
-sub has_drafts { return $_[0] % 2 }
-sub mounts_of { return @mounts[ has_drafts($_[0]) ? (2, 3) : (0, 1) ] }
 
 # --- Sequential operations
 
@@ -86,7 +80,7 @@ sub new_pair {
     @calls = map { $_ % 3 ? $calls[$_] : watched($calls[$_]) } keys @calls;
     unshift @calls, [0, [mkdir => 'd', '', '', 1]], [1, [replace => 'd/a', '', '<first>', 0]], [0, [append => 'a', '', '<second>', 0]];
     mkdir "$disk/$name" or die "$disk/$name: $!";
-    my @roots = map { $_->path($name) } mounts_of($own_seed);
+    my @roots = map { $_->path($name) } @mounts;
     mkdir $roots[0] or die "mkdir: $!";
     return { name => $name, roots => \@roots, seed => $own_seed, calls => \@calls, done => [] };
 }
@@ -217,7 +211,7 @@ sub is_left_out {
 }
 
 # Returns true if a call may take effect in two steps: its open(2), and the rest. On one host, other
-# calls may come in between, as on a local disk, but no reader sees a draft. A new file exists, empty,
+# calls may come in between, as on a local disk. A new file exists, empty,
 # on its own host, and with O_EXCL on every host. An appender follows a file that any host renames
 # after the open.
 sub may_rest {
@@ -231,7 +225,7 @@ sub may_rest {
 sub hides_from {
     my ($act, $reader) = @_;
     return 0 if $act->{call}[0] ne 'replace' || $act->{creates} || $act->{call}[1] ne $reader->{call}[1];
-    return $act->{has_drafts} || $act->{worker} >> 1 != $reader->{worker} >> 1;
+    return $act->{worker} >> 1 != $reader->{worker} >> 1;
 }
 
 # Returns all orders of the acts, each as [act, …]. An act that may take two steps appears twice.
@@ -293,7 +287,7 @@ sub explains {
 
 sub judge {
     my ($try) = @_;
-    my ($tree, $other) = map { show_tree(tree_of($_->path($try->{name}))) } mounts_of($try->{seed});
+    my ($tree, $other) = map { show_tree(tree_of($_->path($try->{name}))) } @mounts;
     my @acts = grep { !is_nothing($_, @{ $try->{acts} }) } @{ $try->{acts} };
     my @done = grep { !is_refused($_) || $_->{call}[0] eq 'exclusive' } @acts;
     for my $which ($tree ne $other ? () : @done < @acts ? (\@done, \@acts) : \@acts) {
@@ -312,9 +306,8 @@ sub judge {
 
 # Picks a few random operations on a few names, prepares them, and runs them concurrently.
 sub try_at_once {
-    my ($name, $own_seed, @all_workers) = @_;
-    my $workers = [ splice @all_workers, 4 * has_drafts($own_seed), 4 ];
-    my $root = (mounts_of($own_seed))[0]->path($name);
+    my ($name, $own_seed, $workers) = @_;
+    my $root = $mounts[0]->path($name);
     begin_calls($own_seed);
     my $try = { name => $name, seed => $own_seed, start => [grep { rand 3 < 2 } @start] };
     my @free = sort { $a->[0] <=> $b->[0] } map { [rand, $_] } 0 .. $#$workers;
@@ -325,7 +318,6 @@ sub try_at_once {
         my $act = { call => draw_call(\%at_once, 'a', 'b', 'd', 'd/a'), worker => $free[0][1], delay => rand 2 < 1 ? 0 : rand 0.001 };
         next if is_left_out($try->{start}, @{ $try->{acts} }, $act);
         $act->{creates} = !grep { $_->[1] eq $act->{call}[1] } @{ $try->{start} };
-        $act->{has_drafts} = has_drafts($own_seed);
         push @{ $try->{acts} }, $act;
         shift @free;
     }
@@ -340,12 +332,12 @@ sub try_at_once {
 }
 
 sub run_at_once {
-    my @workers = map { new_worker($mounts[$_ / 2]) } 0 .. 7;
+    my @workers = map { new_worker($mounts[$_ / 2]) } 0 .. 3;
     my ($count, $wrong, $round) = (0, 0, 0);
     my $end = time + $seconds;
     do {
         my $first = $seed + ($repeat ? 0 : $round * $folders);
-        my @tries = map { try_at_once("once$round-$_", $first + $_, @workers) } 0 .. $folders - 1;
+        my @tries = map { try_at_once("once$round-$_", $first + $_, \@workers) } 0 .. $folders - 1;
         for my $what (grep { $_ } map { judge($_) } @tries) {
             diag $what if $wrong++ < 10;
         }

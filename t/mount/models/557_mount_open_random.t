@@ -21,8 +21,7 @@ my $rounds = $ENV{ROUNDS} // 15;
 note "SEED=$seed";
 
 my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 16 --keep-replaced 60s)]);
-my @mounts  = map { Cairn::Mount->new(source => $cluster->endpoints, @$_) } [],
-    [ without => 'inplace: in every second round, a rewrite is a draft' ];
+my @mounts  = map { Cairn::Mount->new(source => $cluster->endpoints) } 1, 2;
 my $disk    = tempdir('cairn-disk-XXXXXX', DIR => '/tmp', CLEANUP => 1);
 
 my (undef, $out, $err) =

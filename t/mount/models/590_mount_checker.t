@@ -2,8 +2,7 @@
 # Shows that a lock has one holder, and that a mount keeps what it accepted, through faults. Programs
 # on three mounts use locks and files (t/lib/lock_programs.py). Meanwhile all nodes stop, a link is
 # cut or slow, a quota is exceeded, and mounts are paused and killed. t/lib/lock_judge.py has the
-# rules by which the programs' records are judged. Two mounts have the guides' options, and one has
-# the defaults.
+# rules by which the programs' records are judged. One mount has -o soft,norecover.
 #
 # SEEDS=n runs n seeds from SEED on, each in about 90 seconds. A failed seed keeps its events, the
 # mounts' logs and the saved files.
@@ -160,10 +159,9 @@ sub with_slow_link {
 }
 
 sub mount_host {
-    my ($host, $has_defaults) = @_;
+    my ($host, $is_soft) = @_;
     return Cairn::Mount->new(source => $cluster->endpoints, program => bin('cairn-fuse'),
-        options  => $has_rescue ? "rescue=$run/rescue-$host" : '',
-        without  => $has_defaults && 'hard,inplace,nowait,recover: the rules also hold with drafts and timeouts',
+        options  => join(',', $has_rescue ? "rescue=$run/rescue-$host" : (), $is_soft ? 'soft,norecover' : ()),
         launcher => $cluster->host_launcher($number{$host}));
 }
 
@@ -172,9 +170,9 @@ sub check_seed {
     rand for 1 .. 3;    # the first numbers of neighbouring seeds are alike
     $run     = tempdir('cairn-checker-XXXXXX', DIR => '/tmp');
     $cluster = Cairn::Cluster->new(nodes => 3, delay => 0, args => [qw(--partitions 16)]);
-    my $plain = pick(@hosts);
-    note "mount $plain has the default options";
-    %mounts = map { $_ => mount_host($_, $_ eq $plain) } @hosts;
+    my $soft = pick(@hosts);
+    note "mount $soft has -o soft,norecover";
+    %mounts = map { $_ => mount_host($_, $_ eq $soft) } @hosts;
     start_programs(prepare => 'a');
     programs_end('the files are created');
 
@@ -189,7 +187,7 @@ sub check_seed {
 
     # The default timeout of 5 seconds would turn a stall of this machine into an error.
     $cluster->wait_ready;
-    start_programs(once => pick(grep { $_ ne $plain } @hosts));
+    start_programs(once => pick(grep { $_ ne $soft } @hosts));
     programs_end('every lock can be taken again');
     for my $host (@hosts) {
         is($mounts{$host}->unmount, 0, "mount $host ends");

@@ -336,7 +336,7 @@ SKIP: {
     is("@codes", '32 1', 'a helper of mount(8) fails with its codes');
 
     # mount(8) drops dev and suid before it runs a helper. The shell stands in for it.
-    for (['dev,suid', 'rw,relatime'], ['defaults', 'rw,nosuid,nodev,relatime']) {
+    for (['dev,suid', 'rw,noatime'], ['defaults', 'rw,nosuid,nodev,noatime']) {
         my ($asked, $expected) = @$_;
         my $helper = "$folder/mount.cairn " . $cluster->endpoints . " $folder/team -o rw";
         run_command(['sh', '-c', "$helper; exit", 'mount', '-o', $asked]);

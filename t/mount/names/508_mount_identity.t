@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that files and directories have an identity: working directories and descriptors follow a
 # rename by another host, and never reach what took the name. Two mounts stand for two hosts. The
-# cases run with caching, and then with drafts and without caching.
+# cases run with caching, and then without.
 #
 # Tier: slow
 use strict;
@@ -33,8 +33,7 @@ sub fset_xattr {
 }
 
 for my $option ('ac', 'noac') {
-    my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => $option,
-        without => $option eq 'noac' && 'inplace: a draft must follow its file too');
+    my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => $option);
     my $case = sub {
         my ($name, $code) = @_;
         ($M, $N) = map { $_->path('case' . ($cases // 0)) } $mount, $other;

@@ -13,8 +13,7 @@ use Test::More;
 plan skip_all => 'no /dev/fuse here' unless can_mount();
 
 my $cluster = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]);
-my ($mount, $other) = map { Cairn::Mount->new(source => $cluster->endpoints, @$_) }
-    [ without => 'inplace: only a draft replaces what was stored after its open' ], [];
+my ($mount, $other) = map { Cairn::Mount->new(source => $cluster->endpoints) } 1, 2;
 
 for my $rewrites (0, 1) {
     my $name = "file$rewrites";

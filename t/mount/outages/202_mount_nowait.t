@@ -89,7 +89,7 @@ kill USR1 => $handler;
 kill TERM => $killed;
 is(output($killed), 'signal 15', 'a fatal signal ends a wait');
 
-is(error_of(sub { stat $mounts{soft}->path('f') }), 'EIO', 'without hard, a call fails after the timeout');
+is(error_of(sub { stat $mounts{soft}->path('f') }), 'EIO', 'with soft, a call fails after the timeout');
 is($mounts{soft}->unmount, 0, 'umount needs no cluster');
 
 my $orphan = blocked('cat', $mounts{stopped}->path('f'));

@@ -52,12 +52,11 @@ subtest 'with a cluster' => sub {
     $mounts{deferred}->signal('KILL');
     is(cairn(qw(get deferred/new/200)), 'text', 'and the last deferred file is stored by then');
 
-    cairn(qw(put draft/f old));
-    mount('draft', without => 'inplace: a failed umount must not finish a draft');
-    start_job('sh', '-c', 'exec >$0/f; echo half; : >/run/half; exec sleep 999', root('draft'));
-    wait_until('a draft', sub { -e '/run/half' });
-    like(transcript([ 'umount', root('draft') ]), qr/^umount: .*target is busy.\nexit 32$/, 'a busy mount stays');
-    is_deeply([ cairn(qw(get draft/f)), saved('draft') ], [ 'old', [] ], 'and its draft is neither published nor saved');
+    mount('busy');
+    start_job('sh', '-c', 'exec >$0/f; echo half; mkdir /run/half; exec sleep 999', root('busy'));
+    wait_until('a writer', sub { -e '/run/half' });
+    like(transcript([ 'umount', root('busy') ]), qr/^umount: .*target is busy.\nexit 32$/, 'a busy mount stays');
+    is_deeply(saved('busy'), [], 'and its open file is not saved');
 
     mount('refused');
     open my $file, '>>', root('refused') . '/f' or die "open: $!";

@@ -1,8 +1,8 @@
 #!/usr/bin/perl
 # Shows that an outage of all nodes is only a delay. git, make, rsync, SQLite and flock
 # loops run on two mounts without an error, while the nodes are first killed and then paused. A lock
-# stays with its holder although a rival waits for it. With -o hard, mounting waits too, and only a fatal signal
-# ends a waiting call.
+# stays with its holder although a rival waits for it. With -o hard, mounting waits too, and only
+# a fatal signal ends a waiting call.
 #
 # OUTAGE_SECONDS=120 lengthens each outage. The default exceeds the 12 seconds after which a silent
 # host loses its locks.

@@ -18,8 +18,8 @@ my $top     = tempdir('cairn-rescue-XXXXXX', DIR => '/tmp', CLEANUP => 1);
 my $rival   = mount();
 
 sub mount {
-    my ($options, @more) = @_;
-    return Cairn::Mount->new(source => $cluster->endpoints, options => join(',', 'timeout=60s', $options // ()), @more);
+    my ($options) = @_;
+    return Cairn::Mount->new(source => $cluster->endpoints, options => join(',', 'timeout=60s', $options // ()));
 }
 
 sub mode_of { return sprintf '%o', (stat $_[0])[2] & oct 7777 }
@@ -77,7 +77,7 @@ subtest 'a small file' => sub {
 };
 
 subtest 'a file in chunks' => sub {
-    my $mount = mount(undef, without => 'inplace: it would store this long edit after five seconds, before the conflict');
+    my $mount = mount();
     my $old   = join '', map { chr(97 + $_ % 26) x $MiB } 0 .. 39;
     my @edits = (2 * $MiB + 5, join('', map { chr(65 + $_) x $MiB } 0 .. 23), 40 * $MiB, 'end');
     my $new   = $old;

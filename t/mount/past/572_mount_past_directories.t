@@ -94,8 +94,8 @@ subtest 'removing snapshots' => sub {
     is(as(0, 'cd top/team/.cairn-snap; rmdir bob2 nightly'), '', 'root can remove any');
 };
 
-sub stores_open_files {
-    my ($d) = @_;
+subtest 'mkdir stores open files first' => sub {
+    my $d = "$root/open";
     mkdir $d;
     write_bytes("$d/$_", 'old') for qw(log edited rewritten locked);
     my %flags = (log => O_APPEND, edited => 0, rewritten => O_TRUNC, locked => 0, new => O_CREAT);
@@ -110,13 +110,7 @@ sub stores_open_files {
     is(join(' ', map { read_bytes("$d/.cairn-snap/s/$_") } qw(rewritten locked)), 'old old', 'but no unfinished rewrite, and no edit under a lock');
     is(scalar(grep { close $_ } values %files), 5, 'the writers notice nothing');
     is(join(' ', map { read_bytes("$d/$_") } qw(log rewritten locked)), 'oldNEW NEW NEW', 'and lose nothing');
-}
-
-my $drafts = Cairn::Mount->new(source => $cluster->endpoints, without => 'inplace: a snapshot must not finish a draft');
-subtest 'mkdir stores open files first, with drafts' => \&stores_open_files, $drafts->path('drafts');
-is($drafts->unmount, 0, 'that mount ends');
-cairn(qw(snapshot remove s));
-subtest 'and in place' => \&stores_open_files, "$root/open";
+};
 
 subtest '-o nohistory' => sub {
     my $hidden = Cairn::Mount->new(source => $cluster->endpoints, options => 'nohistory,timeout=30s');
