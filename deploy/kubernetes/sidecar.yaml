@@ -5,8 +5,8 @@ kind: Pod
 metadata:
   name: web
 spec:
-  # The mount finds a file's last close in /proc. If it cannot see the writers, it stores the file
-  # at every close, and other hosts may read it half written.
+  # The mount recognizes a shell's redirections and the holders of locks in /proc. If it cannot see
+  # the writers, other hosts may read a file empty or half written.
   shareProcessNamespace: true
   # The application must exit early enough to leave the mount its timeout, 10 s below.
   terminationGracePeriodSeconds: 45

@@ -1360,8 +1360,8 @@ const struct ctl_command ctl_commands[] = {
             "`cairn user token`, or revoke its certificate. "
             "--mounts shows for each mount the age of its last report (HEARD), the files that it "
             "could not store (UNSTORED), how long they have waited (OLDEST), and the files in its "
-            "rescue directory (RESCUED), which --wide names. CRASHES counts its recoveries under "
-            "-o recover, and LOST the files that lost changes in them. "
+            "rescue directory (RESCUED), which --wide names. CRASHES counts the crashes of its "
+            "worker, and LOST the files that lost changes in them. "
             "A silent mount was killed or is cut "
             "off. An unmounted one is listed only if it has left files behind.",
         .examples = { "cairn clients --of alice -o json", "cairn clients --close n1:42",
