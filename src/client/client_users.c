@@ -255,7 +255,7 @@ static int unpack_rights(struct cairn *cairn, struct span packed, uint64_t versi
     return 0;
 }
 
-static int read_rights(struct cairn *cairn, struct rights **out)
+int users_read_rights(struct cairn *cairn, struct rights **out)
 {
     struct buf packed = { 0 };
     uint64_t version;
@@ -268,7 +268,7 @@ static int read_rights(struct cairn *cairn, struct rights **out)
 int users_exist(struct cairn *cairn, bool *out)
 {
     struct rights *rights = NULL;
-    int status = read_rights(cairn, &rights);
+    int status = users_read_rights(cairn, &rights);
     *out = rights && rights->count > 0;
     rights_free(rights);
     return status;
@@ -278,7 +278,7 @@ int users_find_issuance(struct cairn *cairn, const char *name, struct issuance *
                         bool *is_missing)
 {
     struct rights *rights;
-    int status = read_rights(cairn, &rights);
+    int status = users_read_rights(cairn, &rights);
     if (status) {
         return status;
     }
@@ -309,7 +309,7 @@ static int try_adding_removals(struct cairn *cairn, const struct rights *saved)
 {
     struct rights *present = NULL;
     struct buf packed = { 0 };
-    int status = read_rights(cairn, &present);
+    int status = users_read_rights(cairn, &present);
     if (status == 0 && removed_users_merge(present, saved, &packed)) {
         status = users_replace(cairn, buf_span(&packed), &present->version);
     }

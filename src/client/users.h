@@ -10,11 +10,14 @@
 #include "base/bytes.h"
 #include "base/issuance.h"
 #include "client/cairn.h"
+#include "cluster/rights.h"
 
 /* Appends the packed list to `list` and sets *version. With is_self, the list holds only the
  * calling user. If the cluster has no list, appends nothing and sets *version to 0. On failure,
  * cairn_last_error has the details. */
 int users_read(struct cairn *cairn, bool is_self, struct buf *list, uint64_t *version);
+/* Reads and unpacks the whole list. Free *out with rights_free. */
+int users_read_rights(struct cairn *cairn, struct rights **out);
 /* Sets *out to whether the cluster has users. A list without users still records removed ones. */
 int users_exist(struct cairn *cairn, bool *out);
 /* Returns CAIRN_UNSUPPORTED if removing this user would leave its certificates to a later user of

@@ -14,6 +14,7 @@
 #include "base/check.h"
 #include "base/level.h"
 #include "cluster/removed_users.h"
+#include "cluster/restricted_users.h"
 #include "request/verb_kv_private.h"
 #include "proto/control.pb-c.h"
 
@@ -117,12 +118,14 @@ struct span users_without_secret(struct span packed)
     return packed;
 }
 
-/* Appends the cluster's secret, or a new one if there is none yet. */
-static void add_secret(struct request *request, struct buf *packed)
+/* Appends the secret for the list `next`. It is new if there is none yet, and for the first
+ * restricted user: the numbers in earlier tickets may have been freed (T3 in files/tickets.c). */
+static void add_secret(struct request *request, const struct rights *next, struct buf *packed)
 {
     const struct rights *rights = request_owner(request)->access.rights;
+    bool must_revoke = restricted_users_exist(next) && !restricted_users_exist(rights);
     uint8_t secret[RIGHTS_SECRET_BYTES], room[SECRET_FIELD_BYTES_MAX];
-    if (rights && rights->ticket_secret) {
+    if (rights && rights->ticket_secret && !must_revoke) {
         memcpy(secret, rights->ticket_secret, sizeof secret);
     } else {
         env_random(request->host->env, secret, sizeof secret);
@@ -147,7 +150,7 @@ static int complete_list(struct request *request, const struct rights *rights, s
         buf_append_span(&packed, sent);
     }
     if (rights->count > 0) {
-        add_secret(request, &packed);
+        add_secret(request, rights, &packed);
     }
     int status = 0;
     uint8_t *bytes = request_try_alloc(request, packed.size + 1);

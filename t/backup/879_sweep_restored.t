@@ -64,10 +64,28 @@ subtest 'a standby' => sub {
     is(lists($standby), 'large', 'until it is promoted');
 };
 
-subtest 'a recovered cluster with users' => sub {
+subtest 'a standby with users' => sub {
+    my ($source, $standby) = map { Cairn::Cluster->new(standalone => 1, args => \@small) } 1, 2;
+    my ($directory, $list) = ($source->folder . '/backup', '.cairn-xattrs/00000100/');
+    my @own = ('--token-file', $standby->folder . '/own');
+    must($standby, qw(user add own --admin --save), $own[1]);
+    must($source, 'put', $list, '');
+    must($source, 'backup', $directory);
+    my $restorer = Cairn::Standby->start($standby, @own, 'restore', $directory, '--follow');
+    $restorer->wait_applied(1);
+    like(must($standby, @own, qw(scan --keys-only .cairn-xattrs/)), qr/\Q$list/, 'has the empty list');
+    must($source, 'del', $list);
+    must($source, 'backup', $directory);
+    $restorer->wait_applied(2);
+    is(must($standby, @own, qw(scan --keys-only .cairn-xattrs/)), '', 'until its source frees it');
+    $restorer->stop('TERM');
+};
+
+subtest 'a recovered cluster with a restricted user' => sub {
     my ($token) = must($cluster, qw(user add root --admin)) =~ /(\S+)\n\z/;
     local $ENV{CAIRN_TOKEN} = $token;
     must($cluster, qw(user remove anonymous));
+    must($cluster, qw(user add tenant --read tenant/));
     $cluster->stop($_) for $cluster->nodes;
     my @recover = (bin('cairnd'), 'recover', '--accept-loss', map { $cluster->folder($_) } 1, 2);
     is((run_command(\@recover))[0], 0, 'is recovered');

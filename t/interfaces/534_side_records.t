@@ -44,8 +44,8 @@ sub make_links { cairn(qw(import -), { input => join '', map { row($_[0], key =>
 sub attribute { return decode_json(cairn(qw(export -), $_[0]))->{xattrs}{'user.of'} }
 sub records { local $user = 'root'; return split /\n/, cairn('scan', $_[0]) }
 
-# A plain user's delete leaves an empty list, which reserves the number.
-sub lists { return scalar grep { $user eq 'root' || /user\.of/ } records('.cairn-xattrs/') }
+# A delete leaves an empty list, which reserves the number.
+sub lists { return scalar grep {/user\.of/} records('.cairn-xattrs/') }
 sub is_clean { return is_deeply([ lists(), map { records($_) } qw(f/ .cairn-links/) ], [0], $_[0]) }
 
 must($cluster->cairn(qw(user add root --admin --keep-open --save), "$folder/root"));

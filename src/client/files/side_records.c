@@ -5,8 +5,8 @@
  * A session that looks dead is ended first, as a rival would end it. Its age alone proves nothing
  * after an outage, and a living mount that misses one of its lines gives up all its locks.
  *
- * Most files have no lock table. For a user without a grant on the lists, the node empties a list
- * instead of deleting it (T3 in request/files/tickets.c). */
+ * Most files have no lock table. In a cluster that has users, the node empties a list instead of
+ * deleting it (T3 in request/files/tickets.c). */
 #include "client/files/side_records.h"
 
 #include "base/hlc.h"

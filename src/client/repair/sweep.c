@@ -8,6 +8,7 @@
 
 #include <stdlib.h>
 
+#include "base/level.h"
 #include "base/lock_line.h"
 #include "client/client_private.h"
 #include "client/files/side_records.h"
@@ -16,6 +17,7 @@
 #include "client/repair/references_view.h"
 #include "client/users.h"
 #include "cluster/backup_report.h"
+#include "cluster/restricted_users.h"
 
 struct listed {
     uint64_t version;
@@ -218,13 +220,18 @@ static int find_hold(struct cairn *cairn, bool *is_held)
 /* A user who may not see all keys would find lists unreachable, and is denied the users. */
 static int prepare(struct pass *pass)
 {
-    struct buf users = { 0 };
-    uint64_t version = 0;
-    int status = users_read(pass->cairn, false, &users, &version);
-    buf_fini(&users);
-    pass->has_tickets = version != 0;
-    pass->recovered = status == 0 ? core_topology(pass->cairn->core)->versions_above : 0;
-    return status;
+    struct rights *rights = NULL;
+    int status = users_read_rights(pass->cairn, &rights);
+    if (status != 0) {
+        return status;
+    }
+    /* A node of 0.7.0 keeps its secret for a new restricted user. */
+    const struct topology *topology = core_topology(pass->cairn->core);
+    pass->has_tickets = topology->feature_level >= LEVEL_0_8 ? restricted_users_exist(rights)
+                                                             : rights->version != 0;
+    pass->recovered = topology->versions_above;
+    rights_free(rights);
+    return 0;
 }
 
 /* A window stays until its first suspects have had their turn. */

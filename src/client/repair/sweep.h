@@ -9,7 +9,7 @@
  *     same version. A mount rewrites the lists of its files that have no record.
  * S3  The write that frees a list has the condition of that version.
  * S4  A list stays while its lock table names a session that exists. No session is ended.
- * S5  In a cluster that has ever had users, a list is only emptied (T3 in request/files/tickets.c).
+ * S5  While a user is restricted, a list is only emptied (T3 in request/files/tickets.c).
  * S6  Nothing is freed, and counting starts again, while a restore is unfinished or SWEEP_HOLD_KEY
  *     exists. A standby, and a cluster that awaits its check, run no pass.
  * S7  Attributes that were written before a recovery stay.

@@ -24,9 +24,11 @@
  *       rights by linking a file. A transaction without tickets may still move a reference to an
  *       attribute list: it then applies only if the key that it deletes has that reference, and
  *       the user may read and write that key.
- *   T3  Neither such a user nor the sweep frees the number of an attribute list: a delete leaves an
- *       empty record. These numbers have only 30 bits, so a user could otherwise collect tickets for
- *       numbers that other users draw later. Contents and sessions have 64 bits.
+ *   T3  A ticket never fits a later file. The number of an attribute list has only 30 bits, so it
+ *       stays reserved: in a cluster with users, anybody's delete leaves an empty record. The sweep
+ *       frees that only if nothing refers to it, and no user is restricted
+ *       (cluster/restricted_users.h). The next restricted user brings a new secret, which revokes
+ *       all earlier tickets. Contents and sessions have 64 bits.
  *   T4  A session is written only by its creator. Another user can delete it only at a version that
  *       a node has seen to be older than SESSION_STALE_US, or by a delete that the primary judges
  *       (session_judge.h).
@@ -43,9 +45,9 @@
  * some internal record in a partition changed in a period, but not which. A ticket also opens the
  * earlier log of its number, with authors and sizes but no values.
  *
- * The records of T3 stay for ever. If a number were drawn again, an old ticket would open the new
- * file's list and its lock table. It would also allow a reference, which yields fresh tickets. The
- * simple ways to prevent that fail:
+ * While a user is restricted, the records of T3 stay. If a number were drawn again, an old ticket
+ * would open the new file's list and its lock table. It would also allow a reference, which yields
+ * fresh tickets. The simple ways to prevent that fail:
  *
  *   - The ticket could name its file, and the list its owner. But a lock table lies in another
  *     partition than its list, is absent while nothing is locked, and has a key that mounts
@@ -59,8 +61,8 @@
  *     must lock a file in the same place. So the change needs a new stored format, and has to wait
  *     until the nodes admit only mounts that read it.
  *
- * A user with a write grant on the lists, such as an administrator, does free the number of each
- * file that it deletes, although other users may still have tickets for it.
+ * A user with a write grant on the lists can delete one in a transaction, as the sweep does. A
+ * standby deletes what its source has deleted.
  *
  * Every user with a write grant may use the temporary key of an upload. The 128 random bits in its
  * name protect it from other users, as they protect chunks. */
@@ -232,6 +234,14 @@ static struct proof table_proof(struct proof list)
     return (struct proof){ internal_key_parse(key), list.rights & TICKET_READ, 0 };
 }
 
+/* T3. Any user can create an empty list. If its ticket let a reader of all keys write, that user
+ * would have to count as restricted. */
+static unsigned withheld_rights(const struct request *request, struct internal_id id)
+{
+    bool is_writer = user_of(request)->of[RIGHTS_WRITE].count > 0;
+    return id.kind == INTERNAL_XATTR_LIST && !is_writer ? TICKET_WRITE : 0;
+}
+
 int tickets_take(struct request *request, ProtobufCBinaryData tickets,
                  ProtobufCBinaryData lock_place, struct span batch)
 {
@@ -261,6 +271,7 @@ int tickets_take(struct request *request, ProtobufCBinaryData tickets,
         const uint8_t *ticket = tickets.data + at;
         struct proof proof = { ticket_id(ticket), ticket[TICKET_RIGHTS_AT], ticket_time(ticket) };
         if (is_valid(request, ticket, proof, 0)) {
+            proof.rights &= ~withheld_rights(request, proof.id);
             shown->proofs[shown->count++] = proof;
             if (checks_tables && proof.id.kind == INTERNAL_XATTR_LIST && proof.time == 0) {
                 shown->proofs[shown->count++] = table_proof(proof);
@@ -572,7 +583,7 @@ bool tickets_allow_references(const struct request *request, const struct batch_
 bool tickets_keep_record(const struct request *request, struct span key)
 {
     return request_is_judged(request) && internal_key_parse(key).kind == INTERNAL_XATTR_LIST &&
-           !(granted(request, key) & TICKET_WRITE);
+           !request_is_on_standby(request);
 }
 
 /* --- Issuing */

@@ -338,11 +338,29 @@ static void a_ticket_outlives_its_file_so_the_number_stays(void **state)
     assert_false(tickets_allow_write(&node.request, &deletion));
 }
 
+/* T3. Here bob has no write grant. */
+static void a_reader_gets_no_right_to_write_from_a_list_that_it_has_created(void **state)
+{
+    uint8_t ticket[TICKET_BYTES];
+    struct batch_item creation = put(list_key, (struct attributes){ 0 });
+    creation.condition = BATCH_IF_ABSENT;
+    struct request *request = ask("bob", NULL);
+    node.requests.access.rights->users[1].of[RIGHTS_WRITE].count = 0;
+    tickets_note_write(request, &creation);
+    assert_int_equal(tickets_issue_created(request, ticket).len, TICKET_BYTES);
+
+    request = ask("bob", ticket);
+    assert_true(may_read(request, list_key));
+    assert_false(may_write(request, list_key));
+    node.requests.access.rights->users[1].of[RIGHTS_WRITE].count = 1;
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
         TEST(a_ticket_has_the_rights_on_the_name),
+        TEST(a_reader_gets_no_right_to_write_from_a_list_that_it_has_created),
         TEST(a_forged_reference_is_refused),
         TEST(only_creating_a_content_gives_rights),
         TEST(an_altered_ticket_proves_nothing),
