@@ -123,6 +123,29 @@ static int directory_error(const struct name *name, int error)
     return error == ESTALE && is_gone ? ENOENT : error;
 }
 
+/* The open file that has the name, if what was found may be its successor. */
+static struct inode *find_doubted(struct mount *mount, const struct name *name)
+{
+    struct inode *named = inode_child(&mount->inodes, name->directory, name->text);
+    bool is_doubted = named != NULL && name->found.kind == RESOLVE_FILE &&
+                      locate_must_verify(named, &name->found.value_meta);
+    return is_doubted ? named : NULL;
+}
+
+static void doubted_located(struct op *op, int error)
+{
+    struct name *name = AWAITED(op, locate);
+    struct inode *doubted = find_doubted(op->mount, name);
+    if (error != 0 && error != ESTALE) {
+        conclude(op, name, error);
+        return;
+    }
+    if (error == ESTALE && doubted != NULL) {
+        inode_displace(&op->mount->inodes, doubted);
+    }
+    find(op, name);
+}
+
 static void directory_located(struct op *op, int error)
 {
     struct name *name = AWAITED(op, locate);
@@ -132,6 +155,7 @@ static void directory_located(struct op *op, int error)
         conclude(op, name, directory_error(name, error));
         return;
     }
+    struct inode *doubted = find_doubted(op->mount, name);
     if (name_has_moved(name) ||
         (name->marker_version != inode_marker_version(directory) &&
          name->rereads++ < LOCATE_REREADS_MAX) ||
@@ -139,6 +163,8 @@ static void directory_located(struct op *op, int error)
          inode_is_newer(&op->mount->inodes, directory, name->text, name_record(name),
                         name->name_serial))) {
         find(op, name);
+    } else if (doubted != NULL && name->rereads++ < LOCATE_REREADS_MAX) {
+        op_locate(op, &name->locate, doubted, doubted_located);
     } else if (name_is_link(name)) {
         op_locate_linked(op, &name->locate, &found->value_meta, linked_read);
     } else {

@@ -16,7 +16,10 @@
  * and undo write, the reader uses the ids that it knows at that path.
  *
  * A directory's rename can bring a file back to a key at which it once left a note. When the search
- * reaches a key for the second time, it therefore asks for the ancestors' notes first. */
+ * reaches a key for the second time, it therefore asks for the ancestors' notes first.
+ *
+ * A plain key has a new id after each put. Such a record counts as an overwrite of an open file only
+ * if the file's last id has left no note. */
 #include "locate.h"
 
 #include <errno.h>
@@ -27,6 +30,7 @@
 #include "base/mem.h"
 #include "base/hash.h"
 #include "cache_private.h"
+#include "fuse/inode/meta.h"
 #include "fuse/op/errors.h"
 
 enum {
@@ -312,7 +316,51 @@ static void found_at_path(struct locate *locate, const struct cairn_meta *meta)
     }
 }
 
+static bool append(struct mapping_path *path, const char *text)
+{
+    size_t size = strlen(text);
+    if (path->size + size >= sizeof path->text) {
+        return false;
+    }
+    memcpy(path->text + path->size, text, size + 1);
+    path->size += size;
+    return true;
+}
+
+/* The check has read the inode's record. */
+static void take_record(struct locate *locate, const struct cairn_meta *meta)
+{
+    bool is_hidden = !locate->inode->is_directory && locate->resolve.kind == RESOLVE_DIRECTORY;
+    if (is_hidden && !append(&locate->path, "/%V")) {
+        give_up(locate);
+    } else {
+        found_at_path(locate, meta);
+    }
+}
+
 /* --- Follow */
+
+bool locate_must_verify(const struct inode *inode, const struct cairn_meta *meta)
+{
+    if (inode->is_directory || !inode->has_meta || !meta_is_plain(&inode->meta) ||
+        !meta_is_plain(meta) || meta->version <= inode->meta.version) {
+        return false;
+    }
+    LIST_FOR(link, &inode->knodes)
+    {
+        if (!list_is_empty(&KNODE(link)->descriptions)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool may_be_successor(const struct locate *locate)
+{
+    const struct resolve *found = &locate->resolve;
+    return found->has_value && is_at_path(locate) &&
+           locate_must_verify(locate->inode, &found->value_meta);
+}
 
 /* The file "%E" has the key of its directory's marker, so the directory is implicit meanwhile. */
 static void successor_checked(void *arg, int error)
@@ -328,17 +376,6 @@ static void successor_checked(void *arg, int error)
     } else {
         give_up(locate);
     }
-}
-
-static bool append(struct mapping_path *path, const char *text)
-{
-    size_t size = strlen(text);
-    if (path->size + size >= sizeof path->text) {
-        return false;
-    }
-    memcpy(path->text + path->size, text, size + 1);
-    path->size += size;
-    return true;
 }
 
 static size_t count_slashes(const uint8_t *key, size_t size)
@@ -446,6 +483,8 @@ static void followed(void *arg, struct cairn_result *note)
         locate->misses = 0;
         locate->steps++;
         check(locate);
+    } else if (has_none && may_be_successor(locate)) {
+        take_record(locate, &found->value_meta);
     } else if (has_none && locate->misses++ < MISSES_MAX) {
         check(locate); /* a rename back to this path removes the note */
     } else if (has_none && !locate->has_tried_former && locate->inode->former != NULL &&
@@ -524,12 +563,11 @@ static void checked(void *arg, int error)
     } else if (has_record && meta_is_name(meta) && meta->id == locate->inode->id) {
         name_path(meta, &locate->path);
         check(locate);
-    } else if (!has_record || meta_is_name(meta) || !is_sought(locate, meta)) {
+    } else if (!has_record || meta_is_name(meta) || !is_sought(locate, meta) ||
+               may_be_successor(locate)) {
         follow(locate);
-    } else if (!is_directory && found->kind == RESOLVE_DIRECTORY && !append(&locate->path, "/%V")) {
-        give_up(locate);
     } else {
-        found_at_path(locate, meta);
+        take_record(locate, meta);
     }
 }
 

@@ -53,6 +53,9 @@ struct locate {
 void locate_start(struct locate *locate, struct mount *mount, struct inode *inode,
                   void (*done)(void *arg, int error), void *arg);
 void op_locate(struct op *op, struct locate *locate, struct inode *inode, op_step step);
+/* Whether the inode must be located before it takes this record from its key. A new put of an open
+ * plain key may have overwritten the file, or may have followed its rename. */
+bool locate_must_verify(const struct inode *inode, const struct cairn_meta *meta);
 
 /* Reads the linked inode that a hard link's own record points to. The error is ENOENT if it is
  * gone. */

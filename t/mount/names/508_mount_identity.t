@@ -191,6 +191,22 @@ for my $option ('ac', 'noac') {
     $case->('fstat counts a link that another host has made', sub {
         is(sh('echo x >d; exec 3<d; ln d c; mv d a; exec 4<a 3<&-; ln $N/a $N/d; stat -c %h - <&4'), "3\n");
     });
+    for my $use (qw(stat fstat)) {
+        $case->("an open plain key is not taken for its successor by $use", sub {
+            my $key = ($M =~ s{.*/}{}r) . '/f';
+            $cluster->cairn('put', $key, 'old');
+            open my $file, '<', "$M/f" or die "open: $!";
+            $cluster->cairn('put', $key, 'own');
+            is((stat $file)[3], 1, 'an overwrite is the same file');
+            rename "$N/f", "$N/g" or die "rename: $!";
+            $cluster->cairn('put', $key, 'successor');
+            stat($use eq 'stat' ? "$M/f" : $file);
+            $cluster->cairn('del', $key);
+            is((stat $file)[3], 1, 'it has a link');
+            ok(chmod(0600, $file), 'fchmod');
+            is(mode("$N/g"), '600', 'reaches it under its new name');
+        });
+    }
     is($mount->unmount, 0, 'umount');
 }
 is($other->unmount, 0, 'umount');

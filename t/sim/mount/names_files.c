@@ -124,11 +124,9 @@ static void sometimes_read_again(struct visit *visit, struct vfs_file *file, uin
 static void count_names(struct visit *visit, struct vfs_file *file, uint16_t value)
 {
     struct stat attr;
-    uint64_t opened_us = visit->began_us;
     actor_pause(visit->actor);
     visit_begin(visit, false);
-    if (actor_expect(visit->actor, vfs_fstat(file, &attr), "fstat") && attr.st_nlink == 0 &&
-        !visit_may_lose_track(visit, value, opened_us)) {
+    if (actor_expect(visit->actor, vfs_fstat(file, &attr), "fstat") && attr.st_nlink == 0) {
         visit_record(visit, 0, ORDER_NOWHERE, visit->name, 0, value);
     }
 }
