@@ -18,6 +18,9 @@
  * A directory's rename can bring a file back to a key at which it once left a note. When the search
  * reaches a key for the second time, it therefore asks for the ancestors' notes first.
  *
+ * A rename back to a key removes the note there, so the file can be missed by both the check and the
+ * question for a note. The answer to that question therefore says whether the file is back.
+ *
  * A plain key has a new id after each put. Such a record counts as an overwrite of an open file only
  * if the file's last id has left no note. */
 #include "locate.h"
@@ -485,8 +488,12 @@ static void followed(void *arg, struct cairn_result *note)
         check(locate);
     } else if (has_none && may_be_successor(locate)) {
         take_record(locate, &found->value_meta);
+    } else if (has_none && note->existed && locate->steps < STEPS_MAX) {
+        locate->misses = 0;
+        locate->steps++;
+        check(locate);
     } else if (has_none && locate->misses++ < MISSES_MAX) {
-        check(locate); /* a rename back to this path removes the note */
+        check(locate); /* has_left_before has asked without the id, or the node is of 0.7.0 */
     } else if (has_none && !locate->has_tried_former && locate->inode->former != NULL &&
                strlen(locate->inode->former->path) < MAPPING_PATH_MAX) {
         start_at_former(locate);

@@ -900,7 +900,8 @@ void cairn_link_writes(const struct cairn_meta *name, uint64_t count, uint64_t c
  * result.meta.version is their number, and they follow the value_size bytes of the key, unaligned.
  * The file may have moved again or be gone, so look it up and repeat, a limited number of times. The
  * status is CAIRN_NOT_FOUND if there is no note or the user may not read the new key, and
- * CAIRN_KEY_TOO_LONG if the new key would be too long. */
+ * CAIRN_KEY_TOO_LONG if the new key would be too long. With CAIRN_NOT_FOUND, result.existed is true
+ * if the key had that id at the same moment. Nodes of 0.7.0 never set it. */
 
 /* Returns the id of the record that was read from this key; never 0. For the own record of a hard
  * link it returns meta->id, which may be 0. A derived id has bit 63 clear and bit 62 set. */

@@ -58,6 +58,22 @@ static int read_key_note(struct operation *operation, struct store_replica *stor
     return status != 0 ? status : answer_key_note(operation, departure, err);
 }
 
+/* A rename back removes the note. So the answer that there is none says whether the file is at the
+ * key, in place of a staleness. Two separate reads could each miss the file. */
+static int answer_without_note(struct operation *operation, struct store_replica *store,
+                               struct err *err)
+{
+    struct record record;
+    int status = store_get_head(store, operation->key, &record, err);
+    if (status != 0) {
+        return status;
+    }
+    uint64_t id = record.attributes.id;
+    id = id != 0 ? id : file_id_derive(operation->key, record.version);
+    operation->staleness_ms = id == operation->id;
+    return ERR_NOT_FOUND;
+}
+
 int kv_follow_read(struct operation *operation, struct store_replica *store, struct err *err)
 {
     if (operation->id == BATCH_KEY_NOTE_ID) {
@@ -66,6 +82,9 @@ int kv_follow_read(struct operation *operation, struct store_replica *store, str
     struct store_note note;
     int status =
         store_notes_follow(store, operation->key, operation->id, operation->ancestors, &note, err);
+    if (status == ERR_NOT_FOUND && operation->id != 0) {
+        return answer_without_note(operation, store, err);
+    }
     return status != 0 ? status : answer(operation, note, err);
 }
 

@@ -335,6 +335,9 @@ static void apply_follow(struct store *store, const struct cairn_request *reques
     size_t rest = note != NULL ? request->key_size - note->from_size : 0;
     if (note == NULL || note->to_size + rest > CAIRN_KEY_BYTES_MAX) {
         result->status = note == NULL ? CAIRN_NOT_FOUND : CAIRN_KEY_TOO_LONG;
+        const struct item *item = store_find(store, request->key, request->key_size);
+        result->existed = note == NULL && item != NULL &&
+                          cairn_file_id(item->key, item->key_size, &item->meta) == request->id;
         return;
     }
     unsigned char key[CAIRN_KEY_BYTES_MAX];

@@ -133,6 +133,15 @@ static const char *follow(const char *key, uint64_t id, const uint64_t *ancestor
     return text;
 }
 
+static bool is_at(const char *key, uint64_t id)
+{
+    struct cairn_request request = request_of(CAIRN_FOLLOW, key, id);
+    struct cairn_result result;
+    bool is_there = cairn_call(cairn, &request, &result) == CAIRN_NOT_FOUND && result.existed;
+    cairn_result_free(&result);
+    return is_there;
+}
+
 static void is_text(const char *got, const char *expected, const char *name)
 {
     is(strcmp(got, expected) == 0, true, name);
@@ -256,6 +265,8 @@ static void check_file_notes(void)
     must(rename_file("log.1", "log", 11));
     is_text(follow("log", 11, NULL, 0), "ERR_NOT_FOUND", "renaming back removes the note");
     is_text(follow("log.1", 11, NULL, 0), "log", "and leaves another one");
+    is(is_at("log", 11), true, "without a note, the answer says that the file is at its key");
+    is(is_at("log", 12) || is_at("absent", 11), false, "and not that another one is");
     is(rename_file("log", "log/", 11), CAIRN_USAGE, "a file cannot become a directory");
 }
 

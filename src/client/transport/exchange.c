@@ -593,7 +593,9 @@ static bool operation_answer(struct core *core, struct operation *operation,
 {
     struct cairn_result *result =
         &operation->call->results[operation - operation->call->operations];
-    result->existed = outcome->existed;
+    bool lacks_note =
+        operation->space == CAIRN__V1__SPACE__NOTES && outcome->status == ERR_NOT_FOUND;
+    result->existed = lacks_note ? outcome->staleness_ms == 1 : outcome->existed;
     result->staleness_ms = operation->consistency == CAIRN_STALE ? outcome->staleness_ms : 0;
     result->meta.version = outcome->version;
     result->meta.time_us = hlc_to_us(outcome->time);

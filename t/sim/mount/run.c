@@ -516,6 +516,7 @@ static void run_scripts(struct run *run)
     run_alone(&run->actors[0], script_open_during_rename);
     run_alone(&run->actors[0], script_link_over_source);
     run_alone(&run->actors[0], script_rename_link_twice);
+    run_alone(&run->actors[0], script_stat_returning_directory);
     run_alone(&run->actors[0], script_raise_size_late);
     run_alone(&run->actors[0], script_read_before_append);
     if (!run->has_recipe) { /* a call must time out */

@@ -137,6 +137,7 @@ void script_unlink_after_unlock(struct fiber *fiber);
 void script_exit_in_outage(struct fiber *fiber);
 void script_rename_during_open(struct fiber *fiber);
 void script_create_in_returning_directory(struct fiber *fiber);
+void script_stat_returning_directory(struct fiber *fiber);
 void script_lock_after_failed_rewrite(struct fiber *fiber);
 void script_new_mode_after_growth(struct fiber *fiber);
 

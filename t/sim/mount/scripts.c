@@ -979,6 +979,65 @@ void script_create_in_returning_directory(struct fiber *fiber)
     }
 }
 
+/* --- Host B uses its working directory, which is away whenever B reads its marker */
+
+static void stat_source(struct fiber *fiber)
+{
+    struct round *round = &the_round;
+    struct stat attr;
+    CHECK(vfs_chdir(&round->renamer->process, round->source) == 0);
+    round->step = 1;
+    await_step(round, fiber, 2);
+    if (vfs_stat(&round->renamer->process, ".", &attr) != 0 || attr.st_nlink == 0) {
+        run_fail(round->renamer->run, "%s keeps returning, but seems removed", round->source);
+    }
+    CHECK(vfs_chdir(&round->renamer->process, "/") == 0);
+}
+
+static bool asks_for_note(const struct actor *actor)
+{
+    LIST_FOR(node, &actor->machine->caller.core->links)
+    {
+        LIST_FOR(sent, &container_of(node, struct link, node)->sent)
+        {
+            const struct flight *flight = container_of(sent, struct flight, node);
+            if (flight->count > 0 && flight->operations[0] != NULL &&
+                flight->operations[0]->space == CAIRN__V1__SPACE__NOTES) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+static void await_question(struct round *round, struct fiber *fiber, bool is_for_note)
+{
+    while (!is_done(round->renamer) && asks_for_note(round->renamer) != is_for_note) {
+        fiber_sleep(fiber, POLL_US);
+    }
+}
+
+/* The directory is back before each question for its note arrives, so there is none. */
+void script_stat_returning_directory(struct fiber *fiber)
+{
+    struct round *round = begin_script(fiber, true);
+    struct vfs_process *process = &round->director->process;
+    snprintf(round->source, sizeof round->source, "/source%u", ++round->number);
+    snprintf(round->target, sizeof round->target, "/target%u", round->number);
+    CHECK(vfs_mkdir(process, round->source) == 0);
+    round->step = 0;
+    start(round->renamer, stat_source);
+    await_step(round, fiber, 1);
+    for (int i = 0; i < 2 * RETURNS; i++) {
+        CHECK(vfs_rename(process, round->source, round->target, 0) == 0);
+        round->step = 2;
+        await_question(round, fiber, true);
+        CHECK(vfs_rename(process, round->target, round->source, 0) == 0);
+        await_question(round, fiber, false);
+    }
+    join(round, round->renamer);
+}
+
 /* --- A rewrite in place fails on host A, while another descriptor of the file stays open there */
 
 static void append_to_source(struct fiber *fiber)
