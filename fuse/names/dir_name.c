@@ -314,7 +314,7 @@ struct inode *name_get(struct name *name, struct mount *mount)
 
 size_t name_ancestors(const struct name *name, struct mount *mount, uint64_t ids[INODE_DEPTH_MAX])
 {
-    /* A note is outdated if its directory has come back to its path by a rename further up. */
+    /* A note is outdated if its directory has come back to its path other than by a rename. */
     return name->refusals < REFUSED_MAX ? inode_ancestors(&mount->inodes, name->directory, ids) : 0;
 }
 

@@ -916,9 +916,10 @@ static void create_in_source(struct fiber *fiber)
     CHECK(vfs_chdir(process, "/") == 0);
 }
 
-/* Moves the source out of its parent, and brings it back by a rename further up. That leaves a
- * forwarding note at its own path, which refuses every create that names its ancestors. */
-static void outdate_note(struct round *round)
+/* Moves the source out of its parent, and brings it back by a rename further up. That must remove
+ * the forwarding note at its own path. A create could pass that only without its ancestors, and
+ * would then not notice another rename. */
+static void return_with_parent(struct round *round)
 {
     struct vfs_process *process = &round->director->process;
     char parent[RUN_PATH_BYTES];
@@ -974,8 +975,13 @@ void script_create_in_returning_directory(struct fiber *fiber)
     }
     for (int i = 0; i < 2; i++) {
         round->number++;
-        outdate_note(round);
+        return_with_parent(round);
+        uint64_t writes = count_writes(round->renamer);
         create_during_returns(round, fiber, 0);
+        if (count_writes(round->renamer) > writes + 2) { /* one is the directory's time */
+            run_fail(round->director->run, "an outdated note has refused a create");
+        }
+        fiber_sleep(fiber, LOCKED_US);
     }
 }
 
