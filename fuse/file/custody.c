@@ -44,12 +44,13 @@ bool custody_is_unfinished(const struct data *data)
     return data->creation == CREATION_EXCLUSIVE && (data->creator.flags & O_ACCMODE) != O_RDONLY;
 }
 
-/* A file that has lost the maker's bytes stays unfinished. */
+/* The file stays unfinished if the maker has lost its bytes or its lock. */
 static void end_making(struct description *description, enum description_event event)
 {
     bool was_making = is_making(description);
     description_handle(description, event);
-    if (was_making && !description->is_stale && !custody_is_unfinished(description->data)) {
+    if (was_making && description_write_error(description) == 0 &&
+        !custody_is_unfinished(description->data)) {
         data_finish(description->data);
     }
 }
