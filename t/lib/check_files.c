@@ -1,4 +1,4 @@
-/* usage: check_files [--inplace] FIRST COUNT DIRECTORY [DIRECTORY]
+/* usage: check_files FIRST COUNT DIRECTORY [DIRECTORY]
  *
  * Runs COUNT sequences of the checker for open files (t/sim/mount/files.h) with real processes,
  * beginning with the seed FIRST. The directories are one directory as one or two hosts see it.
@@ -24,7 +24,7 @@
 
 enum { REPLAYS_MAX = 150, MISMATCHES_MAX = 3, HANG_S = 60 };
 
-/* Shared with the processes that make the calls. They are siblings, so none sees another's draft. */
+/* Shared with the processes that make the calls. */
 struct board {
     struct files_driver driver; /* first, for the casts */
     char **roots;
@@ -163,6 +163,8 @@ static int make_call(struct board *board, const char *root)
         return stat(path, &result->attr);
     case FILES_CHMOD:
         return chmod(path, (mode_t)step->flags);
+    case FILES_TRUNCATE:
+        return truncate(path, (off_t)step->offset * step->unit_bytes);
     case FILES_RENAME:
         return rename(path, new_path);
     case FILES_UNLINK:
@@ -234,19 +236,18 @@ static void driver_call(struct files_driver *driver, const struct files_step *st
     *result = board->result;
 }
 
-static void driver_wait(struct files_driver *driver, unsigned for_us)
+static uint64_t driver_now_us(struct files_driver *driver)
 {
-    usleep(for_us);
+    struct timespec now;
+    CHECK(clock_gettime(CLOCK_MONOTONIC, &now) == 0);
+    return (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
 }
 
 int main(int argc, char **argv)
 {
-    bool is_inplace = argc > 1 && strcmp(argv[1], "--inplace") == 0;
-    argc -= is_inplace;
-    argv += is_inplace;
     struct statfs volume;
     if (argc < 4 || argc > 3 + FILES_HOSTS || statfs(argv[3], &volume) != 0) {
-        fputs("usage: check_files [--inplace] FIRST COUNT DIRECTORY [DIRECTORY]\n", stderr);
+        fputs("usage: check_files FIRST COUNT DIRECTORY [DIRECTORY]\n", stderr);
         return 2;
     }
     struct board *board =
@@ -255,12 +256,11 @@ int main(int argc, char **argv)
     board->roots = argv + 3;
     /* On a disk, O_DIRECT needs aligned calls. */
     board->driver = (struct files_driver){ .host_count = argc - 3,
-                                           .is_inplace = is_inplace,
                                            .can_map = true,
                                            .has_o_direct = volume.f_type == FUSE_SUPER_MAGIC,
                                            .begin = driver_begin,
                                            .call = driver_call,
-                                           .wait = driver_wait };
+                                           .now_us = driver_now_us };
     umask(022);
     for (int i = 0; i < FILES_PROCESSES; i++) {
         start_process(board, i);

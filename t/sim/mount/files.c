@@ -6,7 +6,6 @@
 #include "sim/mount/files.h"
 
 #include <fcntl.h>
-#include <stddef.h>
 #include <string.h>
 #include <sys/file.h>
 
@@ -17,8 +16,8 @@
 enum { RANDOM_STEPS = 90, STEPS_MAX = 120, DRAWS_MAX = 2000, STATES_MAX = 200, WANTED_MAX = 4 };
 
 const char *const files_call_names[FILES_CALLS] = {
-    "open",  "stat",      "chmod", "rename", "unlink", "cat",       "sleep", "read",
-    "write", "ftruncate", "fstat", "fsync",  "lock",   "close-dup", "close",
+    "open", "stat",  "chmod",     "truncate", "rename", "unlink", "cat",       "sleep",
+    "read", "write", "ftruncate", "fstat",    "fsync",  "lock",   "close-dup", "close",
 };
 
 struct states {
@@ -52,10 +51,7 @@ static void states_add(struct states *states, const struct model *model)
 {
     for (int i = 0; i < states->count; i++) {
         /* Padding could at worst keep a state twice. */
-        if (memcmp((const void *)&states->models[i], (const void *)model,
-                   offsetof(struct model, new_files)) == 0) {
-            states->models[i].new_files |= model->new_files;
-            states->models[i].damaged_files |= model->damaged_files;
+        if (memcmp((const void *)&states->models[i], (const void *)model, sizeof *model) == 0) {
             return;
         }
     }
@@ -64,11 +60,37 @@ static void states_add(struct states *states, const struct model *model)
     }
 }
 
+/* Adds every state that the mounts can reach without a call. */
+static void states_add_background(struct states *states)
+{
+    for (int i = 0; i < states->count; i++) {
+        struct model model = states->models[i];
+        for (int event = 0; event < MODEL_EVENTS; event++) {
+            struct model_choice choice = { 0 };
+            do {
+                if (model_background(&model, event, &choice)) {
+                    states_add(states, &model);
+                    model = states->models[i];
+                }
+            } while (model_next_choice(&choice));
+        }
+    }
+}
+
+static void states_tick(struct states *states, uint64_t ticks)
+{
+    for (; ticks > 0; ticks--) {
+        for (int i = 0; i < states->count; i++) {
+            model_tick(&states->models[i]);
+        }
+        states_add_background(states);
+    }
+}
+
 static void reset(struct checker *checker)
 {
     checker->states.count = 1;
-    checker->states.models[0] = (struct model){ .host_count = (int16_t)checker->driver->host_count,
-                                                .is_inplace = checker->driver->is_inplace };
+    checker->states.models[0] = (struct model){ .host_count = checker->driver->host_count };
 }
 
 /* *likely: the outcome if nothing was stored in the background. */
@@ -76,10 +98,14 @@ static bool is_promised(const struct states *states, const struct files_step *st
                         struct model_outcome *likely)
 {
     for (int i = states->count - 1; i >= 0; i--) {
-        struct model model = states->models[i];
-        if (!model_call(&model, step, 0, likely)) {
-            return false;
-        }
+        struct model_choice choice = { 0 };
+        do {
+            struct model model = states->models[i];
+            struct model_outcome outcome;
+            if (!model_call(&model, step, &choice, choice.bits == 0 ? likely : &outcome)) {
+                return false;
+            }
+        } while (model_next_choice(&choice));
     }
     return states->count > 0 && states->count < STATES_MAX;
 }
@@ -127,26 +153,21 @@ static void advance(struct checker *checker, struct sequence *sequence,
     sequence->steps[sequence->count] = *step;
     sequence->seen[sequence->count++] = *seen;
     next->count = sequence->wanted_count = 0;
-    for (int i = 0; i < states->count * MODEL_CHOICES; i++) {
-        struct model model = states->models[i / MODEL_CHOICES];
-        struct model_outcome wanted;
-        model_call(&model, step, i % MODEL_CHOICES, &wanted);
-        note_wanted(sequence, &wanted);
-        if (matches(step, &wanted, seen) &&
-            (step->call != FILES_SLEEP || model_has_stored_appends(&model))) {
-            states_add(next, &model);
-        }
-    }
-    for (int i = 0; i < next->count; i++) {
-        struct model model = states->models[i] = next->models[i];
-        for (int event = 0; event < MODEL_EVENTS; event++) {
-            if (model_store_in_background(&model, event)) {
+    for (int i = 0; i < states->count; i++) {
+        struct model_choice choice = { 0 };
+        do {
+            struct model model = states->models[i];
+            struct model_outcome wanted;
+            model_call(&model, step, &choice, &wanted);
+            note_wanted(sequence, &wanted);
+            if (matches(step, &wanted, seen)) {
                 states_add(next, &model);
-                model = next->models[i];
             }
-        }
+        } while (model_next_choice(&choice));
     }
     states->count = next->count;
+    memcpy(states->models, next->models, (size_t)next->count * sizeof next->models[0]);
+    states_add_background(states);
 }
 
 /* --- Generating */
@@ -186,8 +207,10 @@ static struct files_step draw_step(struct checker *checker)
         step.flags = 0600 | draw(checker, 0100);
     } else if (step.call == FILES_LOCK) {
         step.flags = locks[draw(checker, sizeof locks / sizeof locks[0])];
-    } else if (step.call == FILES_FTRUNCATE) {
-        step.offset = draw(checker, 12);
+    } else if (step.call == FILES_SLEEP) {
+        step.flags = draw(checker, 3) == 0 ? FILES_SLEEP_LONG : 0;
+    } else if (step.call == FILES_FTRUNCATE || step.call == FILES_TRUNCATE) {
+        step.offset = draw(checker, 3) == 0 ? 0 : draw(checker, 12);
     } else if (step.call == FILES_WRITE) {
         step.offset = draw(checker, 2) ? 0 : draw(checker, 10);
         step.count = 1 + draw(checker, draw(checker, 3) ? 2 : 9);
@@ -223,6 +246,7 @@ static void draw_shape(struct checker *checker)
         [FILES_UNLINK] = 2, [FILES_CAT] = 10,       [FILES_SLEEP] = 1,  [FILES_READ] = 90,
         [FILES_WRITE] = 90, [FILES_FTRUNCATE] = 15, [FILES_FSTAT] = 25, [FILES_FSYNC] = 10,
         [FILES_LOCK] = 100, [FILES_CLOSE_DUP] = 5,  [FILES_CLOSE] = 40,
+        [FILES_TRUNCATE] = 2,
     };
     static const int units[] = { 1, 700, 700, FILES_UNIT_BYTES_MAX };
     for (int call = 0; call < FILES_CALLS; call++) {
@@ -297,56 +321,6 @@ static struct model_outcome observe(struct checker *checker, const struct files_
     return seen;
 }
 
-/* The manual counts a truncating open and a close within 10 ms as one truncation. The model has no
- * clock, so that time must pass before it expects a draft to give way. */
-static void age_drafts(struct checker *checker, const struct files_step *step)
-{
-    enum { AGE_US = 11 * 1000 };
-    for (int i = 0; i < checker->states.count; i++) {
-        if (model_drops_draft(&checker->states.models[i], step)) {
-            checker->driver->wait(checker->driver, AGE_US);
-            return;
-        }
-    }
-}
-
-/* The flags of the descriptor, if it was open before the last step; else -1. */
-static int flags_of(const struct sequence *made, int descriptor, bool *was_copy_closed)
-{
-    int flags = -1;
-    *was_copy_closed = false;
-    for (int i = 0; i < made->count - 1; i++) {
-        const struct files_step *step = &made->steps[i];
-        if (step->descriptor != descriptor) {
-            continue;
-        }
-        if (step->call == FILES_OPEN || step->call == FILES_CLOSE) {
-            flags = step->call == FILES_OPEN && made->seen[i].error == 0 ? step->flags : -1;
-        }
-        *was_copy_closed &= step->call != FILES_OPEN && step->call != FILES_WRITE;
-        *was_copy_closed |= step->call == FILES_CLOSE_DUP;
-    }
-    return flags;
-}
-
-/* The manual admits that a draft is finished just after its close if another writer looks like a
- * copy of it. That takes one in the same process, of which a copy was closed after its last write. */
-static void await_late_finish(struct checker *checker, const struct sequence *made)
-{
-    enum { FINISH_US = 1000 * 1000 };
-    const struct files_step *last = &made->steps[made->count - 1];
-    bool was_copy_closed;
-    if (last->call != FILES_CLOSE || !checker->driver->can_sleep) {
-        return;
-    }
-    int own = flags_of(made, last->descriptor, &was_copy_closed);
-    int other = flags_of(made, last->descriptor ^ 1, &was_copy_closed);
-    if ((own & O_TRUNC) && other >= 0 && was_copy_closed &&
-        ((own ^ other) & (O_ACCMODE | O_APPEND)) == 0) {
-        checker->driver->wait(checker->driver, FINISH_US);
-    }
-}
-
 /* Runs the steps that are not `dropped`, up to a mismatch. *made: the calls that were made. */
 static bool passes(struct checker *checker, const struct sequence *plan, const bool *dropped,
                    struct sequence *made)
@@ -355,14 +329,22 @@ static bool passes(struct checker *checker, const struct sequence *plan, const b
     reset(checker);
     made->count = 0;
     checker->driver->begin(checker->driver);
+    uint64_t tick = checker->driver->now_us(checker->driver) / MODEL_TICK_US;
     for (int i = 0; i < plan->count; i++) {
         const struct files_step *step = &plan->steps[i];
         struct model_outcome seen;
         if (!dropped[i] && is_promised(&checker->states, step, &seen)) {
-            age_drafts(checker, step);
             seen = observe(checker, step);
-            advance(checker, made, step, &seen);
-            await_late_finish(checker, made);
+            /* The time may have passed before the call took effect, or after. */
+            uint64_t ticks = checker->driver->now_us(checker->driver) / MODEL_TICK_US - tick;
+            tick += ticks;
+            states_tick(&checker->states, ticks);
+            if (ticks == 0 || is_promised(&checker->states, step, &(struct model_outcome){ 0 })) {
+                advance(checker, made, step, &seen);
+                states_tick(&checker->states, ticks);
+            } else {
+                checker->states.count = STATES_MAX;
+            }
             checker->driver->checked[step->call]++;
             is_open[step->descriptor] |= step->call == FILES_OPEN && seen.error == 0;
             is_open[step->descriptor] &= step->call != FILES_CLOSE;
@@ -433,10 +415,12 @@ static void print_step(FILE *out, const struct files_step *step, int host_count)
                 flags & LOCK_UN   ? "UN"
                 : flags & LOCK_SH ? "SH"
                                   : "EX");
+    } else if (step->call == FILES_SLEEP && flags == FILES_SLEEP_LONG) {
+        fputs(" long", out);
     } else if (step->call == FILES_WRITE) {
         fprintf(out, " %d*%c", step->count, step->letter);
     }
-    if (step->offset > 0 || step->call == FILES_FTRUNCATE) {
+    if (step->offset > 0 || step->call == FILES_FTRUNCATE || step->call == FILES_TRUNCATE) {
         fprintf(out, " at %d", step->offset);
     }
     fputs(ways[step->way], out);
@@ -495,8 +479,8 @@ bool files_check(struct files_driver *driver, uint64_t seed, int replays_max, FI
     bool is_passed = passes(checker, &plan, none, &made);
     if (!is_passed) {
         shorten(checker, &made, replays_max);
-        fprintf(report, "mismatch in sequence %lu (bytes per letter: %d%s)\n", seed,
-                checker->unit_bytes, driver->is_inplace ? "; inplace" : "");
+        fprintf(report, "mismatch in sequence %lu (bytes per letter: %d)\n", seed,
+                checker->unit_bytes);
         print_sequence(report, &made, driver->host_count);
     }
     mem_free(checker);

@@ -26,10 +26,11 @@ enum files_call {
     FILES_OPEN,
     FILES_STAT,
     FILES_CHMOD,
+    FILES_TRUNCATE,
     FILES_RENAME,
     FILES_UNLINK,
     FILES_CAT,   /* open, read to the end, and close */
-    FILES_SLEEP, /* until appends must have been stored */
+    FILES_SLEEP, /* until appends must have been stored, or with FILES_SLEEP_LONG all changes */
     /* The rest take a descriptor. */
     FILES_READ, /* to the end */
     FILES_WRITE,
@@ -42,6 +43,8 @@ enum files_call {
     FILES_CALLS
 };
 
+enum { FILES_SLEEP_LONG = 1 };
+
 /* How bytes are read. They are written plainly, or through a mapping with msync. */
 enum files_way { FILES_PLAIN, FILES_SENDFILE, FILES_SPLICE, FILES_MMAP };
 
@@ -50,7 +53,7 @@ struct files_step {
     enum files_way way;
     int descriptor; /* it also selects the process of a call by name */
     int name, new_name;
-    int flags; /* of open or flock, or a mode */
+    int flags; /* of open, flock or a sleep, or a mode */
     int offset, count, unit_bytes;
     char letter;
     bool is_fcntl; /* instead of flock */
@@ -66,13 +69,12 @@ struct files_result {
 
 struct files_driver {
     int host_count;
-    bool is_inplace;
     bool can_map, can_sleep, has_o_direct;
     /* Moves all processes to a new, empty directory. */
     void (*begin)(struct files_driver *driver);
     void (*call)(struct files_driver *driver, const struct files_step *step,
                  struct files_result *result);
-    void (*wait)(struct files_driver *driver, unsigned for_us);
+    uint64_t (*now_us)(struct files_driver *driver);
     uint64_t checked[FILES_CALLS]; /* counts the calls that were compared with the model */
 };
 

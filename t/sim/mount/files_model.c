@@ -1,29 +1,25 @@
-/* The manual's rules for open files (docs/reference/mount.md#open-files). It shares no code with the
- * mount.
+/* The mount's rules (docs/reference/mount.md), by their numbers. It shares no code with the mount.
  *
- *   F1  Local writers that do not truncate share one working copy, and local readers see it. A
- *       conflict with another host drops only edits, never appends.
- *   F2  Each truncating open has its own draft, unless the mount has -o inplace. Its opener sees
- *       it. Finishing it discards earlier local changes. Later ones go to both versions, unless
- *       they belong to another replacement. An appender's draft also gets other hosts' appends.
- *       The last draft to be finished wins, but an empty one gives way to any other draft or file,
- *       and to other hosts' writes.
- *   F3  Only its writer finishes a draft: by the last close, fsync, unlock or rename, or as a pid
- *       file.
- *   F4  A read-only descriptor reads one version and what is appended to it. A lock brings any
- *       descriptor up to date, but never loads another file that took the name. Readers that
- *       share a kernel inode with a writer or a lock holder may be brought up to date with it.
- *   F5  Attributes and names do not wait for unstored data. Appends are stored soon.
- *   F6  A host that has lost a conflict over its own new file may refuse a read-only fsync or a
- *       rename, until it rewrites the file (docs/reference/mount.md, "Files that have lost bytes").
- *   F7  With -o inplace, a truncating open gives way to other hosts' writes as an empty draft does,
- *       whatever other descriptors have written since. F1 decides about those changes. An
- *       appender's truncation is stored by its open.
+ *   1   On one host, every program sees each write and truncation at once.
+ *   2   fsync and close store the file, or fail. shell/reruns.c has redirections and children.
+ *   3   The mount stores appends within 100 ms, and other changes after five seconds.
+ *   4   Other hosts see only what is stored, at their next open, stat or lock.
+ *   5   Open readers get other hosts' appends and edits, at the latest after an fstat. They keep
+ *       their version across a rewrite, unless their host has the file open for writing or locked.
+ *   6   Appends do not conflict, and a truncation removes only what came before it.
+ *   7   Of two hosts' rewrites, the later stays, whole. Any other conflict gives ESTALE, and so
+ *       does writing to a file that another host has removed or replaced.
+ *   8   Changes of names are stored when they return, and locks work across hosts. names.c has
+ *       the races, and locks/ the former holders.
+ *   9   In an outage, calls wait. locks/ checks that.
+ *   10  The mount survives a crash of its worker. crashes/ checks that.
  *
- * An inode with a lock stays its file, also if a draft of it continues under the name.
+ * Each host has a list of its unstored changes. A store merges the list with what the other host
+ * has stored meanwhile. A store in the background may have begun before the last calls, so it can
+ * take any first part of the list.
  *
- * The model demands no more than that. A function that returns false has met a case that the rules
- * leave open, and the checker then does not make the call. */
+ * The model demands no more than the rules. either() marks the places where they allow two results.
+ * A call that returns false has met a case that they leave open, and the checker does not make it. */
 #include "sim/mount/files_model.h"
 
 #include <errno.h>
@@ -33,19 +29,56 @@
 
 #include "base/check.h"
 
+enum { DUE_TICKS = 2 }; /* rule 3: a change has this many before it is five seconds old */
+
 /* A file as one host sees it. */
 struct place {
     struct model *model;
+    struct model_choice *choice;
     struct model_file *file;
     struct model_copy *copy;
     int host;
 };
+
+static bool either(struct place at)
+{
+    CHECK(at.choice->used < 32);
+    return at.choice->bits >> at.choice->used++ & 1;
+}
+
+/* A walk through the tree of choices, depth first. */
+bool model_next_choice(struct model_choice *choice)
+{
+    while (choice->used > 0) {
+        choice->bits ^= 1u << --choice->used;
+        if (choice->bits >> choice->used & 1) {
+            choice->used = 0;
+            return true;
+        }
+    }
+    return false;
+}
+
+static int larger(int a, int b)
+{
+    return a > b ? a : b;
+}
 
 /* --- Texts */
 
 static int text_size(const struct text *text)
 {
     return (int)strlen(text->letters);
+}
+
+static bool text_begins_with(const struct text *text, const struct text *start, int size)
+{
+    return strncmp(text->letters, start->letters, (size_t)size) == 0;
+}
+
+static bool text_equals(const struct text *text, const struct text *other)
+{
+    return strcmp(text->letters, other->letters) == 0;
 }
 
 static void text_resize(struct text *text, int size)
@@ -57,65 +90,47 @@ static void text_resize(struct text *text, int size)
     memset(text->letters + size, 0, sizeof text->letters - (size_t)size);
 }
 
-static void text_write(struct text *text, int offset, char letter, int count)
+static void text_insert(struct text *text, int offset, const char *letters)
 {
-    if (offset + count > text_size(text)) {
-        text_resize(text, offset + count);
-    }
-    memset(text->letters + offset, letter, (size_t)count);
+    int size = text_size(text), count = (int)strlen(letters);
+    text_resize(text, size + count);
+    memmove(text->letters + offset + count, text->letters + offset, (size_t)(size - offset));
+    memcpy(text->letters + offset, letters, (size_t)count);
 }
 
-static void text_append(struct text *text, char letter, int count)
+static struct text text_after(struct text text, const struct model_change *changes, int count)
 {
-    text_write(text, text_size(text), letter, count);
-}
-
-static void text_concatenate(struct text *text, const char *letters)
-{
-    for (const char *letter = letters; *letter; letter++) {
-        text_append(text, *letter, 1);
+    for (const struct model_change *change = changes; change < changes + count; change++) {
+        int offset = change->verb == CHANGE_APPEND ? text_size(&text) : change->offset;
+        bool is_write = change->verb == CHANGE_APPEND || change->verb == CHANGE_WRITE;
+        text_resize(&text, larger(offset + change->count, is_write ? text_size(&text) : 0));
+        memset(text.letters + offset, change->letter, change->count);
     }
+    return text;
 }
 
 /* --- Finding things */
 
-static int process_of(const struct model *model, const struct model_descriptor *fd)
+static int number_of(struct place at, const struct model_descriptor *fd)
 {
-    return (int)(fd - model->descriptors) / 2;
+    return (int)(fd - at.model->descriptors);
 }
 
-static int host_of(const struct model *model, const struct model_descriptor *fd)
+static struct place move_to(struct place at, struct model_file *file, int host)
 {
-    return process_of(model, fd) % model->host_count;
-}
-
-static struct place place_of(struct model *model, struct model_file *file, int host)
-{
-    return (struct place){ model, file, &file->copies[host], host };
+    return (struct place){ at.model, at.choice, file, &file->copies[host], host };
 }
 
 static struct place other_host(struct place at)
 {
-    return place_of(at.model, at.file, !at.host);
-}
-
-static uint32_t bit_of(struct place at)
-{
-    return 1u << ((at.file - at.model->files) * FILES_HOSTS + at.host);
-}
-
-/* F6 */
-static void forget_damage(struct place at)
-{
-    at.model->new_files &= ~bit_of(at);
-    at.model->damaged_files &= ~bit_of(at);
+    return move_to(at, at.file, !at.host);
 }
 
 static struct model_descriptor *next_open(struct place at, struct model_descriptor *fd)
 {
     for (; fd < at.model->descriptors + FILES_DESCRIPTORS; fd++) {
         if (fd->view != VIEW_CLOSED && &at.model->files[fd->file] == at.file &&
-            host_of(at.model, fd) == at.host) {
+            number_of(at, fd) / 2 % at.model->host_count == at.host) {
             return fd;
         }
     }
@@ -127,656 +142,545 @@ static struct model_descriptor *next_open(struct place at, struct model_descript
     for (struct model_descriptor *each = next_open(at, (at).model->descriptors); each;             \
          each = next_open(at, each + 1))
 
-/* `view` may be MODEL_ANY. */
-static int count_open(struct place at, int view)
-{
-    int count = 0;
-    FOR_OPEN(at)
-    {
-        count += view == MODEL_ANY || each->view == view;
-    }
-    return count;
-}
-
-static bool is_open_anywhere(struct model *model, struct model_file *file)
-{
-    struct place at = place_of(model, file, 0);
-    return count_open(at, MODEL_ANY) + count_open(other_host(at), MODEL_ANY) > 0;
-}
-
-/* The other descriptor of the same process, if it has this file open. */
-static struct model_descriptor *find_sibling(struct place at, const struct model_descriptor *fd)
-{
-    struct model_descriptor *sibling = &at.model->descriptors[(fd - at.model->descriptors) ^ 1];
-    return next_open(at, sibling) == sibling ? sibling : NULL;
-}
-
-static struct model_descriptor *find_draft(struct place at, int process)
-{
-    FOR_OPEN(at)
-    {
-        if (each->view == VIEW_DRAFT && process_of(at.model, each) == process) {
-            return each;
-        }
-    }
-    return NULL;
-}
-
-static struct model_file *find_file(struct model *model, int name)
-{
-    for (struct model_file *file = model->files; file < model->files + MODEL_FILES; file++) {
-        if (file->has_name && file->name == name) {
-            return file;
-        }
-    }
-    return NULL;
-}
-
-static struct model_file *create_file(struct model *model, int name)
-{
-    for (struct model_file *file = model->files; file < model->files + MODEL_FILES; file++) {
-        if (!file->has_name && !is_open_anywhere(model, file)) {
-            *file = (struct model_file){
-                .mode = 0644, .name = (int8_t)name, .creator = -1, .has_name = true
-            };
-            forget_damage(place_of(model, file, 0));
-            forget_damage(place_of(model, file, 1));
-            return file;
-        }
-    }
-    return NULL;
-}
-
 static bool can_write(const struct model_descriptor *fd)
 {
     return (fd->flags & O_ACCMODE) != O_RDONLY;
 }
 
-static uint16_t bit_of_descriptor(struct place at, const struct model_descriptor *fd)
+static bool can_read_and_write(const struct model_descriptor *fd)
 {
-    return (uint16_t)(1u << (fd - at.model->descriptors));
+    return (fd->flags & O_ACCMODE) == O_RDWR;
 }
 
-static bool has_appends(struct place at)
+static bool writes_or_locks(const struct model_descriptor *fd)
 {
-    return text_size(&at.copy->appends) > 0;
+    return can_write(fd) || fd->has_locked;
 }
 
-static bool is_dirty(struct place at)
+static bool is_refused(const struct model_descriptor *fd)
 {
-    return at.copy->has_edits || has_appends(at);
+    return fd->view == VIEW_REFUSED;
 }
 
-/* Whether the host may not know yet what its unstored changes will meet. */
+static bool has_open(struct place at, bool (*matches)(const struct model_descriptor *fd))
+{
+    FOR_OPEN(at)
+    {
+        if (!matches || matches(each)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Counts the host's unstored changes of one kind, from `first` to before `end`. */
+static int count_verb(struct place at, enum model_verb verb, int first, int end)
+{
+    int count = 0;
+    for (int i = first; i < end; i++) {
+        count += at.copy->changes[i].verb == (int8_t)verb;
+    }
+    return count;
+}
+
+/* Also true if it has no changes at all. */
+static bool has_only(struct place at, enum model_verb verb)
+{
+    return count_verb(at, verb, 0, at.copy->count) == at.copy->count;
+}
+
 static bool is_diverged(struct place at)
 {
-    return (at.copy->is_behind && has_appends(at)) || count_open(at, VIEW_REFUSED) > 0;
+    return at.copy->news != NEWS_NONE && at.copy->count > 0;
+}
+
+/* The rules say how a conflict ends, but not what its host sees until then. */
+static bool is_in_conflict(struct place at)
+{
+    return (is_diverged(at) && !has_only(at, CHANGE_APPEND)) || has_open(at, is_refused);
+}
+
+/* Rule 3: whether the mount may store by itself. */
+static bool is_due(struct place at)
+{
+    return at.copy->ticks >= DUE_TICKS || count_verb(at, CHANGE_APPEND, 0, at.copy->count) > 0;
 }
 
 static struct text working_copy(struct place at)
 {
-    struct text text = at.file->stored;
-    text_concatenate(&text, at.copy->appends.letters);
-    return at.copy->has_edits ? at.copy->edited : text;
+    return text_after(at.copy->base, at.copy->changes, at.copy->count);
 }
 
-/* Other hosts see a new file at an unknown time. If its creator truncates, it may have a draft. */
-static bool is_predictable(struct place at, const struct model_descriptor *fd)
+/* --- What a store means for the other host: rules 4 and 5 */
+
+static void keep_version(struct place at, struct model_descriptor *fd)
 {
-    if (at.file->is_unknown || at.file->creator < 0) {
-        return !at.file->is_unknown;
-    }
-    const struct model_descriptor *creator = &at.model->descriptors[at.file->creator];
-    return host_of(at.model, creator) == at.host &&
-           (fd == creator || at.model->is_inplace || !(creator->flags & O_TRUNC));
+    bool is_known = fd->news <= NEWS_APPENDED && at.copy->count == 0;
+    fd->view = is_known ? VIEW_OLD : VIEW_UNKNOWN;
+    fd->text = is_known ? at.file->stored : (struct text){ 0 };
 }
 
-/* --- Storing */
-
-static void limit_sure_size(struct model_descriptor *fd, int size)
+static void follow_again(struct model_descriptor *fd)
 {
-    if (fd->sure_size == MODEL_ANY || size < fd->sure_size) {
-        fd->sure_size = (int8_t)size;
-    }
-}
-
-/* F4: whether a descriptor that moves to each new version may take the readers along. */
-static bool may_readers_follow(struct place at)
-{
-    bool has_follower = false;
-    FOR_OPEN(at)
-    {
-        has_follower |= each->view != VIEW_OLD && each->view != VIEW_DRAFT &&
-                        (each->has_locked || (each->flags & (O_ACCMODE | O_APPEND)) == O_RDWR);
-    }
-    return has_follower;
-}
-
-/* F4: the stored version is about to be replaced by `next`, or removed if that is NULL. */
-static void keep_versions(struct place at, const struct text *next)
-{
-    bool is_shared = count_open(at, MODEL_ANY) - count_open(at, VIEW_OLD) > 1;
-    bool has_follower = may_readers_follow(at);
-    FOR_OPEN(at)
-    {
-        each->shares_inode |= is_shared && each->view != VIEW_OLD;
-        if (each->view == VIEW_SHARED && can_write(each)) {
-            limit_sure_size(each, 0);
-        } else if (each->view == VIEW_SHARED) {
-            each->view = is_dirty(at) || (has_follower && next) ? VIEW_UNKNOWN : VIEW_OLD;
-            each->text = at.file->stored;
-            limit_sure_size(each, text_size(&each->text));
-        }
-        /* A version that extends the reader's cannot be told from an append. */
-        if (each->view == VIEW_OLD && next &&
-            strncmp(each->text.letters, next->letters, (size_t)each->sure_size) == 0) {
-            each->view = VIEW_UNKNOWN;
-        }
-    }
-}
-
-/* F4: the kernel has one set of pages for the descriptors that were open together. */
-static void take_readers_along(struct place at, const struct model_descriptor *fd)
-{
-    FOR_OPEN(at)
-    {
-        if (each != fd && each->view == VIEW_OLD && each->shares_inode && fd->shares_inode &&
-            fd->view != VIEW_DRAFT) {
-            each->view = VIEW_UNKNOWN;
-        }
-    }
-}
-
-/* F1: the host's edits have lost. If several descriptors can edit, any of them may report that. */
-static void refuse_edits(struct place at)
-{
-    int editors = 0;
-    at.file->is_unknown |= at.copy->may_win_conflict;
-    FOR_OPEN(at)
-    {
-        if (!can_write(each)) {
-            each->view = VIEW_UNKNOWN;
-        } else if (each->view == VIEW_SHARED && !(each->flags & O_APPEND)) {
-            each->view = VIEW_REFUSED;
-            each->is_dropped = at.copy->is_idle_truncation &&
-                               (at.copy->truncators & bit_of_descriptor(at, each)); /* F7 */
-            each->has_changes &= !each->is_dropped;
-        }
-        editors += each->view == VIEW_REFUSED && !each->is_dropped;
-    }
-    *at.copy = (struct model_copy){ .appends = at.copy->appends, .is_behind = true };
-    FOR_OPEN(at)
-    {
-        each->has_changes &= each->view != VIEW_REFUSED || editors == 1;
-    }
-}
-
-/* F2. After any other change, the file may or may not begin with the bytes that a draft has seen. */
-static void offer_appends(struct place at, const struct text *next, bool is_append)
-{
-    FOR_OPEN(at)
-    {
-        at.file->is_unknown |= each->takes_appends && !is_append;
-    }
-    struct place there = other_host(at);
-    FOR_OPEN(there)
-    {
-        at.file->is_unknown |= each->takes_appends && !is_append;
-        if (each->takes_appends && is_append) {
-            text_concatenate(&each->foreign, next->letters + text_size(&at.file->stored));
-        }
-    }
-}
-
-static void publish(struct place at, const struct text *next, bool is_append)
-{
-    struct place there = other_host(at);
-    if (at.file->has_name) {
-        offer_appends(at, next, is_append);
-        if (!is_append) {
-            keep_versions(there, next);
-        }
-        FOR_OPEN(there)
-        {
-            if (each->view == VIEW_SHARED) {
-                limit_sure_size(each, text_size(&at.file->stored));
-            }
-            each->is_overtaken = true;
-        }
-        /* A truncation can bring back the very bytes that were edited, which ends the conflict. */
-        at.file->is_unknown |=
-            count_open(there, VIEW_REFUSED) > 0 && text_size(next) < text_size(&at.file->stored);
-        if (there.copy->has_edits) {
-            there.copy->may_win_conflict |= strcmp(next->letters, at.file->stored.letters) == 0;
-            refuse_edits(there);
-        }
-        there.copy->is_behind = true;
-        if (text_size(&at.file->stored) > at.file->former_size_max) {
-            at.file->former_size_max = (int16_t)text_size(&at.file->stored);
-        }
-    }
-    at.file->stored = *next;
-}
-
-static void forget_changes(struct place at)
-{
-    *at.copy = (struct model_copy){ .is_behind = at.copy->is_behind };
-    FOR_OPEN(at)
-    {
-        each->has_changes &= each->view != VIEW_SHARED;
-    }
-}
-
-static void store_copy(struct place at)
-{
-    if (is_dirty(at)) {
-        struct text next = working_copy(at);
-        publish(at, &next, !at.copy->has_edits);
-        forget_changes(at);
-    }
-}
-
-/* A store may have begun before the later appends were written. */
-static void store_first_append(struct place at)
-{
-    struct text next = at.file->stored, rest = { 0 };
-    const char *letters = at.copy->appends.letters;
-    for (const char *letter = letters; *letter; letter++) {
-        text_append(*letter == letters[0] ? &next : &rest, *letter, 1);
-    }
-    publish(at, &next, true);
-    at.copy->appends = rest;
-    if (!has_appends(at)) {
-        forget_changes(at);
-    }
-}
-
-/* So may a store of edits. It contains everything up to the last edit. */
-static bool store_without_tail(struct place at)
-{
-    struct model_copy *copy = at.copy;
-    if (copy->tail_size == 0) {
-        return false;
-    }
-    struct text next = copy->edited, tail = { 0 };
-    int size = text_size(&next) - copy->tail_size;
-    CHECK(copy->has_edits && size >= 0);
-    text_concatenate(&tail, next.letters + size);
-    text_resize(&next, size);
-    publish(at, &next, false);
-    *copy = (struct model_copy){ .appends = tail, .is_behind = copy->is_behind };
-    FOR_OPEN(at)
-    {
-        each->has_changes &= each->view != VIEW_SHARED || (each->flags & O_APPEND);
-    }
-    return true;
-}
-
-static bool is_empty_draft(const struct model_descriptor *fd)
-{
-    return fd->view == VIEW_DRAFT && (!fd->has_own_bytes || text_size(&fd->text) == 0);
-}
-
-/* F2: one draft has won over the host's others, for now. */
-static void end_empty_drafts(struct place at)
-{
-    FOR_OPEN(at)
-    {
-        each->takes_appends = false;
-        each->foreign = (struct text){ 0 };
-        if (is_empty_draft(each)) {
-            each->view = VIEW_UNKNOWN;
-            each->is_dropped = true;
-            each->has_changes = false;
-        }
-    }
-}
-
-static bool is_overtaken_draft(const struct model_descriptor *fd)
-{
-    return fd->view == VIEW_DRAFT && fd->is_overtaken && !fd->has_written && !fd->takes_appends;
-}
-
-/* F2: only a new size or modification time shows a write to the other host. A draft has neither if
- * its last change was carried from the working copy, which has stored that change with its time. */
-static bool may_hide_from_empty_draft(struct place at, const struct model_descriptor *fd)
-{
-    bool has_empty_draft = false;
-    FOR_OPEN(other_host(at))
-    {
-        has_empty_draft |= each->view == VIEW_DRAFT && !each->has_written && !each->is_overtaken;
-    }
-    return has_empty_draft && fd->has_carried && !is_dirty(at) &&
-           text_size(&fd->text) == text_size(&at.file->stored);
-}
-
-/* F2 */
-static void finish_draft(struct place at, struct model_descriptor *fd)
-{
-    if (is_overtaken_draft(fd) && at.file->has_name) {
-        fd->view = VIEW_UNKNOWN;
-        fd->is_dropped = true;
-        fd->has_changes = false;
-        return;
-    }
-    text_concatenate(&fd->text, fd->foreign.letters);
-    fd->foreign = (struct text){ 0 };
-    fd->takes_appends = false;
-    at.file->is_unknown |= !at.file->has_name || may_hide_from_empty_draft(at, fd);
-    fd->view = VIEW_CLOSED; /* the readers that came later do not share its inode */
-    keep_versions(at, &fd->text);
-    bool is_log = false;
-    FOR_OPEN(at)
-    {
-        is_log |= each->flags & O_APPEND;
-        each->has_changes &= each->view != VIEW_REFUSED; /* perhaps discarded before the conflict */
-    }
-    end_empty_drafts(at);
-    FOR_OPEN(at)
-    {
-        /* Readers follow a log that is emptied, also if it has got its next lines already. */
-        if (is_log && (text_size(&fd->text) == 0 || !fd->has_own_bytes) && each->view == VIEW_OLD) {
-            each->view = VIEW_UNKNOWN;
-        }
-    }
-    publish(at, &fd->text, false);
-    forget_damage(at);
     fd->view = VIEW_SHARED;
     fd->text = (struct text){ 0 };
-    fd->has_carried = at.copy->is_behind = false;
-    forget_changes(at);
+    fd->news = NEWS_REWRITTEN;
 }
 
-/* F3 */
-static void store_own(struct place at, struct model_descriptor *fd)
+/* The other host is about to store `next`, or to remove the file. */
+static void take_news(struct place at, enum model_news news, const struct text *next)
 {
-    if (fd->view == VIEW_DRAFT) {
-        finish_draft(at, fd);
-    } else if (fd->has_changes) {
-        store_copy(at);
-    }
-}
-
-bool model_store_in_background(struct model *model, int event)
-{
-    if (event < FILES_DESCRIPTORS) {
-        struct model_descriptor *fd = &model->descriptors[event];
-        bool is_pid_file = fd->view == VIEW_DRAFT && fd->lock && text_size(&fd->text) > 0;
-        if (is_pid_file) {
-            finish_draft(place_of(model, &model->files[fd->file], host_of(model, fd)), fd);
+    bool may_follow = news == NEWS_REWRITTEN && has_open(at, writes_or_locks);
+    at.copy->news = (uint8_t)larger(at.copy->news, news);
+    FOR_OPEN(at)
+    {
+        if (each->view == VIEW_SHARED && each->news == NEWS_NONE) {
+            each->sure_size = (uint8_t)text_size(&at.file->stored);
         }
-        return is_pid_file;
+        bool is_reader = each->view == VIEW_SHARED && !can_write(each);
+        if (is_reader && news >= NEWS_REWRITTEN && !(may_follow && either(at))) {
+            keep_version(at, each);
+        }
+        each->news = (uint8_t)larger(each->news, news);
+        /* A reader cannot tell a version that extends its own from an append. */
+        if (each->view == VIEW_OLD && next &&
+            text_begins_with(next, &each->text, each->sure_size) && either(at)) {
+            follow_again(each);
+        }
     }
-    event -= FILES_DESCRIPTORS;
-    int copy = event % MODEL_COPIES;
-    struct place at = place_of(model, &model->files[copy / FILES_HOSTS], copy % FILES_HOSTS);
-    if (event >= MODEL_COPIES) {
-        return store_without_tail(at);
+}
+
+static void drop_changes(struct place at, int count)
+{
+    struct model_copy *copy = at.copy;
+    copy->count -= count;
+    memmove(copy->changes, copy->changes + count, copy->count * sizeof copy->changes[0]);
+    memset(copy->changes + copy->count, 0, (size_t)count * sizeof copy->changes[0]);
+    copy->ticks = copy->count > 0 ? copy->ticks : 0;
+}
+
+static void take_stored_version(struct place at)
+{
+    if (at.copy->news != NEWS_REMOVED) {
+        at.copy->base = at.file->stored;
+        at.copy->news = NEWS_NONE;
     }
-    if (!is_dirty(at)) {
+}
+
+/* The first `count` changes have become the version `next`. */
+static void publish(struct place at, int count, struct text next, enum model_news news)
+{
+    if (at.file->has_name && news != NEWS_NONE) {
+        take_news(other_host(at), news, &next);
+    }
+    bool ends_with_append = at.copy->changes[count - 1].verb == CHANGE_APPEND;
+    at.file->is_log = news == NEWS_APPENDED || ((ends_with_append || news == NEWS_NONE) && either(at));
+    at.file->stored = next;
+    at.file->is_stored = true;
+    drop_changes(at, count);
+    take_stored_version(at);
+    FOR_OPEN(at)
+    {
+        each->is_truncating &= count_verb(at, CHANGE_EMPTY, 0, at.copy->count) > 0;
+    }
+}
+
+/* --- Storing: rules 6 and 7 */
+
+/* The changes from `first` on have lost a conflict, and a truncation has removed those before. Only
+ * appends remain, if the file does. Any editor may get the error, and those that lose changes must. */
+static void refuse(struct place at, int first)
+{
+    struct model_copy lost = *at.copy;
+    bool is_removed = lost.news == NEWS_REMOVED;
+    drop_changes(at, lost.count);
+    for (const struct model_change *it = lost.changes + first; it < lost.changes + lost.count; it++) {
+        if (it->verb == CHANGE_APPEND && !is_removed) {
+            at.copy->changes[at.copy->count++] = *it;
+        } else if (it->verb != CHANGE_EMPTY || !is_removed) {
+            at.model->descriptors[it->descriptor].owes_error = true;
+        }
+    }
+    at.copy->has_lost_bytes = true;
+    FOR_OPEN(at)
+    {
+        bool may_lose = !(each->flags & O_APPEND) || is_removed || each->is_truncating;
+        if (each->owes_error || (can_write(each) && may_lose)) {
+            each->view = VIEW_REFUSED;
+        } else if (each->view == VIEW_SHARED) {
+            each->view = VIEW_UNKNOWN;
+        }
+    }
+}
+
+/* Rule 7: whether the writes through one descriptor cover the whole stored file. */
+static bool covers_file(struct place at, int count)
+{
+    uint32_t written[FILES_DESCRIPTORS] = { 0 }, all = (1u << text_size(&at.file->stored)) - 1;
+    for (const struct model_change *it = at.copy->changes; it < at.copy->changes + count; it++) {
+        if (it->verb == CHANGE_WRITE) {
+            written[it->descriptor] |= ((1u << it->count) - 1) << it->offset;
+            if ((written[it->descriptor] & all) == all) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* What kind of change the first `count` are together, if they have no truncation to nothing. */
+static enum model_news classify(struct place at, int count, const struct text *next)
+{
+    int size = text_size(&at.file->stored);
+    bool may_be_rewrite = false;
+    for (const struct model_change *it = at.copy->changes; it < at.copy->changes + count; it++) {
+        may_be_rewrite |= it->is_mapped || (it->verb == CHANGE_RESIZE && it->offset < size);
+    }
+    if (text_size(next) < size || (size > 0 && covers_file(at, count))) {
+        return NEWS_REWRITTEN;
+    }
+    if (text_begins_with(next, &at.file->stored, size) && either(at)) {
+        return NEWS_APPENDED;
+    }
+    return (may_be_rewrite || size == 0) && either(at) ? NEWS_REWRITTEN : NEWS_EDITED;
+}
+
+static void store_edits(struct place at, int count)
+{
+    struct model_copy *copy = at.copy;
+    struct text ours = text_after(copy->base, copy->changes, count);
+    struct text merged = text_after(at.file->stored, copy->changes, count);
+    bool may_merge = text_equals(&copy->base, &at.file->stored);
+    for (int i = 0; i < count; i++) {
+        may_merge |= copy->changes[i].is_range_locked;
+    }
+    if (copy->news == NEWS_NONE) {
+        publish(at, count, ours, classify(at, count, &ours));
+    } else if (covers_file(at, count) && (copy->news == NEWS_REWRITTEN || either(at))) {
+        /* Rule 7. The two differ if the writes do not reach the end of the host's own version. */
+        publish(at, count, either(at) ? ours : merged, NEWS_REWRITTEN);
+    } else if (may_merge && either(at)) {
+        publish(at, count, merged, classify(at, count, &merged));
+    } else {
+        refuse(at, 0);
+    }
+}
+
+/* Rule 6: the lines that the other host has appended since the truncation follow this host's bytes.
+ * Their order among this host's own last appends is open. */
+static void store_with_new_lines(struct place at, int count, struct text ours, bool is_rewritten)
+{
+    int end = count;
+    while (at.copy->changes[end - 1].verb == CHANGE_APPEND) {
+        end--;
+    }
+    end = end < count && is_rewritten && either(at) ? count : end;
+    struct text before = text_after(at.copy->base, at.copy->changes, end);
+    text_insert(&ours, text_size(&before), at.file->stored.letters + text_size(&at.copy->base));
+    publish(at, count, ours, NEWS_REWRITTEN);
+}
+
+/* The change `last` is the last truncation to nothing among the first `count`.
+ *
+ *   meanwhile, the other host has   the truncating descriptor has written nothing   it has written
+ *   appended                        only the new bytes stay                         they follow ours
+ *   edited                          ESTALE                                          ESTALE
+ *   rewritten                       that version stays                              ours replaces it */
+static void store_truncation(struct place at, int count, int last)
+{
+    struct text ours = text_after(at.copy->base, at.copy->changes, count);
+    bool is_rewritten = false;
+    for (int i = last + 1; i < count; i++) {
+        is_rewritten |= at.copy->changes[i].is_rewrite;
+    }
+    bool has_edits = count_verb(at, CHANGE_APPEND, last + 1, count) < count - last - 1;
+    enum model_news news = at.copy->news;
+    if (news == NEWS_NONE || (news == NEWS_REWRITTEN && is_rewritten)) {
+        bool is_same = text_size(&ours) + text_size(&at.file->stored) == 0 && either(at);
+        publish(at, count, ours, is_same ? NEWS_NONE : NEWS_REWRITTEN);
+    } else if (news == NEWS_APPENDED && (is_rewritten || !has_edits || either(at))) {
+        store_with_new_lines(at, count, ours, is_rewritten || has_edits);
+    } else if (news != NEWS_REWRITTEN) {
+        refuse(at, last);
+    } else {
+        drop_changes(at, last + 1);
+        FOR_OPEN(at)
+        {
+            each->is_overtaken |= each->is_truncating && !(each->flags & O_APPEND);
+            each->is_truncating = false;
+        }
+        if (has_edits) {
+            refuse(at, 0);
+        }
+    }
+}
+
+/* Tries to store the host's first `count` changes. After a conflict, appends can remain. */
+static void store_first(struct place at, int count)
+{
+    int last = count - 1;
+    while (last >= 0 && at.copy->changes[last].verb != CHANGE_EMPTY) {
+        last--;
+    }
+    if (at.copy->news != NEWS_NONE && !has_only(at, CHANGE_APPEND)) {
+        FOR_OPEN(at)
+        {
+            each->news = (uint8_t)larger(each->news, NEWS_EDITED);
+        }
+    }
+    if (at.copy->news == NEWS_REMOVED) {
+        refuse(at, larger(last, 0));
+    } else if (last >= 0) {
+        store_truncation(at, count, last);
+    } else if (count_verb(at, CHANGE_APPEND, 0, count) == count) {
+        publish(at, count, text_after(at.file->stored, at.copy->changes, count), NEWS_APPENDED);
+    } else {
+        store_edits(at, count);
+    }
+}
+
+static void store(struct place at)
+{
+    while (at.copy->count > 0) {
+        store_first(at, at.copy->count);
+    }
+}
+
+static void may_store(struct place at)
+{
+    if (at.copy->count > 0 && either(at)) {
+        store(at);
+    }
+}
+
+/* Rule 2. A descriptor that has changed nothing may leave the store to those that have. */
+static void store_for(struct place at, const struct model_descriptor *fd)
+{
+    for (int i = 0; i < at.copy->count; i++) {
+        if (at.copy->changes[i].descriptor == number_of(at, fd)) {
+            store(at);
+        }
+    }
+    may_store(at);
+}
+
+/* Rule 4. Returns whether the host now has one version, which includes all that is stored. */
+static bool catch_up(struct place at)
+{
+    if (is_diverged(at) && has_only(at, CHANGE_EMPTY)) {
+        store(at);
+    }
+    if (at.copy->count == 0) {
+        take_stored_version(at);
+    }
+    return at.copy->news == NEWS_NONE && !is_in_conflict(at);
+}
+
+/* A mount may learn of another host's store at any time, and then ends a conflict early. */
+bool model_background(struct model *model, int event, struct model_choice *choice)
+{
+    int count = event % (MODEL_CHANGES + 1), copy = event / (MODEL_CHANGES + 1);
+    struct place at = move_to((struct place){ .model = model, .choice = choice },
+                              &model->files[copy / FILES_HOSTS], copy % FILES_HOSTS);
+    if (count == 0) {
+        return at.copy->count == 0 && at.copy->news != NEWS_NONE && catch_up(at);
+    }
+    if (count > at.copy->count || !(is_due(at) || (is_diverged(at) && count == at.copy->count))) {
         return false;
     }
-    (at.copy->has_edits ? store_copy : store_first_append)(at);
+    store_first(at, count);
     return true;
 }
 
-/* F5 */
-bool model_has_stored_appends(const struct model *model)
+void model_tick(struct model *model)
 {
-    for (int i = 0; i < MODEL_COPIES; i++) {
-        const struct model_copy *copy = &model->files[i / FILES_HOSTS].copies[i % FILES_HOSTS];
-        if (!copy->has_edits && text_size(&copy->appends) > 0) {
-            return false;
-        }
+    for (int i = 0; i < MODEL_FILES * FILES_HOSTS; i++) {
+        struct model_copy *copy = &model->files[i / FILES_HOSTS].copies[i % FILES_HOSTS];
+        copy->ticks += copy->count > 0 && copy->ticks < DUE_TICKS;
     }
-    return true;
 }
 
-/* --- Calls on descriptors */
+/* --- Reading: rules 1 and 5 */
 
-static void expect_text(struct model_outcome *out, struct text text)
+static void expect_text(struct model_outcome *out, struct text text, int size_min)
 {
     out->text = text;
-    out->size_min = out->size_max = text_size(&text);
+    out->size_max = text_size(&text);
+    out->size_min = size_min != MODEL_ANY && size_min < out->size_max ? size_min : out->size_max;
 }
 
-/* Expects what the descriptor sees, if that is known. */
-static bool expect_view(struct place at, const struct model_descriptor *fd,
-                        struct model_outcome *out)
+static bool is_current(struct place at, const struct model_descriptor *fd)
 {
-    if (fd->view == VIEW_SHARED && !is_diverged(at) && !(can_write(fd) && at.copy->is_behind)) {
-        expect_text(out, working_copy(at));
-    } else if (fd->view == VIEW_DRAFT && !fd->has_carried) {
-        expect_text(out, fd->text);
-    } else if (fd->view == VIEW_OLD) {
-        expect_text(out, fd->text);
-        out->size_min = (uint8_t)fd->sure_size;
-    } else {
-        return false;
-    }
-    return true;
-}
-
-static bool has_exact_inode(const struct model_descriptor *fd)
-{
-    return !fd->shares_inode && fd->sure_size == MODEL_ANY;
-}
-
-/* F4: reading to the end takes several calls, and the other host may store its edits between them.
- * A reader that is taken along then gets the rest of the new version. */
-static void read_across_store(struct place at, struct model_outcome *out)
-{
-    struct place there = other_host(at);
-    struct text text = out->text;
-    if (may_readers_follow(at) && there.copy->has_edits &&
-        text_size(&there.copy->edited) > text_size(&text)) {
-        text_concatenate(&text, there.copy->edited.letters + text_size(&text));
-        expect_text(out, text);
-        store_copy(there);
-    }
+    return fd->view == VIEW_SHARED && fd->news == NEWS_NONE && !is_in_conflict(at);
 }
 
 static bool call_read(struct place at, const struct model_descriptor *fd,
-                      const struct files_step *step, int choice, struct model_outcome *out)
+                      const struct files_step *step, struct model_outcome *out)
 {
-    bool has_other_reader = false; /* a writer, whose own reads may have filled the pages */
-    FOR_OPEN(at)
-    {
-        has_other_reader |= (each->flags & O_ACCMODE) == O_RDWR;
-    }
-    if (step->way == FILES_PLAIN && fd->view == VIEW_SHARED && !can_write(fd) &&
-        !has_other_reader && !at.copy->has_edits && step->offset == 0) {
-        store_copy(at); /* so that tail -f repeats nothing */
-    }
-    if ((fd->flags & O_ACCMODE) == O_WRONLY || !expect_view(at, fd, out)) {
-        return false;
-    }
-    if (step->way == FILES_PLAIN || has_exact_inode(fd)) {
-        if (choice > 0 && fd->view == VIEW_SHARED) {
-            read_across_store(at, out);
-        }
+    if (fd->view == VIEW_OLD) {
+        expect_text(out, fd->text, fd->sure_size);
         return true;
     }
-    /* The kernel does not ask for the size, so it may miss another host's appends. */
-    out->size_min = fd->sure_size < out->size_min ? fd->sure_size : out->size_min;
-    return !fd->shares_inode && !can_write(fd) && (step->way != FILES_MMAP || fd->view == VIEW_OLD);
-}
-
-static void call_fstat(struct place at, const struct model_descriptor *fd,
-                       struct model_outcome *out)
-{
-    if (fd->view == VIEW_SHARED && can_write(fd)) {
-        at.copy->is_behind = is_diverged(at);
-    }
-    bool is_newest =
-        fd->view == VIEW_DRAFT || (fd->view == VIEW_SHARED && count_open(at, VIEW_DRAFT) == 0);
-    if (is_newest || !fd->shares_inode) {
-        expect_view(at, fd, out);
-    }
-    if (!fd->is_orphan && (fd->view == VIEW_SHARED || fd->view == VIEW_DRAFT)) {
-        out->mode = at.file->has_name ? at.file->mode : MODEL_ANY;
-        out->links = at.file->has_name;
-    } else if (fd->knows_removal) {
-        out->links = 0;
-    }
-}
-
-static void change_text(struct text *text, const struct model_descriptor *fd,
-                        const struct files_step *step)
-{
-    if (step->call != FILES_WRITE) {
-        text_resize(text, step->offset);
-    } else {
-        text_write(text, fd->flags & O_APPEND ? text_size(text) : step->offset, step->letter,
-                   step->count);
-    }
-}
-
-/* F2 */
-static void carry(struct place at, const struct model_descriptor *fd, const struct files_step *step)
-{
-    FOR_OPEN(at)
-    {
-        if (each->view == VIEW_DRAFT) {
-            change_text(&each->text, fd, step);
-            each->has_carried = true;
-            limit_sure_size(each, 0);
-        }
-    }
-}
-
-/* F7: a truncation that its own descriptor fills is a replacement, which may win a conflict. */
-static void follow_truncation(struct place at, const struct model_descriptor *fd,
-                              const struct files_step *step)
-{
-    struct model_copy *copy = at.copy;
-    if (step->call != FILES_WRITE && step->offset == 0) {
-        copy->truncators |= bit_of_descriptor(at, fd);
-    }
-    if (copy->truncators & bit_of_descriptor(at, fd)) {
-        copy->is_idle_truncation = step->call == FILES_OPEN && at.file->creator < 0;
-        copy->may_win_conflict = !copy->is_idle_truncation;
-    }
-    if (step->call == FILES_OPEN && copy->is_idle_truncation) {
-        copy->appends = (struct text){ 0 };
-        FOR_OPEN(at)
-        {
-            each->has_changes &= (copy->truncators & bit_of_descriptor(at, each)) != 0;
-        }
-    }
-}
-
-static void append(struct place at, const struct model_descriptor *fd,
-                   const struct files_step *step, struct model_outcome *out)
-{
-    follow_truncation(at, fd, step);
-    text_append(&at.copy->appends, step->letter, step->count);
-    if (at.copy->has_edits) {
-        text_append(&at.copy->edited, step->letter, step->count);
-        at.copy->tail_size += step->count;
-    }
-    carry(at, fd, step);
-    bool has_editor = false; /* a lock does not cover what that one writes through another inode */
-    FOR_OPEN(at)
-    {
-        has_editor |= (each->flags & (O_ACCMODE | O_APPEND)) == O_RDWR;
-    }
-    if (fd->lock && has_exact_inode(fd) && !has_editor) {
-        expect_view(at, fd, out); /* F4: the position */
-    }
-}
-
-/* A host that is behind either has the new version by now, or loses now or later. */
-static bool edit(struct place at, struct model_descriptor *fd, const struct files_step *step,
-                 int choice, struct model_outcome *out)
-{
-    bool may_win = (fd->flags & (O_TRUNC | O_APPEND)) || step->is_fcntl || has_appends(at) ||
-                   step->call != FILES_WRITE;
-    if (is_diverged(at) || (at.copy->is_behind && (may_win || count_open(at, VIEW_DRAFT) > 0))) {
+    /* Reading to the end takes several calls, so it could get parts of two versions. */
+    bool may_mix = is_due(other_host(at)) && !has_only(other_host(at), CHANGE_APPEND);
+    if (fd->view != VIEW_SHARED || (fd->flags & O_ACCMODE) == O_WRONLY || may_mix ||
+        fd->news > (can_write(fd) ? NEWS_NONE : NEWS_APPENDED)) {
         return false;
     }
-    if (at.copy->is_behind && choice > 0) {
-        out->error = choice == 1 || (fd->flags & O_DSYNC) ? ESTALE : 0;
-        fd->has_changes = out->error == 0;
-        refuse_edits(at);
-        return true;
+    /* Local appends get their place before a reader sees them, so that tail -f repeats nothing. */
+    if (step->way == FILES_PLAIN && step->offset == 0 && has_only(at, CHANGE_APPEND) &&
+        !has_open(at, can_read_and_write)) {
+        store(at);
     }
-    at.copy->edited = working_copy(at);
-    at.copy->tail_size = 0;
-    at.copy->has_edits = true;
-    at.copy->is_behind = false;
-    at.copy->may_win_conflict |= at.copy->is_idle_truncation ? has_appends(at) : may_win;
-    follow_truncation(at, fd, step);
-    change_text(&at.copy->edited, fd, step);
-    if ((fd->flags & (O_TRUNC | O_EXCL)) != O_TRUNC && step->way != FILES_MMAP) {
-        carry(at, fd, step);
+    struct model_copy before = *at.copy;
+    if (!catch_up(at)) {
+        return false;
     }
-    FOR_OPEN(at)
-    {
-        if (each->view == VIEW_SHARED && each->sure_size != MODEL_ANY) {
-            limit_sure_size(each, text_size(&at.copy->edited));
-        }
+    /* For sendfile, the kernel does not ask for the size, so it may miss appends. */
+    bool may_be_short = step->way != FILES_PLAIN && fd->news != NEWS_NONE;
+    expect_text(out, working_copy(at), may_be_short ? fd->sure_size : MODEL_ANY);
+    if (fd->news != NEWS_NONE) {
+        *at.copy = before; /* the read need not bring the host's writers up to date */
     }
     return true;
 }
 
-/* Whether every version stays below FILES_LETTERS_MAX, whichever gets the unstored appends. */
-static bool has_room(struct place at, const struct files_step *step)
+static void call_fstat(struct place at, struct model_descriptor *fd, struct model_outcome *out)
 {
-    int room = FILES_LETTERS_MAX - step->count - text_size(&at.copy->appends) -
-               text_size(&other_host(at).copy->appends);
-    bool fits = step->offset < room && text_size(&at.file->stored) < room;
-    fits &= !at.copy->is_behind || at.file->former_size_max < room;
-    for (int i = 0; i < FILES_HOSTS; i++, at = other_host(at)) {
-        fits &= text_size(&at.copy->edited) < room;
-        FOR_OPEN(at)
-        {
-            fits &= text_size(&each->text) + text_size(&each->foreign) < room;
-            fits &= step->offset + text_size(&each->foreign) < room;
-        }
+    if (fd->view == VIEW_OLD) {
+        expect_text(out, fd->text, fd->sure_size);
+    } else if (fd->view == VIEW_SHARED && !is_diverged(at) && catch_up(at)) {
+        fd->news = fd->sure_size = 0;
+        expect_text(out, working_copy(at), MODEL_ANY);
+        out->mode = at.file->has_name ? at.file->mode : MODEL_ANY;
+        out->links = at.file->has_name;
     }
-    return fits;
+    out->links = fd->knows_removal ? 0 : out->links;
 }
 
-static bool can_change(struct place at, const struct model_descriptor *fd,
-                       const struct files_step *step)
+/* --- Writing */
+
+/* Whether every version stays within FILES_LETTERS_MAX, however the changes are merged. */
+static bool has_room(struct place at)
 {
-    struct model_outcome now = { 0 };
-    bool is_known = expect_view(at, fd, &now);
-    if (!can_write(fd) || fd->is_orphan || !has_room(at, step)) {
+    int longest = text_size(&at.file->stored), added = 0;
+    for (int host = 0; host < FILES_HOSTS; host++, at = other_host(at)) {
+        int end = 0;
+        for (int i = 0; i < at.copy->count; i++) {
+            const struct model_change *change = &at.copy->changes[i];
+            added += change->verb == CHANGE_APPEND ? change->count : 0;
+            end = change->verb == CHANGE_APPEND ? end : larger(end, change->offset + change->count);
+        }
+        longest = larger(longest, larger(end, text_size(&at.copy->base)));
+        added += count_verb(at, CHANGE_EMPTY, 0, at.copy->count) > 0 ? end : 0;
+    }
+    return longest + added <= FILES_LETTERS_MAX;
+}
+
+static bool add_change(struct place at, struct model_change change)
+{
+    if (at.copy->count == MODEL_CHANGES) {
         return false;
     }
-    if (step->call == FILES_FTRUNCATE) { /* to 0, it may count as a truncating open */
-        return is_known && step->offset != now.size_max &&
-               (step->offset > 0 || fd->view == VIEW_DRAFT || at.model->is_inplace);
+    at.copy->changes[at.copy->count++] = change;
+    FOR_OPEN(at)
+    {
+        if (each->view == VIEW_SHARED && change.verb >= CHANGE_RESIZE &&
+            change.offset < each->sure_size) {
+            each->sure_size = change.offset;
+        }
     }
-    return step->way != FILES_MMAP ||
-           (is_known && has_exact_inode(fd) && (fd->flags & (O_ACCMODE | O_APPEND)) == O_RDWR &&
-            step->offset + step->count <= now.size_max);
+    return has_room(at);
+}
+
+/* Rule 6: it removes all that any host has stored by now. `fd` is NULL for truncate(2). */
+static bool empty_file(struct place at, struct model_descriptor *fd)
+{
+    if (at.copy->news != NEWS_NONE) {
+        drop_changes(at, at.copy->count);
+        take_stored_version(at);
+    }
+    if (fd) {
+        fd->is_truncating = true;
+        fd->is_overtaken = false;
+    }
+    return add_change(at, (struct model_change){ .verb = CHANGE_EMPTY,
+                                                 .descriptor = (int8_t)(fd ? number_of(at, fd) : -1) });
+}
+
+static void report_refusal(struct place at, struct model_descriptor *fd, struct model_outcome *out)
+{
+    out->error = fd->owes_error || (is_refused(fd) && either(at)) ? ESTALE : 0;
+    fd->owes_error = false;
+}
+
+static bool call_ftruncate_to_nothing(struct place at, struct model_descriptor *fd)
+{
+    bool is_log = at.file->is_log, is_sure = has_only(at, CHANGE_APPEND);
+    if (at.copy->news == NEWS_REMOVED || is_in_conflict(at) || !empty_file(at, fd)) {
+        return false;
+    }
+    if (is_log) {
+        (is_sure ? store : may_store)(at);
+    }
+    return true;
 }
 
 static bool call_change(struct place at, struct model_descriptor *fd, const struct files_step *step,
-                        int choice, struct model_outcome *out)
+                        struct model_outcome *out)
 {
-    if (!can_change(at, fd, step)) {
+    bool is_write = step->call == FILES_WRITE, is_append = is_write && (fd->flags & O_APPEND);
+    struct text now = working_copy(at);
+    if (!can_write(fd) || has_open(at, is_refused)) {
         return false;
     }
-    take_readers_along(at, fd);
-    fd->has_changes = true;
-    if (fd->view == VIEW_DRAFT) {
-        change_text(&fd->text, fd, step);
-        fd->has_own_bytes = text_size(&fd->text) > 0;
-        fd->has_written = true;
-    } else if (step->call == FILES_WRITE && (fd->flags & O_APPEND)) {
-        append(at, fd, step, out);
-    } else if (!edit(at, fd, step, choice, out)) {
+    if (!is_write && step->offset == 0) {
+        return call_ftruncate_to_nothing(at, fd);
+    }
+    if ((!is_write && (!is_current(at, fd) || step->offset == text_size(&now))) ||
+        (is_diverged(at) && !is_append && !fd->is_truncating)) {
         return false;
     }
-    if (step->call == FILES_WRITE && ((fd->flags & O_DSYNC) || step->way == FILES_MMAP)) {
-        store_own(at, fd);
+    if (step->way == FILES_MMAP && (!is_current(at, fd) || !can_read_and_write(fd) || is_append ||
+                                    step->offset + step->count > text_size(&now))) {
+        return false;
+    }
+    /* Rule 7: two rewrites must not mix. The truncation may date from an earlier version. */
+    if (fd->is_overtaken) {
+        struct model_copy before = *at.copy;
+        if (!empty_file(at, fd)) {
+            return false;
+        }
+        if (before.news != NEWS_NONE && either(at)) {
+            at.copy->base = before.base;
+            at.copy->news = before.news;
+        }
+    }
+    struct model_change change = {
+        .verb = (int8_t)(is_append ? CHANGE_APPEND : is_write ? CHANGE_WRITE : CHANGE_RESIZE),
+        .descriptor = (int8_t)step->descriptor,
+        .offset = (uint8_t)(is_append ? 0 : step->offset),
+        .count = (uint8_t)step->count,
+        .letter = (char)(is_write ? step->letter : 0),
+        .is_rewrite = fd->is_truncating && (!is_append || either(at)),
+        .is_mapped = step->way == FILES_MMAP,
+        .is_range_locked = step->is_fcntl && fd->lock,
+    };
+    if (!add_change(at, change)) {
+        return false;
+    }
+    if (is_append && is_current(at, fd)) {
+        expect_text(out, working_copy(at), MODEL_ANY); /* the position */
+    }
+    /* The write itself may find the conflict. */
+    if ((is_write && (fd->flags & O_DSYNC)) || change.is_mapped || (is_diverged(at) && either(at))) {
+        store(at);
+        report_refusal(at, fd, out);
     }
     return true;
 }
+
+/* --- Locks: rule 8 */
 
 static bool is_locked_out(struct place at, const struct model_descriptor *fd, int lock)
 {
@@ -789,19 +693,32 @@ static bool is_locked_out(struct place at, const struct model_descriptor *fd, in
     return false;
 }
 
-/* F4 */
+/* The other descriptor of the same process, if it has this file open. */
+static struct model_descriptor *find_sibling(struct place at, int descriptor)
+{
+    struct model_descriptor *sibling = &at.model->descriptors[descriptor ^ 1];
+    return next_open(at, sibling) == sibling ? sibling : NULL;
+}
+
+/* Rules 4 and 5. A lock never loads another file that has taken the name. */
 static void bring_up_to_date(struct place at, struct model_descriptor *fd)
 {
-    if (fd->is_orphan) {
-        bool is_last = strcmp(fd->text.letters, at.file->stored.letters) == 0 && !is_dirty(at);
-        fd->view = (int8_t)(fd->view == VIEW_OLD && !is_last ? VIEW_UNKNOWN : fd->view);
-        fd->knows_removal = true;
-    } else if (fd->view != VIEW_DRAFT) {
-        fd->view = VIEW_SHARED;
-        fd->text = (struct text){ 0 };
-        fd->sure_size = MODEL_ANY;
-        fd->shares_inode &= count_open(at, MODEL_ANY) > 1;
-        at.copy->is_behind &= !can_write(fd);
+    bool is_back = fd->view != VIEW_SHARED;
+    fd->knows_removal = !at.file->has_name;
+    FOR_OPEN(at)
+    {
+        if (each->view == VIEW_OLD && !at.file->has_name) {
+            bool is_last = text_equals(&each->text, &at.file->stored) && at.copy->count == 0;
+            each->view = (int8_t)(is_last && at.copy->news == NEWS_REMOVED ? VIEW_OLD : VIEW_UNKNOWN);
+        } else if (each->view == VIEW_OLD && each != fd && is_back && either(at)) {
+            follow_again(each);
+        }
+    }
+    if (at.file->has_name) {
+        follow_again(fd);
+        if (catch_up(at)) {
+            fd->news = fd->sure_size = 0;
+        }
     }
 }
 
@@ -810,21 +727,20 @@ static bool call_lock(struct place at, struct model_descriptor *fd, const struct
                       struct model_outcome *out)
 {
     int lock = step->flags & ~LOCK_NB, access = fd->flags & O_ACCMODE;
-    if (lock == LOCK_UN) {
-        if (!fd->lock || (fd->is_orphan && can_write(fd))) {
-            return false;
-        }
-        store_own(at, fd);
-        fd->lock = 0;
-        return true;
-    }
-    if ((step->is_fcntl &&
-         (find_sibling(at, fd) || access == (lock == LOCK_EX ? O_RDONLY : O_WRONLY))) ||
-        count_open(at, VIEW_REFUSED) > 0 || lock == fd->lock ||
-        (fd->lock && fd->view == VIEW_DRAFT) ||
-        (fd->is_orphan && ((fd->flags & O_APPEND) || fd->has_changes || fd->has_carried))) {
+    if (is_in_conflict(at) || (at.copy->news == NEWS_REMOVED && at.copy->count > 0)) {
         return false;
     }
+    if (lock == LOCK_UN) {
+        bool was_locked = fd->lock;
+        store_for(at, fd);
+        fd->lock = 0;
+        return was_locked;
+    }
+    if (lock == fd->lock || (step->is_fcntl && (find_sibling(at, step->descriptor) ||
+                                                access == (lock == LOCK_EX ? O_RDONLY : O_WRONLY)))) {
+        return false;
+    }
+    may_store(at);
     bool is_held_there = is_locked_out(other_host(at), fd, lock);
     if (is_held_there || is_locked_out(at, fd, lock)) {
         out->error = EAGAIN; /* a failed upgrade may or may not keep the shared lock */
@@ -832,291 +748,251 @@ static bool call_lock(struct place at, struct model_descriptor *fd, const struct
     }
     fd->lock = (int8_t)lock;
     fd->has_locked = true;
-    take_readers_along(at, fd);
     bring_up_to_date(at, fd);
     return !(step->flags & LOCK_NB);
 }
 
-/* Whether the file's other descriptors are sure to stay with it when the draft leaves. */
-static bool leaves_others(struct place at, const struct model_descriptor *fd)
+/* --- Calls on descriptors */
+
+/* So that no script publishes a file that has lost bytes, the mount may refuse to sync or rename it. */
+static bool refuses_to_publish(struct place at, struct model_outcome *out)
 {
-    bool has_lock = false;
-    bool has_writer = false;
-    FOR_OPEN(at)
-    {
-        has_lock |= each != fd && each->lock;
-        has_writer |= each != fd && can_write(each) && !is_empty_draft(each);
-    }
-    return count_open(at, MODEL_ANY) == 1 || (has_lock && !has_writer);
+    out->error = at.copy->has_lost_bytes && either(at) ? EIO : 0;
+    return out->error != 0;
 }
 
-/* A draft whose file another host has removed or replaced is stored under the old name, unless it is
- * empty. After a rename, that is whichever name its host saw last. */
-static bool store_orphan(struct place at, const struct model_descriptor *fd)
-{
-    if (is_empty_draft(fd)) {
-        return true;
-    }
-    struct model_file *file = find_file(at.model, at.file->name);
-    file = file ? file : create_file(at.model, at.file->name);
-    if (!file || is_open_anywhere(at.model, file) || at.file->was_renamed ||
-        !leaves_others(at, fd)) {
-        return false;
-    }
-    end_empty_drafts(at);
-    FOR_OPEN(at)
-    {
-        each->knows_removal = true;
-    }
-    file->stored = fd->text;
-    file->mode = MODEL_ANY;
-    return true;
-}
-
-static bool call_close(struct place at, struct model_descriptor *fd, int choice,
-                       struct model_outcome *out)
-{
-    if (fd->view == VIEW_REFUSED) {
-        out->error = fd->has_changes || (choice > 0 && !fd->is_dropped) ? ESTALE : 0;
-        at.model->damaged_files |= out->error != 0 ? at.model->new_files & bit_of(at) : 0;
-    } else if (!fd->is_orphan) {
-        store_own(at, fd);
-    } else if (fd->view == VIEW_DRAFT && !store_orphan(at, fd)) {
-        return false;
-    }
-    if (at.file->creator == fd - at.model->descriptors) {
-        if (text_size(&at.file->stored) == 0 && count_open(at, MODEL_ANY) > 1) {
-            return false; /* an empty new file may wait for its other writers */
-        }
-        at.file->creator = -1;
-    }
-    memset(fd, 0, sizeof *fd);
-    return true;
-}
-
-static bool call_on_descriptor(struct model *model, const struct files_step *step, int choice,
+static bool call_on_descriptor(struct place at, const struct files_step *step,
                                struct model_outcome *out)
 {
-    struct model_descriptor *fd = &model->descriptors[step->descriptor];
-    struct place at = place_of(model, &model->files[fd->file], host_of(model, fd));
-    const struct model_descriptor *sibling = find_sibling(at, fd);
-    /* The opener of a draft may see either version through an older descriptor. */
-    if (fd->view == VIEW_CLOSED || !is_predictable(at, fd) ||
-        (sibling && sibling->view == VIEW_DRAFT) ||
-        (fd->view == VIEW_REFUSED && step->call != FILES_CLOSE) ||
-        (fd->is_dropped && step->call != FILES_CLOSE && step->call != FILES_FSTAT)) {
+    struct model_descriptor *fd = &at.model->descriptors[step->descriptor];
+    bool stores = step->call == FILES_FSYNC || step->call == FILES_CLOSE;
+    if (fd->view == VIEW_CLOSED || (is_refused(fd) && !stores)) {
         return false;
     }
     switch (step->call) {
     case FILES_READ:
-        return call_read(at, fd, step, choice, out);
+        return call_read(at, fd, step, out);
     case FILES_WRITE:
     case FILES_FTRUNCATE:
-        return call_change(at, fd, step, choice, out);
+        return call_change(at, fd, step, out);
     case FILES_FSTAT:
         call_fstat(at, fd, out);
         return true;
-    case FILES_FSYNC:
-        store_own(at, fd);
-        out->error = choice > 0 && !can_write(fd) && (model->damaged_files & bit_of(at)) ? EIO : 0;
-        return !fd->is_orphan;
     case FILES_LOCK:
         return call_lock(at, fd, step, out);
-    case FILES_CLOSE_DUP:
-        return !(step->is_fcntl && fd->lock);
     default:
-        return call_close(at, fd, choice, out);
+        break;
     }
+    if (step->call == FILES_FSYNC && !can_write(fd)) {
+        bool is_promised = !is_in_conflict(at) && at.copy->news != NEWS_REMOVED;
+        may_store(at);
+        refuses_to_publish(at, out);
+        return is_promised;
+    }
+    if (step->call == FILES_CLOSE_DUP && step->is_fcntl && fd->lock) {
+        return false;
+    }
+    if (writes_or_locks(fd)) {
+        store_for(at, fd);
+        report_refusal(at, fd, out);
+    }
+    if (step->call == FILES_CLOSE) {
+        memset(fd, 0, sizeof *fd);
+    }
+    return true;
 }
 
 /* --- Calls by name */
 
-static bool call_open(struct place at, const struct files_step *step, struct model_outcome *out)
+static struct model_file *find_file(struct model *model, int name)
+{
+    for (struct model_file *file = model->files; file < model->files + MODEL_FILES; file++) {
+        if (file->has_name && file->name == name) {
+            return file;
+        }
+    }
+    return NULL;
+}
+
+static struct model_file *create_file(struct place at, const struct files_step *step)
+{
+    for (int i = 0; i < MODEL_FILES; i++) {
+        at = move_to(at, &at.model->files[i], at.host);
+        if (!at.file->has_name && !has_open(at, NULL) && !has_open(other_host(at), NULL)) {
+            *at.file = (struct model_file){ .mode = 0644, .name = (int8_t)step->name, .has_name = true };
+            add_change(at, (struct model_change){ .verb = CHANGE_CREATE,
+                                                  .descriptor = (int8_t)step->descriptor });
+            return at.file;
+        }
+    }
+    return NULL;
+}
+
+/* Two hosts that create one name are the subject of names.c. */
+static bool is_visible(struct place at)
+{
+    return at.file->is_stored || at.copy->count > 0;
+}
+
+/* Whether a close would end an fcntl lock that the process holds through another descriptor. */
+static bool would_end_lock(struct place at, const struct files_step *step)
+{
+    FOR_OPEN(at)
+    {
+        if (step->is_fcntl && each->lock && number_of(at, each) / 2 == step->descriptor / 2) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool call_open(struct place at, const struct files_step *step, bool is_new,
+                      struct model_outcome *out)
 {
     struct model_descriptor *fd = &at.model->descriptors[step->descriptor];
-    const struct model_descriptor *sibling = find_sibling(at, fd);
-    bool is_new = at.file->creator == step->descriptor;
     if ((step->flags & O_EXCL) && !is_new) {
         out->error = EEXIST;
         return true;
     }
-    if (count_open(at, VIEW_REFUSED) > 0 ||
-        (sibling && (sibling->view == VIEW_DRAFT || (step->is_fcntl && sibling->lock)))) {
+    bool is_up_to_date = catch_up(at);
+    if (is_in_conflict(at) || would_end_lock(at, step)) {
         return false;
     }
     fd->view = VIEW_SHARED;
     fd->file = (int8_t)(at.file - at.model->files);
     fd->flags = step->flags;
-    fd->sure_size = is_diverged(at) ? 0 : MODEL_ANY;
-    bool truncates = (step->flags & O_TRUNC) && !is_new;
-    if (truncates && !at.model->is_inplace) {
-        fd->view = VIEW_DRAFT;
-        fd->takes_appends = (step->flags & O_APPEND) != 0;
-        FOR_OPEN(at)
-        {
-            each->shares_inode |= count_open(at, MODEL_ANY) > 1;
-        }
-        return at.file->creator < 0;
+    fd->news = is_up_to_date ? NEWS_NONE : NEWS_EDITED;
+    if (is_new) { /* O_EXCL needs a store, and no close would store a reader's file */
+        ((step->flags & O_EXCL) || !can_write(fd) ? store : may_store)(at);
+        return true;
     }
-    if (at.copy->is_behind && !is_diverged(at)) {
-        at.model->new_files &= ~bit_of(at);
-    }
-    at.copy->is_behind = is_diverged(at);
-    fd->has_changes = truncates;
-    if (truncates && !edit(at, fd, step, 0, out)) {
+    if ((step->flags & O_TRUNC) && !empty_file(at, fd)) {
         return false;
     }
-    if (truncates && (step->flags & O_APPEND) && at.file->creator < 0) {
-        store_copy(at); /* F7 */
+    if ((step->flags & O_TRUNC) && (step->flags & O_APPEND)) {
+        (at.file->is_stored ? store : may_store)(at);
     }
     return true;
 }
 
-/* FILES_STAT and FILES_CAT */
-static bool call_look(struct place at, const struct files_step *step, int choice,
-                      struct model_outcome *out)
+static bool call_truncate(struct place at, const struct files_step *step)
 {
-    struct model_descriptor reader = { .view = VIEW_SHARED, .sure_size = MODEL_ANY };
-    const struct model_descriptor *draft = find_draft(at, step->descriptor / 2);
-    if (draft) {
-        reader = *draft;
-        reader.flags = O_RDONLY;
+    struct model_change change = { CHANGE_RESIZE, -1, .offset = (uint8_t)step->offset };
+    if (!catch_up(at)) {
+        return false;
     }
-    if (step->call == FILES_STAT) {
-        call_fstat(at, &reader, out);
-        return true;
+    struct text now = working_copy(at);
+    if (step->offset == text_size(&now) ||
+        !(step->offset == 0 ? empty_file(at, NULL) : add_change(at, change))) {
+        return false;
     }
-    FOR_OPEN(at)
-    {
-        if (step->is_fcntl && each->lock && process_of(at.model, each) == step->descriptor / 2) {
-            return false; /* a disk would release the lock at close */
-        }
-    }
-    return call_read(at, &reader, step, choice, out);
+    store(at);
+    return true;
 }
 
-static bool make_orphans(struct place at)
-{
-    keep_versions(at, NULL);
-    if (at.copy->has_edits) {
-        refuse_edits(at);
-    }
-    FOR_OPEN(at)
-    {
-        if (each->view == VIEW_DRAFT && each->lock && text_size(&each->text) > 0) {
-            return false; /* a pid file could come back at any time */
-        }
-        each->is_orphan = true;
-        each->view = (int8_t)(each->view == VIEW_SHARED ? VIEW_UNKNOWN : each->view);
-    }
-    return !has_appends(at) && !at.file->is_unknown;
-}
-
-/* On the host that removes it, a file stays usable as on a disk, if that host is up to date. */
+/* On the host that removes it, a file stays usable as on a disk, but it gets no more news. */
 static bool remove_name(struct place at)
 {
+    if (!is_visible(at) || is_diverged(at) || is_in_conflict(at)) {
+        return false;
+    }
+    may_store(at);
+    take_news(other_host(at), NEWS_REMOVED, NULL);
+    take_stored_version(at);
     at.file->has_name = false;
     FOR_OPEN(at)
     {
-        each->is_orphan = each->view == VIEW_OLD || each->view == VIEW_UNKNOWN;
+        if (each->view == VIEW_SHARED && each->news != NEWS_NONE) {
+            each->view = VIEW_UNKNOWN;
+        }
     }
-    if (at.copy->is_behind && (count_open(at, VIEW_DRAFT) > 0 || !make_orphans(at))) {
-        return false;
-    }
-    return count_open(at, VIEW_REFUSED) == 0 && make_orphans(other_host(at));
+    return true;
 }
 
-static bool call_rename(struct place at, int new_name)
+static bool call_rename(struct place at, int new_name, struct model_outcome *out)
 {
     struct model_file *target = find_file(at.model, new_name);
-    if (target) {
-        struct place replaced = place_of(at.model, target, at.host);
-        if (target == at.file || at.file->creator >= 0 || !is_predictable(replaced, NULL) ||
-            !remove_name(replaced)) {
-            return false;
-        }
-    }
-    at.file->name = (int8_t)new_name;
-    at.file->was_renamed = true;
-    return count_open(at, VIEW_REFUSED) == 0; /* or the rename may report the conflict */
-}
-
-static bool call_by_name(struct model *model, const struct files_step *step, int choice,
-                         struct model_outcome *out)
-{
-    const struct model_descriptor *fd = &model->descriptors[step->descriptor];
-    struct model_file *file = find_file(model, step->name);
-    if (step->call == FILES_OPEN && fd->view != VIEW_CLOSED) {
+    if (is_in_conflict(at) || target == at.file) {
         return false;
     }
-    if (!file && step->call == FILES_OPEN && (step->flags & O_CREAT)) {
-        file = create_file(model, step->name);
-        if (!file) {
-            return false;
-        }
-        file->creator = (int8_t)step->descriptor;
-        model->new_files |= bit_of(place_of(model, file, host_of(model, fd)));
-    }
-    if (!file) {
-        out->error = ENOENT;
+    if (refuses_to_publish(at, out)) {
         return true;
     }
-    struct place at = place_of(model, file, host_of(model, fd));
-    if (!is_predictable(at, fd)) {
+    (at.file->is_stored ? may_store : store)(at);
+    at.file->name = (int8_t)new_name;
+    return !target || remove_name(move_to(at, target, at.host));
+}
+
+static bool call_by_name(struct place at, const struct files_step *step, struct model_outcome *out)
+{
+    struct model_descriptor reader = { .view = VIEW_SHARED };
+    struct model_file *file = find_file(at.model, step->name);
+    bool is_new = !file && step->call == FILES_OPEN && (step->flags & O_CREAT);
+    if (step->call == FILES_OPEN && at.model->descriptors[step->descriptor].view != VIEW_CLOSED) {
+        return false;
+    }
+    file = is_new ? create_file(at, step) : file;
+    if (!file) {
+        out->error = ENOENT;
+        return !is_new;
+    }
+    at = move_to(at, file, at.host);
+    if (!is_visible(at)) {
         return false;
     }
     switch (step->call) {
     case FILES_OPEN:
-        return call_open(at, step, out);
-    case FILES_CHMOD:
-        /* Bits that would expose the old contents wait for their replacement. */
-        if ((file->mode == MODEL_ANY || (step->flags & ~file->mode & 044)) &&
-            (count_open(at, VIEW_DRAFT) > 0 ||
-             (model->is_inplace && (at.copy->has_edits || count_open(at, VIEW_REFUSED) > 0)))) {
-            return false;
-        }
-        file->mode = (int16_t)step->flags; /* F5 */
+        return call_open(at, step, is_new, out);
+    case FILES_STAT:
+        call_fstat(at, &reader, out);
         return true;
+    case FILES_CHMOD:
+        file->mode = (int16_t)step->flags;
+        may_store(at);
+        return !is_in_conflict(at);
+    case FILES_TRUNCATE:
+        return call_truncate(at, step);
     case FILES_RENAME:
-        if (find_draft(at, step->descriptor / 2)) {
-            finish_draft(at, find_draft(at, step->descriptor / 2));
-        }
-        if (choice > 0 && (model->damaged_files & bit_of(at))) {
-            out->error = EIO; /* F6 */
-            return true;
-        }
-        return call_rename(at, step->new_name);
+        return call_rename(at, step->new_name, out);
     case FILES_UNLINK:
         return remove_name(at);
     default:
-        return call_look(at, step, choice, out);
+        return !would_end_lock(at, step) && call_read(at, &reader, step, out);
     }
 }
 
-bool model_call(struct model *model, const struct files_step *step, int choice,
-                struct model_outcome *out)
+/* Rule 3 */
+static void call_sleep(struct place at, const struct files_step *step)
 {
-    *out = (struct model_outcome){ .size_max = MODEL_ANY, .mode = MODEL_ANY, .links = MODEL_ANY };
-    if (step->call == FILES_SLEEP) {
-        return true;
-    }
-    return step->call < FILES_SLEEP ? call_by_name(model, step, choice, out)
-                                    : call_on_descriptor(model, step, choice, out);
-}
-
-bool model_drops_draft(const struct model *model, const struct files_step *step)
-{
-    struct model next = *model;
-    struct model_outcome outcome;
-    const struct model_descriptor *fd = &model->descriptors[step->descriptor];
-    if (step->call == FILES_CLOSE && fd->view == VIEW_REFUSED && fd->is_dropped) {
-        return true;
-    }
-    model_call(&next, step, 0, &outcome);
-    for (int i = 0; i < FILES_DESCRIPTORS; i++) {
-        if (is_overtaken_draft(&model->descriptors[i]) && next.descriptors[i].view != VIEW_DRAFT) {
-            return true;
+    for (int i = 0; i < MODEL_FILES; i++) {
+        at = move_to(at, &at.model->files[i], 0);
+        at = at.copy->count > 0 && either(at) ? other_host(at) : at;
+        for (int host = 0; host < FILES_HOSTS; host++, at = other_host(at)) {
+            if (step->flags == FILES_SLEEP_LONG || has_only(at, CHANGE_APPEND)) {
+                store(at);
+            }
         }
     }
-    return false;
+}
+
+bool model_call(struct model *model, const struct files_step *step, struct model_choice *choice,
+                struct model_outcome *out)
+{
+    struct place at = move_to((struct place){ .model = model, .choice = choice },
+                              &model->files[model->descriptors[step->descriptor].file],
+                              step->descriptor / 2 % model->host_count);
+    *out = (struct model_outcome){ .size_max = MODEL_ANY, .mode = MODEL_ANY, .links = MODEL_ANY };
+    if (step->call == FILES_SLEEP) {
+        call_sleep(at, step);
+    } else if (!(step->call < FILES_SLEEP ? call_by_name : call_on_descriptor)(at, step, out)) {
+        return false;
+    }
+    /* Without a writer, the version that a host has makes no difference. This merges states. */
+    for (int i = 0; i < MODEL_FILES * FILES_HOSTS; i++) {
+        at = move_to(at, &model->files[i / FILES_HOSTS], i % FILES_HOSTS);
+        if (at.copy->news != NEWS_NONE && !has_open(at, can_write)) {
+            take_stored_version(at);
+        }
+    }
+    return true;
 }

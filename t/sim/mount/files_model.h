@@ -1,4 +1,5 @@
-/* What the manual promises about open files, as a state machine. See files_model.c. */
+/* The mount's rules for open files, as a state machine. See files_model.c. States are compared as
+ * bytes, so everything that is not in use is zero. */
 #ifndef SIM_MOUNT_FILES_MODEL_H
 #define SIM_MOUNT_FILES_MODEL_H
 
@@ -6,81 +7,84 @@
 
 enum {
     MODEL_FILES = 6,
+    MODEL_CHANGES = 8, /* of one host in one file, until they are stored */
     MODEL_ANY = -1,    /* no promise about this number */
-    MODEL_CHOICES = 3, /* the most outcomes that one call has in one state */
-    MODEL_COPIES = MODEL_FILES * FILES_HOSTS,
-    MODEL_EVENTS = FILES_DESCRIPTORS + 2 * MODEL_COPIES,
+    MODEL_EVENTS = MODEL_FILES * FILES_HOSTS * (MODEL_CHANGES + 1),
+    MODEL_TICK_US = 2 * 1000 * 1000,
 };
 
-/* Padded with NUL, because states are compared as bytes. */
 struct text {
     char letters[FILES_LETTERS_MAX + 1];
 };
 
-/* One host's working copy of a file. */
+/* What other hosts have done to a file since some moment. The highest value counts. */
+enum model_news { NEWS_NONE, NEWS_APPENDED, NEWS_EDITED, NEWS_REWRITTEN, NEWS_REMOVED };
+
+enum model_verb { CHANGE_CREATE, CHANGE_APPEND, CHANGE_WRITE, CHANGE_RESIZE, CHANGE_EMPTY };
+
+struct model_change {
+    int8_t verb;
+    int8_t descriptor; /* -1: truncate(2) */
+    uint8_t offset, count;
+    char letter;
+    bool is_rewrite; /* its descriptor's truncation was not stored yet */
+    bool is_mapped;
+    bool is_range_locked;
+};
+
+/* One host's working copy of a file: a stored version, and the changes since. */
 struct model_copy {
-    struct text edited;  /* all contents, if has_edits */
-    struct text appends; /* not stored yet */
-    uint16_t truncators; /* F7: a bit for each descriptor whose truncation is not stored */
-    bool is_idle_truncation; /* F7: the last one came from an open, and none of them has written */
-    uint8_t tail_size;   /* the letters appended since the last edit, if has_edits */
-    bool has_edits;
-    bool is_behind; /* another host has stored something that writers here need not see yet */
-    bool may_win_conflict; /* the edits may be merged, or may replace the file */
+    struct text base;
+    struct model_change changes[MODEL_CHANGES];
+    uint8_t count;
+    uint8_t ticks; /* since the first change */
+    uint8_t news;  /* since `base` */
+    bool has_lost_bytes;
 };
 
 struct model_file {
     struct text stored;
     struct model_copy copies[FILES_HOSTS];
-    int16_t former_size_max; /* of the versions that a host which is behind may still append to */
     int16_t mode;
-    int8_t name;    /* the last one, if it has none */
-    int8_t creator; /* the descriptor that has yet to store the new file, or -1 */
-    bool was_renamed;
+    int8_t name;
     bool has_name;
-    bool is_unknown; /* something has happened to it that the manual leaves open */
+    bool is_stored; /* else only its creator's host knows it */
+    bool is_log;    /* the last store was an append */
 };
 
 enum model_view {
     VIEW_CLOSED,
     VIEW_SHARED,  /* its host's working copy */
-    VIEW_DRAFT,   /* `text` */
     VIEW_OLD,     /* `text`, the version that a reader keeps */
     VIEW_UNKNOWN, /* no promise until it takes a lock */
-    VIEW_REFUSED, /* its host has lost a conflict; it is only closed */
+    VIEW_REFUSED, /* its host has lost a conflict; it is only synced and closed */
 };
 
 struct model_descriptor {
     struct text text;
-    struct text foreign; /* what other hosts have appended since its truncation */
     int32_t flags;
     int8_t view, file;
-    int8_t lock; /* 0, LOCK_SH or LOCK_EX */
-    /* The size before the first change that its kernel inode may have missed, or MODEL_ANY. */
-    int8_t sure_size;
+    int8_t lock;        /* 0, LOCK_SH or LOCK_EX */
+    uint8_t news;       /* since its last open, fstat or lock */
+    uint8_t sure_size;  /* with news: the size before them */
     bool has_locked;    /* ever */
-    bool has_changes;   /* that are not stored; with VIEW_REFUSED, it must get ESTALE */
-    bool has_carried;   /* others' changes have reached its draft */
-    bool has_own_bytes; /* it has put something in its draft */
-    bool has_written;   /* it has written to its draft or resized it, even to nothing */
-    bool is_overtaken;  /* the other host has written the file since its open */
-    bool takes_appends; /* its draft gets `foreign` when it is finished */
-    bool is_dropped;    /* its truncation has given way; it is only examined and closed */
-    bool is_orphan;     /* its file has lost its name, and its host may lack the last version */
-    bool knows_removal; /* it has taken a lock since then */
-    bool shares_inode;  /* perhaps with a descriptor of another version */
+    bool is_truncating; /* it has emptied the file, and that is not stored */
+    bool is_overtaken;  /* that truncation has given way to another host's rewrite */
+    bool owes_error;    /* its changes were refused, and no call has said so yet */
+    bool knows_removal; /* it has taken a lock since its file lost its name */
 };
 
-/* Zeroed but for the first two members, it is an empty directory. */
+/* Zeroed but for the first member, it is an empty directory. */
 struct model {
-    int16_t host_count;
-    int16_t is_inplace;
+    int32_t host_count;
     struct model_file files[MODEL_FILES];
     struct model_descriptor descriptors[FILES_DESCRIPTORS];
-    /* F6: a bit for each file on each host. They only allow one more outcome, so states that differ
-     * in nothing else are merged. They must come last. */
-    uint32_t new_files; /* created there; not rewritten, nor opened in another host's version */
-    uint32_t damaged_files;
+};
+
+/* Selects one of the results that the rules allow. The model reads one bit at each point where
+ * there are two. Start with zeros, and advance with model_next_choice. */
+struct model_choice {
+    unsigned bits, used;
 };
 
 /* What a call must return. */
@@ -92,19 +96,19 @@ struct model_outcome {
     struct text text; /* a read returns a part of it */
 };
 
-/* Applies a call. Where the manual allows several outcomes, `choice` selects one. Returns false,
- * and leaves the model unusable, if the call is impossible or the manual promises nothing. */
-bool model_call(struct model *model, const struct files_step *step, int choice,
+/* Call it after the choice was used. Returns false if that was the last one. */
+bool model_next_choice(struct model_choice *choice);
+
+/* Applies a call. Returns false, and leaves the model unusable, if the call is impossible or the
+ * rules promise nothing. */
+bool model_call(struct model *model, const struct files_step *step, struct model_choice *choice,
                 struct model_outcome *out);
 
-/* Applies one of the MODEL_EVENTS stores that a mount may make at any time. Returns false, and
- * changes nothing, if there is nothing to store. */
-bool model_store_in_background(struct model *model, int event);
+/* Applies one of the MODEL_EVENTS things that a mount may do by itself. Returns false, and changes
+ * nothing, if that one is not possible now. */
+bool model_background(struct model *model, int event, struct model_choice *choice);
 
-/* Whether the step would store a truncation that must give way to another host's write. */
-bool model_drops_draft(const struct model *model, const struct files_step *step);
-
-/* Whether the state is still possible after FILES_SLEEP. */
-bool model_has_stored_appends(const struct model *model);
+/* Call it whenever the clock passes a multiple of MODEL_TICK_US. */
+void model_tick(struct model *model);
 
 #endif

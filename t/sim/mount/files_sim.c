@@ -12,6 +12,7 @@ enum {
     SEQUENCES = 12, /* in a run */
     REPLAYS_MAX = 300,
     SLEEP_US = SECOND_US, /* 100 ms until the store begins, and time for a slow recall */
+    LONG_SLEEP_US = 5 * SECOND_US + SLEEP_US,
     HANG_US = 20 * SECOND_US,
     FREED_US = WORKLOAD_KEEP_REPLACED_MS * 1000 + SECOND_US, /* then only held chunks are left */
 };
@@ -92,6 +93,8 @@ static int make_call(struct director *director, struct vfs_process *process)
         return vfs_stat(process, path, &director->result->attr);
     case FILES_CHMOD:
         return vfs_chmod(process, path, (mode_t)step->flags);
+    case FILES_TRUNCATE:
+        return vfs_truncate(process, path, (off_t)step->offset * step->unit_bytes);
     case FILES_RENAME:
         return vfs_rename(process, path, new_path, 0);
     case FILES_UNLINK:
@@ -99,7 +102,7 @@ static int make_call(struct director *director, struct vfs_process *process)
     case FILES_CAT:
         return cat(director, process, path);
     case FILES_SLEEP:
-        fiber_sleep(&process->fiber, SLEEP_US);
+        fiber_sleep(&process->fiber, step->flags == FILES_SLEEP_LONG ? LONG_SLEEP_US : SLEEP_US);
         return 0;
     case FILES_READ:
         return read_to_end(file, step, director->result);
@@ -171,9 +174,9 @@ static void driver_call(struct files_driver *driver, const struct files_step *st
     }
 }
 
-static void driver_wait(struct files_driver *driver, unsigned for_us)
+static uint64_t driver_now_us(struct files_driver *driver)
 {
-    fiber_sleep(&the_director.actor->process.fiber, for_us);
+    return run_now_us(the_director.actor->run);
 }
 
 void files_direct(struct fiber *fiber)
@@ -182,11 +185,10 @@ void files_direct(struct fiber *fiber)
     const struct world_options *options = actor->run->world->options;
     the_director.actor = actor;
     the_director.driver = (struct files_driver){ .host_count = FILES_HOSTS,
-                                                 .is_inplace = actor->run->is_inplace,
                                                  .can_sleep = true,
                                                  .begin = driver_begin,
                                                  .call = driver_call,
-                                                 .wait = driver_wait };
+                                                 .now_us = driver_now_us };
     /* A trace should end at the mismatch, without the replays. */
     int replays_max = options->trace ? 0 : REPLAYS_MAX;
     for (uint64_t i = 0; i < SEQUENCES; i++) {
