@@ -10,10 +10,10 @@ use Test::More;
 use Cairn::Sim qw(sim_passes);
 
 sim_passes('simfs', 'the linearizability checker agrees with an exhaustive search', '--self-test');
-sim_passes('simfs', 'the scripted races',                             qw(--seed 99 --no-recipe));
-sim_passes('simfs', "also with the guides' options",                  qw(--seed 99 --recipe));
-sim_passes('simfs', 'open files follow their model',                  qw(--seed 5 --no-recipe));
-sim_passes('simfs', "also with the guides' options",                  qw(--seed 25 --recipe));
+sim_passes('simfs', 'the scripted races',                             qw(--seed 99 --hard));
+sim_passes('simfs', 'also with -o soft',                              qw(--seed 99 --soft));
+sim_passes('simfs', 'open files follow their model',                  qw(--seed 25 --hard));
+sim_passes('simfs', 'also with -o soft',                              qw(--seed 5 --soft));
 sim_passes('simfs', 'published trees are complete with -o writeback', '--seed', 20);
 sim_passes('simfs', 'removed files are gone with -o defer_unlink',    '--seed', 8);
 

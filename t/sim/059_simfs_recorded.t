@@ -11,11 +11,9 @@ use Cairn::Sim qw(recorded_seeds_pass sim_passes);
 
 recorded_seeds_pass('simfs', 't/sim/mount/seeds.txt');
 
-sim_passes('simfs', 'a repeated open meets a rename on its own host', qw(--seed 1736 --like 63997 --no-recipe));
-sim_passes('simfs', 'open files follow their model',                  qw(--no-recipe --seed), $_) for 15, 35, 45;
-sim_passes('simfs', 'also with -o inplace',                           qw(--no-recipe --seed 125));
-sim_passes('simfs', 'also in chunks, with kept pages',                qw(--no-recipe --seed), $_) for 65, 135, 275;
-sim_passes('simfs', "also with the guides' options",                  qw(--recipe --seed), $_) for 15, 65;
+sim_passes('simfs', 'a repeated open meets a rename on its own host', qw(--seed 1736 --like 63997 --soft));
+sim_passes('simfs', 'open files follow their model',                  '--seed', $_) for 15, 35, 45, 55, 75, 125;
+sim_passes('simfs', 'also in chunks, with kept pages',                '--seed', $_) for 65, 135, 205, 275;
 sim_passes('simfs', 'the workloads pass with files in chunks',        '--seed', $_) for 17, 67, 117;
 sim_passes('simfs', 'published trees are complete with -o writeback', '--seed', $_) for 40, 60;
 sim_passes('simfs', 'removed files are gone with -o defer_unlink',    qw(--like 28 --first 1 --seeds 4));

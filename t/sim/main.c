@@ -3,7 +3,7 @@
  *   sim [--seed N [--trace]] [--seeds N] [--seconds N] [--first N] [--jobs N]
  *       [--cpu SECONDS] [--patience SECONDS] [--bias none|reigns|leaders|images|scans|disks|cutoff|logs|txns|snapshots|watches|expiry|chunks|history]
  *       [--like SEED] [--twice] [--trouble SECONDS] [--least SECONDS] [--damage] [--break-sync] [--expect-violation]
- *       [--partitions 1|2|4|8] [--cold] [--gather] [--recipe | --no-recipe]
+ *       [--partitions 1|2|4|8] [--cold] [--gather] [--hard | --soft]
  *   sim --calendar DAYS [--seed N] [--seeds N] …
  *   sim --dates [--cold] [--seed N] [--seeds N] …
  *   sim --recover [--partitions 1|2|4|8] [--seed N] [--seeds N] …
@@ -15,7 +15,7 @@
  * --recover: each run loses nodes for good, and recovers the others (recovery/drill.c).
  * --cold: all runs have cold reads (world/world_cold.c).
  * --gather: in all runs the primaries are gathered and spread (world/world_gather.c).
- * --recipe, --no-recipe: in simfs, all runs or none have the guides' mount options (mount/README.md).
+ * --soft, --hard: in simfs, all runs or none mount with -o soft,norecover (mount/README.md).
  * --like: all runs get the nodes, settings, workloads and kinds of faults of that seed.
  * --partitions: all runs have so few, except with the biases `health` and `replicas`.
  * --trouble: how long faults strike, virtual, in place of what is drawn; --least: no run is shorter, in
@@ -145,12 +145,12 @@ static const char *replay_flags(const struct arguments *arguments, char *out, si
     }
     bool has_any = world->break_sync || world->damage || trouble[0] || least[0] || bias[0] ||
                    like[0] || few[0] || world->skip || world->cold || world->gather ||
-                   world->recipe != RECIPE_DRAWN;
-    static const char *const recipes[] = {
-        [RECIPE_DRAWN] = "", [RECIPE_ALWAYS] = " --recipe", [RECIPE_NEVER] = " --no-recipe"
+                   world->mounts != MOUNTS_DRAWN;
+    static const char *const mounts[] = {
+        [MOUNTS_DRAWN] = "", [MOUNTS_HARD] = " --hard", [MOUNTS_SOFT] = " --soft"
     };
     snprintf(out, size, "%s%s%s%s%s%s%s%s%s%s%s%s%s%s", has_any ? " SIM_FLAGS='" : "",
-             recipes[world->recipe], world->gather ? " --gather" : "", world->cold ? " --cold" : "",
+             mounts[world->mounts], world->gather ? " --gather" : "", world->cold ? " --cold" : "",
              world->break_sync ? " --break-sync" : "", world->damage ? " --damage" : "", trouble,
              least, bias, like, few, world->skip ? " --skip " : "", world->skip ? world->skip : "",
              has_any ? "'" : "");
@@ -379,7 +379,7 @@ static int usage(void)
         "           [--cpu SECONDS] [--patience SECONDS] [--bias NAME] [--cold] [--gather]\n"
         "           [--like SEED] [--twice] [--trouble SECONDS] [--least SECONDS] [--damage]\n"
         "           [--break-sync] [--expect-violation] [--skip RULE,...] [--partitions 1|2|4|8]\n"
-        "           [--recipe | --no-recipe]\n"
+        "           [--hard | --soft]\n"
         "       sim --calendar DAYS [--seed N] [--seeds N]\n"
         "       sim --dates [--cold] [--seed N] [--seeds N]\n"
         "       sim --recover [--partitions 1|2|4|8] [--seed N] [--seeds N]\n"
@@ -434,8 +434,8 @@ static int parse(int argc, char **argv, struct arguments *arguments)
                                              { "damage", no_argument, NULL, 'm' },
                                              { "cold", no_argument, NULL, 'C' },
                                              { "gather", no_argument, NULL, 'G' },
-                                             { "recipe", no_argument, NULL, 'M' },
-                                             { "no-recipe", no_argument, NULL, 'N' },
+                                             { "hard", no_argument, NULL, 'M' },
+                                             { "soft", no_argument, NULL, 'N' },
                                              { "break-sync", no_argument, NULL, 'b' },
                                              { "expect-violation", no_argument, NULL, 'e' },
                                              { "self-test", optional_argument, NULL, 'x' },
@@ -511,10 +511,10 @@ static int parse(int argc, char **argv, struct arguments *arguments)
             arguments->world.gather = true;
             break;
         case 'M':
-            arguments->world.recipe = RECIPE_ALWAYS;
+            arguments->world.mounts = MOUNTS_HARD;
             break;
         case 'N':
-            arguments->world.recipe = RECIPE_NEVER;
+            arguments->world.mounts = MOUNTS_SOFT;
             break;
         case 'C':
             arguments->world.cold = true;

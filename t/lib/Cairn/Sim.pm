@@ -19,7 +19,7 @@ sub sim_passes {
     return $out;
 }
 
-my $OPTION = qr/--(?:damage|recover|twice|recipe|no-recipe)|--(?:trouble|least|like|calendar) \d+|--bias [a-z]+/;
+my $OPTION = qr/--(?:damage|recover|twice|hard|soft)|--(?:trouble|least|like|calendar) \d+|--bias [a-z]+/;
 
 # Returns { arguments, note } for each line "SEED [OPTION...] NOTE" of a file. Dies on any other
 # line that is no comment, because a seed without its options is a different run.

@@ -1,8 +1,7 @@
 #!/usr/bin/perl
 # Shows that open files follow the manual's rules: random calls by several processes agree with the
 # model in t/sim/mount/files_model.c. The model is first compared with the local disk, with which it
-# must agree for one host and -o inplace. The mounts have the guides' options, and then the default
-# ones. SEEDS and FIRST select more or other sequences.
+# must agree for one host. SEEDS and FIRST select more or other sequences.
 #
 # Tier: slow
 use strict;
@@ -26,25 +25,22 @@ sub agrees {
 }
 
 my $disk = tempdir(CLEANUP => 1);
-my $out = agrees('the model of -o inplace agrees with a disk', '--inplace', $first, 50 + $seeds, $disk);
+my $out = agrees('the model agrees with a disk', $first, 50 + $seeds, $disk);
 like($out, qr/^checked:(?: \S+=[1-9]\d*)+$/m, 'in every kind of call');
-like((check(1, 20, $disk))[1], qr/^mismatch.*\n(?:  .*\n){1,9}  expected/m,
-    'a disk has no drafts, and the checker shows that in a few calls');
+like((check(1, 20, $disk, $disk))[1], qr/^mismatch.*\n(?:  .*\n){1,9}  expected/m,
+    'one disk does not behave like two hosts, and the checker shows that in a few calls');
 
 SKIP: {
     skip 'no /dev/fuse here', 1 unless -e '/dev/fuse';
     my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 16)]);
     my @old_kernel = ('env', "LD_PRELOAD=$build/t/kernel_shim.so", 'SHIM_NO_DIRECT_MMAP=1');
-    my @drafts     = (without => 'hard,inplace,nowait,recover: the default options are released too');
     for my $case ([ 'two hosts', 'ac' ], [ 'two hosts without caches', 'noac' ],
-        [ 'two hosts that cannot map direct files', 'ac', launcher => \@old_kernel ],
-        [ 'two hosts with drafts', 'ac', @drafts ], [ 'drafts without caches', 'noac', @drafts ],
-        [ 'drafts that cannot be mapped directly', 'ac', @drafts, launcher => \@old_kernel ])
+        [ 'two hosts that cannot map direct files', 'ac', launcher => \@old_kernel ])
     {
         my ($name, $options, %settings) = @$case;
         my @mounts =
             map { Cairn::Mount->new(source => $cluster->endpoints, options => "$options,timeout=50s", %settings) } 1, 2;
-        agrees($name, $settings{without} ? () : '--inplace', $first, $seeds, map { $_->root } @mounts);
+        agrees($name, $first, $seeds, map { $_->root } @mounts);
         is($_->unmount, 0, 'umount') for @mounts;
         $first += $seeds;
     }

@@ -453,7 +453,8 @@ static void may_store(struct place at)
     }
 }
 
-/* Rule 2. A descriptor that has changed nothing may leave the store to those that have. */
+/* Rule 2. A descriptor that has changed nothing may leave the store to those that have. A mere
+ * reader must, or each cat would publish half of a rewrite. */
 static void store_for(struct place at, const struct model_descriptor *fd)
 {
     for (int i = 0; i < at.copy->count; i++) {
@@ -461,7 +462,9 @@ static void store_for(struct place at, const struct model_descriptor *fd)
             store(at);
         }
     }
-    may_store(at);
+    if (writes_or_locks(fd)) {
+        may_store(at);
+    }
 }
 
 /* Rule 4. Returns whether the host now has one version, which includes all that is stored. */
@@ -792,10 +795,8 @@ static bool call_on_descriptor(struct place at, const struct files_step *step,
     if (step->call == FILES_CLOSE_DUP && step->is_fcntl && fd->lock) {
         return false;
     }
-    if (writes_or_locks(fd)) {
-        store_for(at, fd);
-        report_refusal(at, fd, out);
-    }
+    store_for(at, fd);
+    report_refusal(at, fd, out);
     if (step->call == FILES_CLOSE) {
         memset(fd, 0, sizeof *fd);
     }
@@ -862,8 +863,10 @@ static bool call_open(struct place at, const struct files_step *step, bool is_ne
     fd->file = (int8_t)(at.file - at.model->files);
     fd->flags = step->flags;
     fd->news = is_up_to_date ? NEWS_NONE : NEWS_EDITED;
-    if (is_new) { /* O_EXCL needs a store, and no close would store a reader's file */
-        ((step->flags & O_EXCL) || !can_write(fd) ? store : may_store)(at);
+    if (is_new) {
+        if (step->flags & O_EXCL) {
+            store(at); /* rule 8 */
+        }
         return true;
     }
     if ((step->flags & O_TRUNC) && !empty_file(at, fd)) {

@@ -148,8 +148,7 @@ static struct machine_daemon *add_daemon(struct machine *machine)
     }
     char error[MOUNT_OPTIONS_ERROR_MAX];
     snprintf(daemon->option_text, sizeof daemon->option_text, "%s%s",
-             machine->has_recipe ? "hard,inplace,nowait,recover," : "soft,norecover,",
-             machine->options);
+             machine->is_soft ? "soft,norecover," : "", machine->options);
     char *argv[] = { "cairn-fuse", "-o", daemon->option_text, machine->source, "/mnt", NULL };
     CHECK(mount_options_parse(5, argv, &daemon->options, error));
     return daemon;
@@ -178,7 +177,7 @@ static void start_daemon(struct machine *machine, struct machine_daemon *daemon)
     uint32_t timeout_ms = mount_setup_timeout_ms(&daemon->options);
     mount_setup(mount, machine_open_client(machine, daemon->options.endpoints, timeout_ms),
                 &daemon->options);
-    mount->is_inplace = strstr(daemon->option_text, "inplace") != NULL;
+    mount->is_inplace = true;
     if (machine->chunk_bytes > 0) {
         mount->pool.budget.chunk_bytes = machine->chunk_bytes;
         mount->pool.budget.array_bytes_max = machine->whole_bytes;

@@ -21,7 +21,7 @@ struct machine {
     char source[300], options[64];      /* of the command line */
     uint32_t jiffy_us, preempted_every; /* see vfs_config */
     uint32_t store_delay_us;            /* before and after each FUSE_NOTIFY_STORE */
-    bool has_recipe;                    /* the guides' options come before `options` */
+    bool is_soft;                       /* soft,norecover come before `options` */
     bool is_linux_6_1;
     size_t names_max;         /* in the cache */
     bool stages_transactions; /* as if they were large */

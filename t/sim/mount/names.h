@@ -41,7 +41,7 @@ struct group {
     uint64_t moved_us;
     uint64_t truncated_us[RUN_MACHINES_MAX]; /* when a host's last truncate(2) ended */
     uint32_t truncating[RUN_MACHINES_MAX];   /* in progress or with an unknown outcome */
-    uint64_t rewritten_us[RUN_MACHINES_MAX]; /* -o inplace: when a host's last `>` ends or ended */
+    uint64_t rewritten_us[RUN_MACHINES_MAX]; /* when a host's last `>` ends or ended */
 };
 
 struct directory {
@@ -117,8 +117,8 @@ void visit_readlink(struct visit *visit);
 void visit_edit(struct visit *visit);
 void visit_replace(struct visit *visit);
 void visit_overwrite(struct visit *visit);
-/* Whether the visit overlaps a `>` of the same host under -o inplace. As on a disk, it may then see
- * any part of that change, or get mixed with it. */
+/* Whether the visit overlaps a `>` of the same host. As on a disk, it may then see any part
+ * of that change, or get mixed with it. */
 bool visit_meets_rewrite(const struct visit *visit);
 
 #endif

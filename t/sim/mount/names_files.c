@@ -18,7 +18,7 @@
 
 #include "base/check.h"
 
-enum { HEAD_BYTES = 8, EDITED = 1 << 16, STORED_IN_PLACE_US = 4500 * 1000 };
+enum { HEAD_BYTES = 8, EDITED = 1 << 16, STORED_AFTER_US = 4500 * 1000 };
 
 size_t names_size_of(const struct names *names, uint16_t value)
 {
@@ -299,7 +299,7 @@ bool visit_meets_rewrite(const struct visit *visit)
 
 /* Other hosts see the truncation by itself only if the call fails or takes five seconds. The write
  * then counts as an edit. It is made in one piece, so that every stored version has a value. */
-static void overwrite_in_place(struct visit *visit)
+void visit_overwrite(struct visit *visit)
 {
     struct run *run = visit->names->run;
     char path[RUN_PATH_BYTES];
@@ -324,34 +324,13 @@ static void overwrite_in_place(struct visit *visit)
     }
     *rewritten_us(visit) = run_now_us(run);
     visit->names->unstored_on[value] = run_is_outage(result) ? visit->actor->machine : NULL;
-    bool is_slow = run_now_us(run) - visit->began_us > STORED_IN_PLACE_US;
+    bool is_slow = run_now_us(run) - visit->began_us > STORED_AFTER_US;
     if (is_slow || run_is_outage(result)) {
         visit_record(visit, -EIO, ORDER_PUT, visit->name, 0, NAMES_EMPTY);
     }
     if (is_slow && result == -ESTALE) {
         visit_refused(visit, result, "overwriting a file");
     } else if (actor_expect(visit->actor, result, "overwriting a file") || run_is_outage(result)) {
-        visit_record(visit, result, ORDER_PUT, visit->name, 0, value);
-    }
-    visit_end(visit, result);
-}
-
-/* `>`: the new contents appear whole, when the file is closed. */
-void visit_overwrite(struct visit *visit)
-{
-    char path[RUN_PATH_BYTES];
-    uint8_t bytes[VFS_FILE_BYTES];
-    if (visit->names->run->is_inplace) {
-        overwrite_in_place(visit);
-        return;
-    }
-    uint16_t value = names_make(visit->names, bytes);
-    visit_begin(visit, true);
-    int result =
-        actor_write_file(visit->actor, visit_path(visit, visit->name, path),
-                         O_WRONLY | O_CREAT | O_TRUNC, bytes, names_size_of(visit->names, value));
-    visit->names->unstored_on[value] = run_is_outage(result) ? visit->actor->machine : NULL;
-    if (actor_expect(visit->actor, result, "overwriting a file") || run_is_outage(result)) {
         visit_record(visit, result, ORDER_PUT, visit->name, 0, value);
     }
     visit_end(visit, result);

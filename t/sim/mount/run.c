@@ -31,7 +31,6 @@ enum {
     SHRINK_EVERY = 30,    /* steps */
     SCRIPTED_EVERY = 100, /* seeds: 99, 199 and so on */
     FILES_EVERY = 10,     /* seeds: 5, 15 and so on */
-    INPLACE_EVERY = 50,   /* seeds: 25, 75 and so on */
     WRITEBACK_EVERY = 20, /* seeds: 20, 40 and so on */
     REMOVALS_EVERY = 20,  /* seeds: 8, 28 and so on */
     LOCKS_EVERY = 20,     /* seeds: 4, 24 and so on */
@@ -39,6 +38,7 @@ enum {
     CONTEST_EVERY = 50,   /* seeds: 33, 83 and so on */
     LARGE_EVERY = 70,     /* seeds: 65, 135 and so on, which check open files */
     FILES_MAX_S = 3600,   /* with all replays */
+    SOFT_EVERY = 3,       /* seeds, by a hash */
     LINUX_6_1_EVERY = 3,  /* seeds: 2, 5 and so on */
 };
 
@@ -56,7 +56,7 @@ static struct run *the_run;
 static void lose_partitions(struct run *run)
 {
     struct world *world = run->world;
-    run->is_scripted = run->checks_files = run->is_inplace = run->is_calm = false;
+    run->is_scripted = run->checks_files = run->is_calm = false;
     world->bias = BIAS_LOST;
     world->node_count = 5;
     world->replicas = 3;
@@ -69,7 +69,7 @@ static void lose_partitions(struct run *run)
 static void close_links(struct run *run)
 {
     struct world *world = run->world;
-    run->is_scripted = run->checks_files = run->is_inplace = run->is_calm = false;
+    run->is_scripted = run->checks_files = run->is_calm = false;
     world->bias = BIAS_CLOSES;
     world->node_count = world->replicas = 3;
     world->may_strike[FAULT_BREAK] = true;
@@ -100,13 +100,13 @@ static void crash_workers(struct run *run, uint64_t like)
 
 /* The draw has a stream of its own, so it is independent of the seed's digits and changes nothing
  * else about the run. */
-static bool draws_recipe(const struct world_options *options, uint64_t like)
+static bool draws_soft(const struct world_options *options, uint64_t like)
 {
     struct random random = random_stream(like, 0x5002);
-    if (options->recipe == RECIPE_DRAWN) {
-        return random_one_in(&random, 2);
+    if (options->mounts == MOUNTS_DRAWN) {
+        return random_one_in(&random, SOFT_EVERY);
     }
-    return options->recipe == RECIPE_ALWAYS;
+    return options->mounts == MOUNTS_SOFT;
 }
 
 static bool draws_two_forms(uint64_t like)
@@ -130,11 +130,10 @@ static void run_bend(struct world *world)
     uint64_t like = options->like ? options->like : options->seed;
     run->shape = random_stream(like, 0x5000);
     run->nemesis = random_stream(options->seed, 0x5001);
-    run->has_recipe = draws_recipe(options, like);
+    run->is_soft = draws_soft(options, like);
     run->is_scripted = like % SCRIPTED_EVERY == SCRIPTED_EVERY - 1;
     run->is_linux_6_1 = like % LINUX_6_1_EVERY == LINUX_6_1_EVERY - 1;
     run->checks_files = like % FILES_EVERY == FILES_EVERY / 2;
-    run->is_inplace = like % INPLACE_EVERY == INPLACE_EVERY / 2;
     run->writes_back = like % WRITEBACK_EVERY == 0;
     run->defers_unlinks = options->bias == BIAS_DRAWN && like % REMOVALS_EVERY == 8;
     run->rechunks = options->bias == BIAS_DRAWN && like % CHUNKS_EVERY == 12;
@@ -171,10 +170,9 @@ static void run_bend(struct world *world)
     run->checks_locks =
         options->bias == BIAS_LOCKS || (options->bias == BIAS_DRAWN && like % LOCKS_EVERY == 4);
     if (run->checks_locks) {
-        run->is_scripted = run->checks_files = run->is_inplace = run->writes_back = false;
+        run->is_scripted = run->checks_files = run->writes_back = false;
         site_bend(run);
     }
-    run->is_inplace |= run->has_recipe;
     world->victim = 0;
     world->partitions = LIMIT_PARTITIONS_BASE;
     world->segment_bytes = 1 << 20;
@@ -277,12 +275,12 @@ static void add_machine(struct run *run)
     snprintf(machine->source, sizeof machine->source, "%s%s%s", world->endpoints,
              run->prefix[0] ? "/" : "", run->prefix);
     snprintf(
-        machine->options, sizeof machine->options, "timeout=%ums,%s%s%s%s%s%s", run->timeout_ms,
+        machine->options, sizeof machine->options, "timeout=%ums,%s%s%s%s%s", run->timeout_ms,
         run->is_scripted || random_one_in(&run->shape, run->checks_locks ? 3 : 8) ? "noac" : "ac",
-        run->is_inplace ? ",inplace" : "", run->writes_back ? ",writeback" : "",
+        run->writes_back ? ",writeback" : "",
         run->defers_unlinks ? ",defer_unlink" : "", run->hard_hosts >> number & 1 ? ",hard" : "",
         run->has_keepers ? ",recover" : "");
-    machine->has_recipe = run->has_recipe;
+    machine->is_soft = run->is_soft;
     machine->is_linux_6_1 = run->is_linux_6_1;
     machine->jiffy_us = jiffies_us[random_below(&run->shape, 3)];
     machine->preempted_every = random_one_in(&run->shape, 3) ? 4 : 60;
@@ -519,16 +517,13 @@ static void run_scripts(struct run *run)
     run_alone(&run->actors[0], script_stat_returning_directory);
     run_alone(&run->actors[0], script_raise_size_late);
     run_alone(&run->actors[0], script_read_before_append);
-    if (!run->has_recipe) { /* a call must time out */
+    if (run->is_soft) { /* a call must time out */
         run_alone(&run->actors[0], script_rename_unknown_create);
     }
     run_alone(&run->actors[0], script_rename_to_vacated_name);
     run_alone(&run->actors[0], script_recall_behind_lock);
     run_alone(&run->actors[0], script_shrink_during_opens);
     run_alone(&run->actors[0], script_share_spool);
-    if (!run->has_recipe) { /* only a draft leaves a local reader its version */
-        run_alone(&run->actors[0], script_truncate_beside_reader);
-    }
     run_alone(&run->actors[0], script_create_during_removals);
     run_alone(&run->actors[0], script_unlink_after_unlock);
     run_alone(&run->actors[0], script_stat_beside_writer);

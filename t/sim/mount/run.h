@@ -57,15 +57,14 @@ struct run {
     uint32_t burst_us; /* actors begin their steps at multiples of it */
     uint32_t rouse_percent;
     uint32_t timeout_ms;
-    uint32_t hard_hosts; /* a bit for each that mounts with -o hard */
+    uint32_t hard_hosts; /* a bit for each that mounts with -o hard, even if is_soft */
     struct site *site;
     uint32_t host_faults; /* a bit for each kind that may strike */
     bool is_calm;         /* no fault can explain an error or a delay */
     bool is_scripted;     /* scripts.c takes the place of the workloads */
     bool checks_files;    /* files_sim.c does */
     bool checks_locks;    /* locks/site.c does */
-    bool has_recipe;      /* the hosts mount with -o hard,inplace,nowait,recover */
-    bool is_inplace;      /* with at least -o inplace */
+    bool is_soft;         /* the hosts mount with -o soft,norecover */
     bool writes_back;     /* with -o writeback */
     bool defers_unlinks;  /* with -o defer_unlink */
     bool has_chunks;      /* files over one page are stored in chunks */
@@ -131,7 +130,6 @@ void script_rename_to_vacated_name(struct fiber *fiber);
 void script_recall_behind_lock(struct fiber *fiber);
 void script_shrink_during_opens(struct fiber *fiber);
 void script_empty_followed_log(struct fiber *fiber);
-void script_truncate_beside_reader(struct fiber *fiber);
 void script_create_during_removals(struct fiber *fiber);
 void script_unlink_after_unlock(struct fiber *fiber);
 void script_exit_in_outage(struct fiber *fiber);

@@ -639,36 +639,6 @@ void script_empty_followed_log(struct fiber *fiber)
     join(round, round->renamer);
 }
 
-/* --- A process on host B truncates a file by name beside a reader, and host A then rewrites it */
-
-static void read_around_truncation(struct fiber *fiber)
-{
-    struct round *round = &the_round;
-    struct vfs_process *process = &round->reader->process;
-    uint8_t bytes[VFS_FILE_BYTES];
-    struct vfs_file *file;
-    CHECK(vfs_open(process, round->source, O_RDONLY, &file) == 0);
-    CHECK(vfs_truncate(process, round->source, 0) == 0);
-    round->step = 1; /* host A's turn */
-    await_step(round, fiber, 2);
-    if (actor_read_all(file, bytes) != SOURCE_BYTES) {
-        run_fail(round->reader->run, "a reader has lost its version of %s", round->source);
-    }
-    vfs_close(file);
-}
-
-void script_truncate_beside_reader(struct fiber *fiber)
-{
-    struct round *round = begin_script(fiber, false);
-    begin_round(round);
-    round->step = 0;
-    start(round->reader, read_around_truncation);
-    await_step(round, fiber, 1);
-    make_file(round->director, round->source, RIVAL_BYTES);
-    round->step = 2;
-    join(round, round->reader);
-}
-
 /* --- Host A keeps creating and removing a lock file, which two processes on host B open */
 
 enum { CREATE_ROUNDS = 300 };
@@ -1044,7 +1014,7 @@ void script_stat_returning_directory(struct fiber *fiber)
     join(round, round->renamer);
 }
 
-/* --- A rewrite in place fails on host A, while another descriptor of the file stays open there */
+/* --- A rewrite fails on host A, while another descriptor of the file stays open there */
 
 static void append_to_source(struct fiber *fiber)
 {

@@ -67,6 +67,7 @@ struct vfs_process {
     /* Of a leader: its open files, and how many descriptors it has of each. */
     struct vfs_file *files[VFS_FILES_MAX];
     unsigned descriptors[VFS_FILES_MAX];
+    struct vfs_file *output; /* its descriptor 1, which it closes last; or NULL */
     uint32_t write_delay_us; /* from the invalidation of a direct write to its request */
     uint32_t open_delay_us;  /* from the permission check of an open to its request */
 
@@ -138,6 +139,8 @@ int vfs_open(struct vfs_process *process, const char *path, int flags, struct vf
 
 /* Each duplicate needs a vfs_close of its own. */
 void vfs_dup(struct vfs_file *file);
+/* dup2(fd, 1) */
+void vfs_redirect(struct vfs_file *file);
 int vfs_close(struct vfs_file *file);
 /* A mapping that is never touched. It keeps the file open, so the RELEASE can come without a FLUSH. */
 void vfs_map(struct vfs_file *file);

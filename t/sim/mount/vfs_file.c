@@ -91,7 +91,9 @@ static void remove_descriptor(const struct vfs_file *file)
     struct vfs_process *leader = vfs_leader(vfs_caller());
     size_t slot = find_slot(leader, file);
     CHECK(leader->descriptors[slot] > 0);
-    leader->descriptors[slot]--;
+    if (--leader->descriptors[slot] == 0 && leader->output == file) {
+        leader->output = NULL;
+    }
 }
 
 void vfs_file_release(struct vfs_file *file)
@@ -105,6 +107,14 @@ void vfs_dup(struct vfs_file *file)
     struct vfs_process *leader = vfs_leader(vfs_caller());
     leader->descriptors[find_slot(leader, file)]++;
     file->references++;
+}
+
+void vfs_redirect(struct vfs_file *file)
+{
+    struct vfs_process *leader = vfs_leader(vfs_caller());
+    CHECK(!leader->output);
+    leader->output = file;
+    vfs_dup(file);
 }
 
 void vfs_map(struct vfs_file *file)

@@ -28,6 +28,7 @@ void vfs_fork(struct vfs_process *parent, struct vfs_process *child)
     parent = vfs_leader(parent);
     vfs_attach(child, parent->vfs);
     child->parent = parent->pid;
+    child->output = parent->output;
     for (size_t i = 0; i < VFS_FILES_MAX; i++) {
         if (parent->descriptors[i] > 0) {
             child->files[i] = parent->files[i];

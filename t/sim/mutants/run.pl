@@ -252,7 +252,7 @@ sub search {
     my $seconds = $mutant->{seconds} > $option{seconds} && !$option{brief} ? $mutant->{seconds} : $option{seconds};
     my $end     = processor_seconds() + $seconds;
     my @flags   = split ' ', "$mutant->{flags} $option{'sim-flags'}";
-    unshift @flags, '--no-recipe' if $mutant->{program} eq 'simfs';    # a later --recipe wins
+    unshift @flags, '--soft' if $mutant->{program} eq 'simfs';    # a later --hard wins
     push @flags, '--bias', $mutant->{bias} if $mutant->{bias};
     my ($like)   = "@flags" =~ /--like (\d+)/;    # must be recorded with a find
     my $ordinary = { next => $option{first} // 1, like => $like };

@@ -111,8 +111,8 @@ extern const struct world_program world_program;
 /* Fresh seeds begin here, and most of them have cold reads. Lower ones keep their traces. */
 enum { WORLD_COLD_SEED = 2000000000 };
 
-/* Whether the mount's simulator uses the options that the guides recommend. */
-enum world_recipe { RECIPE_DRAWN, RECIPE_ALWAYS, RECIPE_NEVER };
+/* Whether the mount's simulator mounts without options, or with -o soft,norecover. */
+enum world_mounts { MOUNTS_DRAWN, MOUNTS_HARD, MOUNTS_SOFT };
 
 struct world_options {
     uint64_t seed;
@@ -122,7 +122,7 @@ struct world_options {
     bool cold;          /* reads miss the page cache in every run */
     bool damage;        /* disks may rot in every run: FAULT_FLIP_LOG and so on */
     enum world_bias bias; /* BIAS_DRAWN: drawn */
-    enum world_recipe recipe;
+    enum world_mounts mounts;
     bool break_sync;    /* the disks lie: nothing is durable after a sync; must be found */
     uint32_t fault_seconds; /* virtual; 0: drawn */
     uint32_t least_seconds; /* virtual: the run is no shorter; the calm load lasts until then */

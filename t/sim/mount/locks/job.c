@@ -239,17 +239,20 @@ static struct handle *open_handle(struct job *job, struct site_file *file, int f
                                .opener = job->process.pid,
                                .descriptors = 1,
                                .is_temporary = is_temporary,
-                               .is_draft = flags & O_TRUNC };
+                               .has_truncated = flags & O_TRUNC };
     name_temporary(handle, temporary);
     if (job->is_killed) {
         return NULL;
     }
-    if (handle->is_draft && !is_temporary) {
+    if (handle->has_truncated && !is_temporary) {
         stamps_note_replacement(handle, guard_of(job, handle));
     }
     site_aim(host_of(job), AIM_PATH);
     int result =
         vfs_open(&job->process, is_temporary ? temporary : file->path, flags, &handle->open);
+    if (handle->has_truncated && !is_temporary) {
+        stamps_note_replacement(handle, NULL); /* others may have written during the call */
+    }
     if (!check(job, result, "open", false)) {
         return NULL;
     }
@@ -269,9 +272,9 @@ struct handle *job_open_temporary(struct job *job, struct site_file *target)
     return open_handle(job, target, O_WRONLY | O_CREAT | how, true);
 }
 
-void job_dup(struct job *job, struct handle *handle)
+void job_redirect(struct job *job, struct handle *handle)
 {
-    vfs_dup(handle->open);
+    vfs_redirect(handle->open);
     *find_slot(job, NULL) = handle;
     handle->descriptors++;
     handle->was_copied = true;
@@ -298,7 +301,6 @@ void job_close(struct job *job, struct handle *handle)
     bool is_last = --handle->descriptors == 0;
     struct owner *owner = is_last && handle->owner ? handle->owner : process;
     struct ask ask = { .level = LEVEL_NONE, .last = LOCK_CELLS - 1 };
-    handle->closed_us = site_now_us(job->site);
     if (owner) {
         holds_begin(&ask, owner, handle);
     }
@@ -308,9 +310,6 @@ void job_close(struct job *job, struct handle *handle)
     int result = vfs_close(handle->open);
     handle->file->open_counts[host_number(host_of(job))] -= is_last;
     handle->file->last_closed[host_number(host_of(job))] = handle;
-    if (handle->is_draft && !handle->is_temporary) {
-        stamps_note_replacement(handle, NULL);
-    }
     if (!check_handle(job, handle, result, "close", true) && process) {
         stamps_disown(handle, process, !handle->was_copied);
     }
@@ -343,7 +342,7 @@ static bool write_stamp(struct job *job, struct handle *handle, uint32_t cell, b
                      : vfs_write(handle->open, bytes, sizeof bytes);
     CHECK(result < 0 || result == STAMP_BYTES);
     stamps_end_write(stamp, result > 0);
-    if (result == -EDQUOT && handle->is_draft) {
+    if (result == -EDQUOT && handle->has_truncated) {
         stamps_note_over_quota(handle);
     }
     if (result > 0 && was_lost) {
@@ -384,9 +383,11 @@ bool job_truncate(struct job *job, struct handle *handle)
     if (job->is_killed) {
         return false;
     }
-    handle->is_draft = true;
+    handle->has_truncated = true;
     stamps_note_replacement(handle, guard_of(job, handle));
-    return check_handle(job, handle, vfs_ftruncate(handle->open, 0), "ftruncate", false);
+    int result = vfs_ftruncate(handle->open, 0);
+    stamps_note_replacement(handle, NULL); /* others may have written during the call */
+    return check_handle(job, handle, result, "ftruncate", false);
 }
 
 bool job_fsync(struct job *job, struct handle *handle)

@@ -100,7 +100,7 @@ static bool fill(struct job *job, struct handle *handle)
 {
     bool is_shell = one_in(job, 2), is_well = true;
     if (is_shell) {
-        job_dup(job, handle);
+        job_redirect(job, handle);
         job_close(job, handle);
     }
     for (int half = 0; is_well && half < 2; half++) {

@@ -209,7 +209,7 @@ void site_bend(struct run *run)
         host->site = site;
         host->machine = &run->machines[i];
         host->is_hard = random_percent(shape, hard_percent) && site_checks(site, RULE_HARD);
-        host->is_hard |= run->has_recipe;
+        host->is_hard |= !run->is_soft;
         host->distance_us = i == 0 && (site->is_busy || random_one_in(shape, 8)) ? FAR_US : 0;
         run->hard_hosts |= (uint32_t)host->is_hard << i;
     }

@@ -211,8 +211,7 @@ struct handle {
     pid_t opener;
     uint32_t descriptors, stamp_count;
     const struct stamp *last; /* that was written through it, or NULL */
-    uint64_t closed_us;
-    bool is_temporary, is_draft, was_copied, has_failed;
+    bool is_temporary, has_truncated, was_copied, has_failed;
 };
 
 /* The processes that one command starts. */
@@ -364,7 +363,7 @@ void job_kill_in(struct job *job, uint64_t delay_us);
 struct handle *job_open(struct job *job, struct site_file *file, int flags);
 /* Creates a file with the job's own name, for job_rename or job_discard. */
 struct handle *job_open_temporary(struct job *job, struct site_file *target);
-void job_dup(struct job *job, struct handle *handle);
+void job_redirect(struct job *job, struct handle *handle);
 /* Only with fcntl's locks, which end with a close although the file stays open. */
 void job_map(struct job *job, struct handle *handle);
 /* Like a shell, it does not tell the program about an error. */

@@ -293,7 +293,7 @@ static void fail_overwrite(struct site_file *file, const struct stamp *stamp,
 {
     size_t host = host_number(stamp->handle->life->host);
     bool is_rewrite = stamp->is_closed_with_lock && file->open_counts[host] == 0 &&
-                      file->last_closed[host] == stamp->handle && stamp->handle->is_draft &&
+                      file->last_closed[host] == stamp->handle && stamp->handle->has_truncated &&
                       !host_may_have_given_up(stamp->handle->life->host, stamp->held_us);
     site_fail(site_of(stamp->handle), is_rewrite ? RULE_REWRITE : RULE_OVERWRITE,
               "stamp %u of %s was stored in %s over the later stamp %u of %s", stamp->number,
@@ -418,14 +418,12 @@ bool stamps_check_pending(struct site *site)
     {
         struct stamp *stamp = container_of(link, struct stamp, in_pending);
         const struct handle *handle = stamp->handle;
-        bool is_open = handle->descriptors > 0;
-        enum site_rule rule = is_open ? RULE_AGE : RULE_KEPT;
-        uint64_t from_us = handle->is_draft ? handle->closed_us : stamp->accepted_us;
-        from_us = from_us > site->quiet_us ? from_us : site->quiet_us;
+        enum site_rule rule = handle->descriptors > 0 ? RULE_AGE : RULE_KEPT;
+        uint64_t from_us = stamp->accepted_us > site->quiet_us ? stamp->accepted_us : site->quiet_us;
         if (stamp->is_stored || stamp->is_saved || stamp->is_replaced || stamp->is_over_quota ||
             life_has_ended(handle->life)) {
             list_remove(link);
-        } else if (now_us > from_us + STORED_WITHIN_US && !(is_open && handle->is_draft)) {
+        } else if (now_us > from_us + STORED_WITHIN_US) {
             site_fail(site, rule,
                       "stamp %u, written to %s%s on %s at %.6f, is neither stored nor saved",
                       stamp->number, handle->is_temporary ? "a temporary file for " : "",

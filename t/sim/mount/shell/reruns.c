@@ -2,12 +2,13 @@
  * tree of processes on host A that fork, write, close and exit in any order, so some outlive their
  * parents. After each step, a stranger on A or a process on B may read the file. No fault strikes.
  *
- *   J1  While the opener or a descendant has a draft, everybody else reads the previous output.
- *   J2  After that, A reads all of the new output. B reads at least what was written by then: at
- *       once if a close has ended the draft, and otherwise after `sync`, `mv` or two seconds.
- *   J3  With -o inplace, B reads the previous output during a job's first four seconds.
+ *   J1  A reads all that was written (rule 1).
+ *   J2  A close stores the file, and so B reads it (rule 2). But while the opener has a descriptor,
+ *       it need not if the job is a shell's redirection, or if the child has written nothing.
+ *   J3  B reads nothing else until a change is four seconds old (rule 4). It may if a child closes
+ *       the file after another has written, unless that is a redirection.
  *   J4  After a write has failed with EFBIG, the previous output stays, and nothing is saved. The
- *       file cannot be renamed or synced, but its directory can be renamed. Orphans may get ESTALE.
+ *       file cannot be renamed or synced, but its directory can be renamed.
  *   J5  A full rescue directory refuses the writes of exactly those users whose files wait for it. */
 #include <errno.h>
 #include <stdio.h>
@@ -22,8 +23,8 @@ enum {
     STEPS_MAX = 20, /* then the members only exit */
     USERS = 3,
     PAUSE_US = 700 * 1000,
-    NOTICE_US = 2 * SECOND_US, /* J2 */
-    QUICK_US = 4 * SECOND_US,  /* J3 */
+    QUICK_US = 4 * SECOND_US, /* J3 */
+    PREVIOUS = -1,            /* in place of a size of the output */
     POLL_US = 200,
 };
 
@@ -32,8 +33,7 @@ struct member {
     int (*call)(struct member *self);
     int result;
     struct vfs_file *file; /* NULL: it has no descriptor */
-    struct member *parent; /* NULL: the opener */
-    bool is_alive;
+    bool is_alive, has_written;
 };
 
 /* Fibers have no argument. */
@@ -44,8 +44,9 @@ static struct {
     char directory[16], path[RUN_PATH_BYTES];
     char previous[STEPS_MAX + 1], output[STEPS_MAX + 1], seen[VFS_FILE_BYTES];
     char letter;
-    uint64_t began_us;
-    bool is_first_run, is_draft, is_refused;
+    int stored_min, stored_max; /* how much of the output B may read */
+    uint64_t changed_us;        /* of the first change beyond stored_min; 0: none */
+    bool is_first_run, is_redirection, has_child_written, is_refused;
 } job;
 
 static unsigned draw(unsigned bound)
@@ -68,6 +69,13 @@ static void require(bool holds, const char *what)
 static int open_output(struct member *self)
 {
     return vfs_open(&self->process, job.path, O_WRONLY | O_CREAT | O_TRUNC, &self->file);
+}
+
+/* A shell makes the file its descriptor 1, and closes the descriptor that it got from open. */
+static int redirect(struct member *self)
+{
+    vfs_redirect(self->file);
+    return vfs_close(self->file);
 }
 
 static int open_to_read(struct member *self)
@@ -188,7 +196,6 @@ static void spawn(struct member *member, struct member *parent, int host)
     *member = (struct member){ .process = { .fiber = member->process.fiber,
                                             .pid = vfs_last_pid(vfs) + 1,
                                             .returned = on_returned },
-                               .parent = parent,
                                .is_alive = true };
     if (parent) {
         vfs_fork(&parent->process, &member->process);
@@ -200,27 +207,29 @@ static void spawn(struct member *member, struct member *parent, int host)
 
 /* --- The rules */
 
-static bool is_orphan(const struct member *member)
+static bool is_open(void)
 {
-    while (member && member->is_alive) {
-        member = member->parent;
-    }
-    return member != NULL;
-}
-
-static struct member *find_holder(bool with_orphans)
-{
-    for (struct member *at = job.members; at < job.members + job.member_count; at++) {
-        if (at->is_alive && at->file && (with_orphans || !is_orphan(at))) {
-            return at;
+    for (const struct member *at = job.members; at < job.members + job.member_count; at++) {
+        if (at->file) {
+            return true;
         }
     }
-    return NULL;
+    return false;
 }
 
-static bool is_quick(void)
+static void note_change(void)
 {
-    return run_now_us(job.director->run) < job.began_us + QUICK_US;
+    job.changed_us = job.changed_us != 0 ? job.changed_us : run_now_us(job.director->run);
+}
+
+/* J3 */
+static int stored_max(void)
+{
+    if (job.changed_us != 0 && run_now_us(job.director->run) >= job.changed_us + QUICK_US &&
+        !job.is_refused) {
+        job.stored_max = (int)strlen(job.output);
+    }
+    return job.stored_max;
 }
 
 static bool reads(struct member *member, const char *text)
@@ -231,16 +240,16 @@ static bool reads(struct member *member, const char *text)
 
 static void check_readers(void)
 {
-    if (job.is_draft) {
-        require(reads(draw(2) ? &job.stranger : &job.remote, job.previous),
-                "J1: a draft is finished early");
-    } else if (!job.is_refused) {
-        require(reads(&job.stranger, job.output), "J2: the output is hidden");
+    require(job.is_refused || reads(&job.stranger, job.output), "J1: the output is hidden");
+    int size = perform(&job.remote, cat);
+    if (job.is_first_run ? size == -ENOENT : size >= 0 && strcmp(job.seen, job.previous) == 0) {
+        bool is_same = !job.is_first_run && size == 0 && job.stored_min == 0;
+        require(job.stored_min == PREVIOUS || is_same, "J2: a close has not stored the file");
+        return;
     }
-    if (job.director->run->is_inplace && !job.is_first_run && find_holder(true)) {
-        require(reads(&job.remote, job.previous) || !is_quick(),
-                "J3: a quick rewrite appears in parts");
-    }
+    require(size >= 0 && strncmp(job.seen, job.output, (size_t)size) == 0, "B reads other bytes");
+    require(size >= job.stored_min, "J2: a close has not stored the file");
+    require(size <= stored_max(), "J3: a quick rewrite appears in parts");
 }
 
 static void check_unpublishable(void)
@@ -249,64 +258,45 @@ static void check_unpublishable(void)
             "J4: a refused rewrite is published");
 }
 
-/* The draft has just ended, with `size` bytes. */
-static void check_finish(size_t size, bool was_close)
-{
-    job.is_draft = false;
-    if (job.is_refused) {
-        check_unpublishable();
-        return;
-    }
-    if (!was_close && draw(3) == 0) {
-        fiber_sleep(fiber_current(), NOTICE_US);
-    } else if (!was_close) {
-        succeed(&job.stranger, draw(2) ? move_file : sync_file);
-    }
-    succeed(&job.remote, cat);
-    require(strlen(job.seen) >= size && strncmp(job.seen, job.output, strlen(job.seen)) == 0,
-            "J2: orphans keep a draft unfinished");
-}
-
 /* --- Jobs */
 
 static void add_output(struct member *member)
 {
+    note_change();
     int result = perform(member, write_letter);
-    require(result == 1 || (result == -ESTALE && job.is_refused && !find_holder(false)),
-            "a write fails");
+    require(result == 1 || (result == -ESTALE && job.is_refused), "a write fails");
     job.output[strlen(job.output)] = job.letter;
+    member->has_written = true;
+    job.has_child_written |= member != job.members;
 }
 
-/* An orphan may write while the exit of the last descendant is storing the draft. */
+/* J2 and J3 */
 static void let_go(struct member *member, bool exits)
 {
-    size_t size = strlen(job.output);
-    bool was_close = member->file != NULL;
+    bool is_close = member->file && !job.is_refused;
     member->is_alive = !exits;
-    start(member, exits ? leave : close_file);
-    if (job.is_draft && !find_holder(false) && find_holder(true) && size < STEPS_MAX && draw(2)) {
-        fiber_sleep(fiber_current(), POLL_US);
-        add_output(find_holder(true));
+    require(perform(member, exits ? leave : close_file) == 0 || job.is_refused, "a close fails");
+    bool must_store = !job.members[0].file || (member->has_written && !job.is_redirection);
+    if (is_close && (must_store || (job.has_child_written && !job.is_redirection))) {
+        job.stored_max = (int)strlen(job.output);
     }
-    require(await(member) == 0 || job.is_refused, "a close fails");
-    if (job.is_draft && !find_holder(false)) {
-        check_finish(size, was_close);
+    if (is_close && must_store) {
+        job.stored_min = job.stored_max;
+        job.changed_us = 0;
     }
 }
 
 static void take_step(struct member *member)
 {
-    bool is_inplace = job.director->run->is_inplace;
-    bool is_unstored = job.is_draft || (is_inplace && !job.is_first_run && is_quick());
     unsigned choice = draw(40);
     if (choice < 12 && job.member_count < MEMBERS_MAX) {
         spawn(&job.members[job.member_count++], member, 0);
     } else if (choice < 24 && member->file) {
         add_output(member);
-    } else if (choice == 24 && member->file && is_unstored) {
+    } else if (choice == 24 && member->file && !job.is_first_run && stored_max() == PREVIOUS) {
         require(perform(member, write_too_far) == -EFBIG, "a file has no limit");
         job.is_refused = true;
-    } else if (choice > 24 && choice < (is_inplace ? 30u : 26u)) {
+    } else if (choice > 24 && choice < 30) {
         fiber_sleep(fiber_current(), PAUSE_US);
     } else if (choice >= 30) {
         let_go(member, draw(2));
@@ -320,12 +310,16 @@ static void run_job(void)
     memset(job.output, 0, sizeof job.output);
     job.letter++;
     job.member_count = 1;
-    job.began_us = run_now_us(run);
-    job.is_draft = !run->is_inplace && !job.is_first_run;
-    job.is_refused = false;
+    job.stored_min = job.stored_max = PREVIOUS;
+    job.changed_us = run_now_us(run);
+    job.is_redirection = draw(2);
+    job.has_child_written = job.is_refused = false;
     spawn(&job.members[0], NULL, 0);
     succeed(&job.members[0], open_output);
-    for (int step = 0; step < STEPS_MAX && find_holder(true); step++) {
+    if (job.is_redirection) {
+        succeed(&job.members[0], redirect);
+    }
+    for (int step = 0; step < STEPS_MAX && is_open(); step++) {
         struct member *member = &job.members[draw((unsigned)job.member_count)];
         if (member->is_alive) {
             take_step(member);
@@ -346,7 +340,7 @@ static void run_job(void)
     } else {
         memcpy(job.previous, job.output, sizeof job.previous);
     }
-    require(reads(&job.remote, job.previous), "the last close leaves other contents");
+    require(reads(&job.remote, job.previous), "J2: the job leaves other contents");
 }
 
 /* A reader keeps the mount's state of the file from one run to the next. */
