@@ -313,10 +313,10 @@ static void refuse(struct place at, int first)
     }
 }
 
-/* Rule 7: whether the writes through one descriptor cover the whole stored file. */
-static bool covers_file(struct place at, int count)
+/* Rule 7: whether the writes through one descriptor cover the first `size` letters. */
+static bool covers(struct place at, int count, int size)
 {
-    uint32_t written[FILES_DESCRIPTORS] = { 0 }, all = (1u << text_size(&at.file->stored)) - 1;
+    uint32_t written[FILES_DESCRIPTORS] = { 0 }, all = (1u << size) - 1;
     for (const struct model_change *it = at.copy->changes; it < at.copy->changes + count; it++) {
         if (it->verb == CHANGE_WRITE) {
             written[it->descriptor] |= ((1u << it->count) - 1) << it->offset;
@@ -332,11 +332,12 @@ static bool covers_file(struct place at, int count)
 static enum model_news classify(struct place at, int count, const struct text *next)
 {
     int size = text_size(&at.file->stored);
-    bool may_be_rewrite = false;
+    bool has_no_appends = count_verb(at, CHANGE_APPEND, 0, at.copy->count) == 0;
+    bool may_be_rewrite = covers(at, count, size);
     for (const struct model_change *it = at.copy->changes; it < at.copy->changes + count; it++) {
         may_be_rewrite |= it->is_mapped || (it->verb == CHANGE_RESIZE && it->offset < size);
     }
-    if (text_size(next) < size || (size > 0 && covers_file(at, count))) {
+    if (text_size(next) < size || (size > 0 && covers(at, count, size) && has_no_appends)) {
         return NEWS_REWRITTEN;
     }
     if (text_begins_with(next, &at.file->stored, size) && either(at)) {
@@ -354,11 +355,15 @@ static void store_edits(struct place at, int count)
     for (int i = 0; i < count; i++) {
         may_merge |= copy->changes[i].is_range_locked;
     }
+    /* Rule 7. Appended lines must not be erased, and neither may bytes of the base come back. */
+    int size = text_size(&at.file->stored);
+    bool may_win = copy->news != NEWS_APPENDED && covers(at, count, size);
+    bool must_win = copy->news == NEWS_REWRITTEN && has_only(at, CHANGE_WRITE) &&
+                    covers(at, count, larger(size, text_size(&copy->base)));
     if (copy->news == NEWS_NONE) {
         publish(at, count, ours, classify(at, count, &ours));
-    } else if (covers_file(at, count) && (copy->news == NEWS_REWRITTEN || either(at))) {
-        /* Rule 7. The two differ if the writes do not reach the end of the host's own version. */
-        publish(at, count, either(at) ? ours : merged, NEWS_REWRITTEN);
+    } else if (must_win || (may_win && either(at))) {
+        publish(at, count, merged, NEWS_REWRITTEN);
     } else if (may_merge && either(at)) {
         publish(at, count, merged, classify(at, count, &merged));
     } else {
@@ -604,7 +609,7 @@ static bool empty_file(struct place at, struct model_descriptor *fd)
         take_stored_version(at);
     }
     if (fd) {
-        fd->is_truncating = true;
+        fd->is_truncating = fd->is_idle = true;
         fd->is_overtaken = false;
     }
     return add_change(at, (struct model_change){ .verb = CHANGE_EMPTY,
@@ -648,8 +653,11 @@ static bool call_change(struct place at, struct model_descriptor *fd, const stru
                                     step->offset + step->count > text_size(&now))) {
         return false;
     }
-    /* Rule 7: two rewrites must not mix. The truncation may date from an earlier version. */
-    if (fd->is_overtaken) {
+    /* Rule 7: two rewrites must not mix, so a truncation that has ended early is made again. It may
+     * date from the version that the host has. */
+    bool is_late = fd->is_idle && !is_append && at.copy->count + text_size(&now) == 0 &&
+                   at.copy->news != NEWS_REMOVED;
+    if (fd->is_overtaken || (is_late && either(at))) {
         struct model_copy before = *at.copy;
         if (!empty_file(at, fd)) {
             return false;
@@ -659,6 +667,7 @@ static bool call_change(struct place at, struct model_descriptor *fd, const stru
             at.copy->news = before.news;
         }
     }
+    fd->is_idle = false;
     struct model_change change = {
         .verb = (int8_t)(is_append ? CHANGE_APPEND : is_write ? CHANGE_WRITE : CHANGE_RESIZE),
         .descriptor = (int8_t)step->descriptor,

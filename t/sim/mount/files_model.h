@@ -70,6 +70,7 @@ struct model_descriptor {
     bool has_locked;    /* ever */
     bool is_truncating; /* it has emptied the file, and that is not stored */
     bool is_overtaken;  /* that truncation has given way to another host's rewrite */
+    bool is_idle;       /* it has emptied the file, and has written nothing since */
     bool owes_error;    /* its changes were refused, and no call has said so yet */
     bool knows_removal; /* it has taken a lock since its file lost its name */
 };

@@ -177,7 +177,6 @@ static void start_daemon(struct machine *machine, struct machine_daemon *daemon)
     uint32_t timeout_ms = mount_setup_timeout_ms(&daemon->options);
     mount_setup(mount, machine_open_client(machine, daemon->options.endpoints, timeout_ms),
                 &daemon->options);
-    mount->is_inplace = true;
     if (machine->chunk_bytes > 0) {
         mount->pool.budget.chunk_bytes = machine->chunk_bytes;
         mount->pool.budget.array_bytes_max = machine->whole_bytes;

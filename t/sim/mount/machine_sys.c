@@ -227,12 +227,16 @@ bool caller_only_looks(pid_t thread)
            strcmp(call, "chdir") == 0 || (strcmp(call, "open") == 0 && !process->is_exclusive);
 }
 
-void sharers_note(struct sharers *sharers, pid_t opener)
+pid_t sharers_process_of(pid_t thread)
 {
-    const struct vfs_process *leader = find_leader(opener);
-    *sharers = (struct sharers){ .opener = opener,
-                                 .process = leader ? leader->pid : opener,
-                                 .last_pid = (uint32_t)vfs_last_pid(machine_current()->vfs) };
+    const struct vfs_process *leader = find_leader(thread);
+    return leader ? leader->pid : thread;
+}
+
+bool sharers_is_thread_of(pid_t process, pid_t thread)
+{
+    const struct vfs_process *leader = find_leader(thread);
+    return leader && leader->pid == process;
 }
 
 bool sharers_are_visible(pid_t thread)
@@ -246,41 +250,21 @@ static int flags_of(const struct held_file *file)
     return access | (file->is_append ? O_APPEND : 0);
 }
 
-static unsigned count_copies(const struct vfs_process *leader, const struct held_file *file)
-{
-    return vfs_count_descriptors(leader, &file->shown, flags_of(file), (off_t)file->position);
-}
+/* A leader's slots are its descriptors from 3 on. */
+enum { OUTPUT_FD = 1, FIRST_FD = 3 };
 
-pid_t sharers_find_copy(const struct sharers *sharers, pid_t closing, const struct held_file *file)
+int sharers_find_writable(pid_t thread, int last_fd, dev_t device, const struct shown_numbers *shown)
 {
-    const struct vfs *vfs = machine_current()->vfs;
-    for (const struct vfs_process *at = NULL; (at = vfs_next_leader(vfs, at)) != NULL;) {
-        bool is_opener = at->pid == sharers->process;
-        if ((is_opener || at == find_leader(closing) || at->pid > (pid_t)sharers->last_pid) &&
-            count_copies(at, file) > (is_opener ? file->lookalikes : 0) &&
-            (file->ancestor == 0 || sharers_stay_family(file->ancestor, at->pid))) {
-            return at->pid;
+    const struct vfs_process *leader = find_leader(thread);
+    if (leader && OUTPUT_FD <= last_fd && vfs_file_is_writable(leader->output, shown)) {
+        return OUTPUT_FD;
+    }
+    for (int slot = 0; leader && slot < VFS_FILES_MAX && FIRST_FD + slot <= last_fd; slot++) {
+        if (leader->descriptors[slot] > 0 && vfs_file_is_writable(leader->files[slot], shown)) {
+            return FIRST_FD + slot;
         }
     }
-    return 0;
-}
-
-/* No simulated descriptor has FD_CLOEXEC. */
-bool sharers_may_be_spawning(const struct sharers *sharers, pid_t closing,
-                             const struct held_file *file)
-{
-    return false;
-}
-
-bool sharers_have_heir(const struct sharers *sharers, pid_t asking, const struct held_file *file)
-{
-    const struct vfs_process *at = find_leader(asking);
-    for (; at && at->pid > (pid_t)sharers->last_pid; at = find_leader(at->parent)) {
-        if (count_copies(at, file) > 0) {
-            return true;
-        }
-    }
-    return false;
+    return -1;
 }
 
 bool sharers_has_open(pid_t process, dev_t device, const struct shown_numbers *shown)
@@ -308,9 +292,6 @@ size_t sharers_find_all(dev_t device, const struct shown_numbers *shown, pid_t *
     return count;
 }
 
-/* No simulated file is a standard stream. */
-enum { FIRST_FD = 3 };
-
 void sharers_list(pid_t thread, const struct held_file *file, void (*each)(void *arg, int fd),
                   void *arg)
 {
@@ -320,24 +301,6 @@ void sharers_list(pid_t thread, const struct held_file *file, void (*each)(void 
             each(arg, FIRST_FD + slot);
         }
     }
-}
-
-bool sharers_are_family(pid_t process, pid_t asking)
-{
-    const struct vfs_process *ancestor = find_leader(process), *at = find_leader(asking);
-    while (at && at != ancestor) {
-        at = find_leader(at->parent);
-    }
-    return process == asking || at;
-}
-
-bool sharers_stay_family(pid_t process, pid_t asking)
-{
-    const struct vfs_process *at = find_leader(asking);
-    while (at && !at->is_exiting && at->pid != process) {
-        at = find_leader(at->parent);
-    }
-    return at && !at->is_exiting;
 }
 
 /* --- notifier.h */

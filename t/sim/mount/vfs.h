@@ -202,8 +202,6 @@ int vfs_visit_descriptor(struct vfs_process *process, pid_t holder, int fd,
                          const struct notifier_visit *visit);
 /* `flags` has the access mode and O_APPEND. `file` may be NULL. */
 bool vfs_file_matches(const struct vfs_file *file, const struct shown_numbers *shown, int flags);
-/* Counts a leader's descriptors that match. Without O_APPEND, one must be at `position`. */
-unsigned vfs_count_descriptors(const struct vfs_process *process, const struct shown_numbers *shown,
-                               int flags, off_t position);
+bool vfs_file_is_writable(const struct vfs_file *file, const struct shown_numbers *shown);
 
 #endif

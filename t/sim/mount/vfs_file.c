@@ -151,20 +151,10 @@ bool vfs_file_matches(const struct vfs_file *file, const struct shown_numbers *s
            (file->flags & (O_ACCMODE | O_APPEND)) == flags;
 }
 
-unsigned vfs_count_descriptors(const struct vfs_process *process, const struct shown_numbers *shown,
-                               int flags, off_t position)
+bool vfs_file_is_writable(const struct vfs_file *file, const struct shown_numbers *shown)
 {
-    unsigned count = 0;
-    bool has_position = flags & O_APPEND;
-    for (size_t i = 0; i < VFS_FILES_MAX; i++) {
-        const struct vfs_file *file = process->files[i];
-        if (vfs_file_matches(file, shown, flags)) {
-            count += process->descriptors[i];
-            has_position |= process->descriptors[i] > 0 &&
-                            (file->position == position || file->pwrite_end == position);
-        }
-    }
-    return has_position ? count : 0;
+    return file && shown_numbers_have(shown, file->inode->attr.st_ino) &&
+           (file->flags & O_ACCMODE) != O_RDONLY;
 }
 
 /* --- Reading */
@@ -484,9 +474,7 @@ off_t vfs_position(const struct vfs_file *file)
 
 int vfs_pwrite(struct vfs_file *file, const void *bytes, size_t size, off_t offset)
 {
-    int done = write_at(file, bytes, size, &offset);
-    file->pwrite_end = done > 0 ? offset : file->pwrite_end;
-    return done;
+    return write_at(file, bytes, size, &offset);
 }
 
 int vfs_write(struct vfs_file *file, const void *bytes, size_t size)

@@ -73,7 +73,6 @@ struct vfs_file {
     int flags;
     unsigned references; /* descriptors in all processes, mappings, and closes in progress */
     off_t position;
-    off_t pwrite_end; /* the position, had the program used lseek and write */
     uint64_t flock_owner;
     bool has_flock;
     uint32_t worker; /* at the start of its open */
