@@ -260,12 +260,12 @@ static void draw_shape(struct checker *checker)
     checker->is_fcntl = draw(checker, 3) == 0;
 }
 
-/* Creates two files, makes random calls, closes all descriptors, and reads on both hosts. */
+/* Creates up to two files, makes random calls, closes all descriptors, and reads on both hosts. */
 static void generate(struct checker *checker, struct sequence *sequence)
 {
     reset(checker);
     draw_shape(checker);
-    for (int name = 0; name < 2; name++) {
+    for (int name = draw(checker, 5) == 0; name < 2; name++) {
         offer(checker, sequence,
               (struct files_step){ .call = FILES_OPEN, .name = name, .flags = O_WRONLY | O_CREAT });
         offer(checker, sequence,

@@ -200,6 +200,14 @@ static bool is_in_conflict(struct place at)
     return (is_diverged(at) && !has_only(at, CHANGE_APPEND)) || has_open(at, is_refused);
 }
 
+/* Until one of two hosts that create a name has joined the other's file, they are two files. */
+static bool has_two_creators(struct place at)
+{
+    const struct model_copy *copies = at.file->copies;
+    return copies[0].is_second_creator || copies[1].is_second_creator ||
+           (!at.file->is_stored && copies[0].count > 0 && copies[1].count > 0);
+}
+
 /* Rule 3: whether the mount may store by itself. */
 static bool is_due(struct place at)
 {
@@ -270,8 +278,13 @@ static void take_stored_version(struct place at)
 /* The first `count` changes have become the version `next`. */
 static void publish(struct place at, int count, struct text next, enum model_news news)
 {
+    struct place there = other_host(at);
+    if (!at.file->is_stored && there.copy->count > 0) {
+        drop_changes(there, 1); /* its CHANGE_CREATE */
+        there.copy->is_second_creator = true;
+    }
     if (at.file->has_name && news != NEWS_NONE) {
-        take_news(other_host(at), news, &next);
+        take_news(there, news, &next);
     }
     bool ends_with_append = at.copy->changes[count - 1].verb == CHANGE_APPEND;
     at.file->is_log = news == NEWS_APPENDED || ((ends_with_append || news == NEWS_NONE) && either(at));
@@ -336,6 +349,10 @@ static enum model_news classify(struct place at, int count, const struct text *n
     bool may_be_rewrite = covers(at, count, size);
     for (const struct model_change *it = at.copy->changes; it < at.copy->changes + count; it++) {
         may_be_rewrite |= it->is_mapped || (it->verb == CHANGE_RESIZE && it->offset < size);
+    }
+    if (!at.file->is_stored) {
+        bool is_log = count_verb(at, CHANGE_APPEND, 0, count) == count - 1;
+        return is_log && either(at) ? NEWS_APPENDED : NEWS_REWRITTEN;
     }
     if (text_size(next) < size || (size > 0 && covers(at, count, size) && has_no_appends)) {
         return NEWS_REWRITTEN;
@@ -681,7 +698,7 @@ static bool call_change(struct place at, struct model_descriptor *fd, const stru
     if (!add_change(at, change)) {
         return false;
     }
-    if (is_append && is_current(at, fd)) {
+    if (is_append && is_current(at, fd) && !has_two_creators(at)) {
         expect_text(out, working_copy(at), MODEL_ANY); /* the position */
     }
     /* The write itself may find the conflict. */
@@ -778,7 +795,9 @@ static bool call_on_descriptor(struct place at, const struct files_step *step,
 {
     struct model_descriptor *fd = &at.model->descriptors[step->descriptor];
     bool stores = step->call == FILES_FSYNC || step->call == FILES_CLOSE;
-    if (fd->view == VIEW_CLOSED || (is_refused(fd) && !stores)) {
+    bool is_write = step->call == FILES_WRITE && step->way == FILES_PLAIN;
+    if (fd->view == VIEW_CLOSED || (is_refused(fd) && !stores) ||
+        (has_two_creators(at) && !stores && !is_write)) {
         return false;
     }
     switch (step->call) {
@@ -808,6 +827,7 @@ static bool call_on_descriptor(struct place at, const struct files_step *step,
     report_refusal(at, fd, out);
     if (step->call == FILES_CLOSE) {
         memset(fd, 0, sizeof *fd);
+        at.copy->is_second_creator &= has_open(at, NULL);
     }
     return true;
 }
@@ -824,21 +844,19 @@ static struct model_file *find_file(struct model *model, int name)
     return NULL;
 }
 
-static struct model_file *create_file(struct place at, const struct files_step *step)
+static struct model_file *create_file(struct place at, int name)
 {
     for (int i = 0; i < MODEL_FILES; i++) {
         at = move_to(at, &at.model->files[i], at.host);
         if (!at.file->has_name && !has_open(at, NULL) && !has_open(other_host(at), NULL)) {
-            *at.file = (struct model_file){ .mode = 0644, .name = (int8_t)step->name, .has_name = true };
-            add_change(at, (struct model_change){ .verb = CHANGE_CREATE,
-                                                  .descriptor = (int8_t)step->descriptor });
+            *at.file = (struct model_file){ .mode = 0644, .name = (int8_t)name, .has_name = true };
             return at.file;
         }
     }
     return NULL;
 }
 
-/* Two hosts that create one name are the subject of names.c. */
+/* Rule 4 */
 static bool is_visible(struct place at)
 {
     return at.file->is_stored || at.copy->count > 0;
@@ -873,10 +891,14 @@ static bool call_open(struct place at, const struct files_step *step, bool is_ne
     fd->flags = step->flags;
     fd->news = is_up_to_date ? NEWS_NONE : NEWS_EDITED;
     if (is_new) {
-        if (step->flags & O_EXCL) {
-            store(at); /* rule 8 */
-        }
-        return true;
+        add_change(at, (struct model_change){ .verb = CHANGE_CREATE,
+                                              .descriptor = (int8_t)step->descriptor });
+    }
+    if (step->flags & O_EXCL) {
+        bool is_alone = !has_two_creators(at);
+        store(at); /* rule 8 */
+        fd->is_idle = step->flags & O_TRUNC;
+        return is_alone;
     }
     if ((step->flags & O_TRUNC) && !empty_file(at, fd)) {
         return false;
@@ -905,7 +927,7 @@ static bool call_truncate(struct place at, const struct files_step *step)
 /* On the host that removes it, a file stays usable as on a disk, but it gets no more news. */
 static bool remove_name(struct place at)
 {
-    if (!is_visible(at) || is_diverged(at) || is_in_conflict(at)) {
+    if (!is_visible(at) || has_two_creators(at) || is_diverged(at) || is_in_conflict(at)) {
         return false;
     }
     may_store(at);
@@ -939,17 +961,20 @@ static bool call_by_name(struct place at, const struct files_step *step, struct 
 {
     struct model_descriptor reader = { .view = VIEW_SHARED };
     struct model_file *file = find_file(at.model, step->name);
-    bool is_new = !file && step->call == FILES_OPEN && (step->flags & O_CREAT);
+    bool is_new = !file || !is_visible(move_to(at, file, at.host));
     if (step->call == FILES_OPEN && at.model->descriptors[step->descriptor].view != VIEW_CLOSED) {
         return false;
     }
-    file = is_new ? create_file(at, step) : file;
-    if (!file) {
+    if (is_new && !(step->call == FILES_OPEN && (step->flags & O_CREAT))) {
         out->error = ENOENT;
-        return !is_new;
+        return true;
+    }
+    file = file ? file : create_file(at, step->name);
+    if (!file) {
+        return false;
     }
     at = move_to(at, file, at.host);
-    if (!is_visible(at)) {
+    if (has_two_creators(at)) {
         return false;
     }
     switch (step->call) {

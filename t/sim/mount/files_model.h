@@ -40,6 +40,7 @@ struct model_copy {
     uint8_t ticks; /* since the first change */
     uint8_t news;  /* since `base` */
     bool has_lost_bytes;
+    bool is_second_creator; /* the other host has stored the file first; until the last close */
 };
 
 struct model_file {
