@@ -118,7 +118,7 @@ static void send_gossip(struct mounts *mounts, const struct request_host *host, 
 void mounts_tend(struct requests *requests, uint64_t now_us)
 {
     struct mounts *mounts = requests->mounts;
-    if (!mounts || now_us - mounts->tended_us < TEND_US) {
+    if (!mounts || !requests->host.groups->topology || now_us - mounts->tended_us < TEND_US) {
         return;
     }
     uint64_t passed_us = now_us - mounts->tended_us;
