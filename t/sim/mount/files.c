@@ -90,7 +90,7 @@ static void states_tick(struct states *states, uint64_t ticks)
 static void reset(struct checker *checker)
 {
     checker->states.count = 1;
-    checker->states.models[0] = (struct model){ .host_count = checker->driver->host_count };
+    checker->states.models[0] = (struct model){ .host_count = (int16_t)checker->driver->host_count };
 }
 
 /* *likely: the outcome if nothing was stored in the background. */

@@ -157,6 +157,11 @@ static bool writes_or_locks(const struct model_descriptor *fd)
     return can_write(fd) || fd->has_locked;
 }
 
+static bool is_exclusive(const struct model_descriptor *fd)
+{
+    return fd->flags & O_EXCL;
+}
+
 static bool is_refused(const struct model_descriptor *fd)
 {
     return fd->view == VIEW_REFUSED;
@@ -211,7 +216,16 @@ static bool has_two_creators(struct place at)
 /* Rule 3: whether the mount may store by itself. */
 static bool is_due(struct place at)
 {
-    return at.copy->ticks >= DUE_TICKS || count_verb(at, CHANGE_APPEND, 0, at.copy->count) > 0;
+    int count = at.copy->count;
+    /* It finds out by a store whether edits still fit a changed record. A truncation must wait. */
+    bool may_test = at.copy->has_old_record && count_verb(at, CHANGE_EMPTY, 0, count) == 0;
+    return at.copy->ticks >= DUE_TICKS || count_verb(at, CHANGE_APPEND, 0, count) > 0 || may_test ||
+           !has_open(at, can_write);
+}
+
+static void change_record(struct place at)
+{
+    at.copy->has_old_record = other_host(at).copy->has_old_record = true;
 }
 
 static struct text working_copy(struct place at)
@@ -223,7 +237,8 @@ static struct text working_copy(struct place at)
 
 static void keep_version(struct place at, struct model_descriptor *fd)
 {
-    bool is_known = fd->news <= NEWS_APPENDED && at.copy->count == 0;
+    bool is_known = fd->news <= NEWS_APPENDED && at.copy->count == 0 &&
+                    !(at.copy->news == NEWS_REMOVED && has_open(at, can_write));
     fd->view = is_known ? VIEW_OLD : VIEW_UNKNOWN;
     fd->text = is_known ? at.file->stored : (struct text){ 0 };
 }
@@ -240,6 +255,7 @@ static void take_news(struct place at, enum model_news news, const struct text *
 {
     bool may_follow = news == NEWS_REWRITTEN && has_open(at, writes_or_locks);
     at.copy->news = (uint8_t)larger(at.copy->news, news);
+    at.model->may_have_old_size[at.host] |= !next || text_size(next) < text_size(&at.file->stored);
     FOR_OPEN(at)
     {
         if (each->view == VIEW_SHARED && each->news == NEWS_NONE) {
@@ -290,6 +306,8 @@ static void publish(struct place at, int count, struct text next, enum model_new
     at.file->is_log = news == NEWS_APPENDED || ((ends_with_append || news == NEWS_NONE) && either(at));
     at.file->stored = next;
     at.file->is_stored = true;
+    at.copy->has_old_record = false;
+    there.copy->has_old_record |= news == NEWS_NONE;
     drop_changes(at, count);
     take_stored_version(at);
     FOR_OPEN(at)
@@ -484,8 +502,9 @@ static void store_for(struct place at, const struct model_descriptor *fd)
             store(at);
         }
     }
-    if (writes_or_locks(fd)) {
+    if (writes_or_locks(fd) || (fd->flags & O_CREAT)) {
         may_store(at);
+        other_host(at).copy->has_old_record = true; /* the file is no longer marked as unfinished */
     }
 }
 
@@ -626,7 +645,7 @@ static bool empty_file(struct place at, struct model_descriptor *fd)
         take_stored_version(at);
     }
     if (fd) {
-        fd->is_truncating = fd->is_idle = true;
+        fd->is_truncating = fd->has_truncated = true;
         fd->is_overtaken = false;
     }
     return add_change(at, (struct model_change){ .verb = CHANGE_EMPTY,
@@ -672,7 +691,7 @@ static bool call_change(struct place at, struct model_descriptor *fd, const stru
     }
     /* Rule 7: two rewrites must not mix, so a truncation that has ended early is made again. It may
      * date from the version that the host has. */
-    bool is_late = fd->is_idle && !is_append && at.copy->count + text_size(&now) == 0 &&
+    bool is_late = fd->has_truncated && !is_append && at.copy->count + text_size(&now) == 0 &&
                    at.copy->news != NEWS_REMOVED;
     if (fd->is_overtaken || (is_late && either(at))) {
         struct model_copy before = *at.copy;
@@ -684,7 +703,6 @@ static bool call_change(struct place at, struct model_descriptor *fd, const stru
             at.copy->news = before.news;
         }
     }
-    fd->is_idle = false;
     struct model_change change = {
         .verb = (int8_t)(is_append ? CHANGE_APPEND : is_write ? CHANGE_WRITE : CHANGE_RESIZE),
         .descriptor = (int8_t)step->descriptor,
@@ -698,8 +716,10 @@ static bool call_change(struct place at, struct model_descriptor *fd, const stru
     if (!add_change(at, change)) {
         return false;
     }
-    if (is_append && is_current(at, fd) && !has_two_creators(at)) {
-        expect_text(out, working_copy(at), MODEL_ANY); /* the position */
+    /* The position begins at the kernel's size, which only a lock is sure to correct. */
+    if (is_append && is_current(at, fd) && !has_two_creators(at) &&
+        (fd->lock || !at.model->may_have_old_size[at.host])) {
+        expect_text(out, working_copy(at), MODEL_ANY);
     }
     /* The write itself may find the conflict. */
     if ((is_write && (fd->flags & O_DSYNC)) || change.is_mapped || (is_diverged(at) && either(at))) {
@@ -777,6 +797,7 @@ static bool call_lock(struct place at, struct model_descriptor *fd, const struct
     }
     fd->lock = (int8_t)lock;
     fd->has_locked = true;
+    change_record(at);
     bring_up_to_date(at, fd);
     return !(step->flags & LOCK_NB);
 }
@@ -897,7 +918,7 @@ static bool call_open(struct place at, const struct files_step *step, bool is_ne
     if (step->flags & O_EXCL) {
         bool is_alone = !has_two_creators(at);
         store(at); /* rule 8 */
-        fd->is_idle = step->flags & O_TRUNC;
+        fd->has_truncated = step->flags & O_TRUNC;
         return is_alone;
     }
     if ((step->flags & O_TRUNC) && !empty_file(at, fd)) {
@@ -954,6 +975,7 @@ static bool call_rename(struct place at, int new_name, struct model_outcome *out
     }
     (at.file->is_stored ? may_store : store)(at);
     at.file->name = (int8_t)new_name;
+    change_record(at);
     return !target || remove_name(move_to(at, target, at.host));
 }
 
@@ -984,8 +1006,11 @@ static bool call_by_name(struct place at, const struct files_step *step, struct 
         call_fstat(at, &reader, out);
         return true;
     case FILES_CHMOD:
-        file->mode = (int16_t)step->flags;
+        /* The mode of a file that O_EXCL has made is stored with its bytes. */
+        is_new = has_open(at, is_exclusive) || has_open(other_host(at), is_exclusive);
+        file->mode = (int16_t)(is_new ? MODEL_ANY : step->flags);
         may_store(at);
+        change_record(at);
         return !is_in_conflict(at);
     case FILES_TRUNCATE:
         return call_truncate(at, step);
@@ -1027,8 +1052,9 @@ bool model_call(struct model *model, const struct files_step *step, struct model
     /* Without a writer, the version that a host has makes no difference. This merges states. */
     for (int i = 0; i < MODEL_FILES * FILES_HOSTS; i++) {
         at = move_to(at, &model->files[i / FILES_HOSTS], i % FILES_HOSTS);
-        if (at.copy->news != NEWS_NONE && !has_open(at, can_write)) {
+        if (at.copy->count == 0 && !has_open(at, can_write)) {
             take_stored_version(at);
+            at.copy->has_old_record = false;
         }
     }
     return true;

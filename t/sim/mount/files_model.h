@@ -40,6 +40,7 @@ struct model_copy {
     uint8_t ticks; /* since the first change */
     uint8_t news;  /* since `base` */
     bool has_lost_bytes;
+    bool has_old_record;    /* something else than the bytes has changed since this host's store */
     bool is_second_creator; /* the other host has stored the file first; until the last close */
 };
 
@@ -69,16 +70,17 @@ struct model_descriptor {
     uint8_t news;       /* since its last open, fstat or lock */
     uint8_t sure_size;  /* with news: the size before them */
     bool has_locked;    /* ever */
+    bool has_truncated; /* ever */
     bool is_truncating; /* it has emptied the file, and that is not stored */
     bool is_overtaken;  /* that truncation has given way to another host's rewrite */
-    bool is_idle;       /* it has emptied the file, and has written nothing since */
     bool owes_error;    /* its changes were refused, and no call has said so yet */
     bool knows_removal; /* it has taken a lock since its file lost its name */
 };
 
 /* Zeroed but for the first member, it is an empty directory. */
 struct model {
-    int32_t host_count;
+    int16_t host_count;
+    bool may_have_old_size[FILES_HOSTS]; /* in its kernel: another host has shortened a file */
     struct model_file files[MODEL_FILES];
     struct model_descriptor descriptors[FILES_DESCRIPTORS];
 };

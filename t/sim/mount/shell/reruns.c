@@ -93,6 +93,12 @@ static int write_letter(struct member *self)
     return vfs_write(self->file, &job.letter, 1);
 }
 
+/* It does not cover the file, so it is no rewrite. */
+static int write_second_letter(struct member *self)
+{
+    return vfs_pwrite(self->file, &job.letter, 1, 1);
+}
+
 static int write_too_far(struct member *self)
 {
     return vfs_pwrite(self->file, &job.letter, 1, (off_t)1 << 41);
@@ -367,7 +373,7 @@ static int edit(struct member *member)
 {
     job.letter++;
     succeed(member, open_to_edit);
-    return perform(member, write_letter);
+    return perform(member, write_second_letter);
 }
 
 static void fill_rescue_directory(void)
