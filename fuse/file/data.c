@@ -939,6 +939,7 @@ void data_finish(struct data *data)
     }
     if (is_sending || meta_is_unfinished(&data->meta)) {
         data->changes.is_finished = true;
+        unstored_touch(data->mount, data->inode);
         background_note_change(data);
     }
 }
