@@ -14,6 +14,7 @@
 #include "sim/env/random.h"
 
 enum { RANDOM_STEPS = 90, STEPS_MAX = 120, DRAWS_MAX = 2000, STATES_MAX = 200, WANTED_MAX = 4 };
+enum { OUTCOMES_MAX = 4 * STATES_MAX }; /* of one call in all states; else it is skipped */
 
 const char *const files_call_names[FILES_CALLS] = {
     "open", "stat",  "chmod",     "truncate", "rename", "unlink", "cat",       "sleep",
@@ -63,7 +64,7 @@ static void states_add(struct states *states, const struct model *model)
 /* Adds every state that the mounts can reach without a call. */
 static void states_add_background(struct states *states)
 {
-    for (int i = 0; i < states->count; i++) {
+    for (int i = 0; i < states->count && states->count < STATES_MAX; i++) {
         struct model model = states->models[i];
         for (int event = 0; event < MODEL_EVENTS; event++) {
             struct model_choice choice = { 0 };
@@ -97,12 +98,14 @@ static void reset(struct checker *checker)
 static bool is_promised(const struct states *states, const struct files_step *step,
                         struct model_outcome *likely)
 {
+    int outcomes = 0;
     for (int i = states->count - 1; i >= 0; i--) {
         struct model_choice choice = { 0 };
         do {
             struct model model = states->models[i];
             struct model_outcome outcome;
-            if (!model_call(&model, step, &choice, choice.bits == 0 ? likely : &outcome)) {
+            if (++outcomes > OUTCOMES_MAX ||
+                !model_call(&model, step, &choice, choice.bits == 0 ? likely : &outcome)) {
                 return false;
             }
         } while (model_next_choice(&choice));

@@ -325,6 +325,9 @@ static void refuse(struct place at, int first)
     struct model_copy lost = *at.copy;
     bool is_removed = lost.news == NEWS_REMOVED;
     drop_changes(at, lost.count);
+    for (int i = 0; i < first; i++) {
+        at.model->descriptors[lost.changes[i].descriptor].view = VIEW_REFUSED;
+    }
     for (const struct model_change *it = lost.changes + first; it < lost.changes + lost.count; it++) {
         if (it->verb == CHANGE_APPEND && !is_removed) {
             at.copy->changes[at.copy->count++] = *it;
@@ -344,6 +347,15 @@ static void refuse(struct place at, int first)
     }
 }
 
+static bool has_range_lock(struct place at)
+{
+    bool has_any = false;
+    for (int i = 0; i < at.copy->count; i++) {
+        has_any |= at.copy->changes[i].is_range_locked;
+    }
+    return has_any;
+}
+
 /* Rule 7: whether the writes through one descriptor cover the first `size` letters. */
 static bool covers(struct place at, int count, int size)
 {
@@ -359,11 +371,16 @@ static bool covers(struct place at, int count, int size)
     return false;
 }
 
+/* Otherwise writes that cover the file may also count as edits. */
+static bool are_plain_writes(struct place at)
+{
+    return has_only(at, CHANGE_WRITE) && !has_range_lock(at);
+}
+
 /* What kind of change the first `count` are together, if they have no truncation to nothing. */
 static enum model_news classify(struct place at, int count, const struct text *next)
 {
     int size = text_size(&at.file->stored);
-    bool has_no_appends = count_verb(at, CHANGE_APPEND, 0, at.copy->count) == 0;
     bool may_be_rewrite = covers(at, count, size);
     for (const struct model_change *it = at.copy->changes; it < at.copy->changes + count; it++) {
         may_be_rewrite |= it->is_mapped || (it->verb == CHANGE_RESIZE && it->offset < size);
@@ -372,7 +389,7 @@ static enum model_news classify(struct place at, int count, const struct text *n
         bool is_log = count_verb(at, CHANGE_APPEND, 0, count) == count - 1;
         return is_log && either(at) ? NEWS_APPENDED : NEWS_REWRITTEN;
     }
-    if (text_size(next) < size || (size > 0 && covers(at, count, size) && has_no_appends)) {
+    if (text_size(next) < size || (size > 0 && covers(at, count, size) && are_plain_writes(at))) {
         return NEWS_REWRITTEN;
     }
     if (text_begins_with(next, &at.file->stored, size) && either(at)) {
@@ -386,14 +403,11 @@ static void store_edits(struct place at, int count)
     struct model_copy *copy = at.copy;
     struct text ours = text_after(copy->base, copy->changes, count);
     struct text merged = text_after(at.file->stored, copy->changes, count);
-    bool may_merge = text_equals(&copy->base, &at.file->stored);
-    for (int i = 0; i < count; i++) {
-        may_merge |= copy->changes[i].is_range_locked;
-    }
+    bool may_merge = text_equals(&copy->base, &at.file->stored) || has_range_lock(at);
     /* Rule 7. Appended lines must not be erased, and neither may bytes of the base come back. */
     int size = text_size(&at.file->stored);
     bool may_win = copy->news != NEWS_APPENDED && covers(at, count, size);
-    bool must_win = copy->news == NEWS_REWRITTEN && has_only(at, CHANGE_WRITE) &&
+    bool must_win = copy->news == NEWS_REWRITTEN && are_plain_writes(at) &&
                     covers(at, count, larger(size, text_size(&copy->base)));
     if (copy->news == NEWS_NONE) {
         publish(at, count, ours, classify(at, count, &ours));
