@@ -21,6 +21,7 @@
  * the same number until the nodes' session table gives its outcome, while the operations that wait
  * for it time out by themselves (data.c). The outcome is unknown only if the nodes have forgotten
  * it. The changes are then *in doubt*, and are stored only over the version that the put named.
+ * A new file has none, and is not sent again: another host may have removed it since.
  *
  * An append or a truncation is repeated after a conflict, which a busy host could win every time. So after four
  * failures the mount sets a bit in the file's time, as a rename does (ops/rename.c). Other mounts
@@ -223,10 +224,11 @@ static void parent_located(struct data *data)
     }
 }
 
-/* A blank file gives way to any record, and the loser of O_EXCL is not stored again. */
-static void note_doubt(struct data *data)
+/* A blank file that has only timed out is sent again. The loser of O_EXCL never is. */
+static void note_doubt(struct data *data, bool was_endless)
 {
-    if (!data->task->was_replaced && !data_is_exclusive(data) && !data_is_blank(data)) {
+    if (!data->task->was_replaced && !data_is_exclusive(data) &&
+        (was_endless || !data_is_blank(data))) {
         data_handle(data, ON_OUTCOME_FORGOTTEN);
         data->seen_version = data->task->other_meta.version;
     }
@@ -237,6 +239,7 @@ static void sent(void *arg, struct cairn_result *result)
     struct data *data = arg;
     struct task *task = data->task;
     int status = result->status;
+    bool was_endless = task->endless_us != 0;
     CHECK(task->is_sending);
     task->is_sending = task->is_unowned = false;
     task->endless_us = 0;
@@ -262,7 +265,7 @@ static void sent(void *arg, struct cairn_result *result)
         task_end(data, ESTALE);
     } else {
         if (status == CAIRN_UNKNOWN_OUTCOME && task->sent.size != UINT64_MAX) {
-            note_doubt(data);
+            note_doubt(data, was_endless);
         }
         task_end(data, may_stay_unstored ? 0 : data_errno(status));
     }
@@ -452,7 +455,8 @@ void commit_send(struct data *data)
         merge_upload_again(data);
         return;
     }
-    if (!data_is_unstored(data) && truncation_compare(data, &data->meta) != META_SAME) {
+    if (data_is_unstored(data) ? data->is_in_doubt
+                               : truncation_compare(data, &data->meta) != META_SAME) {
         merge_start(data);
         return;
     }

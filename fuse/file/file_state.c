@@ -121,6 +121,7 @@ static void move_data(struct data *data, enum data_event event)
             data->changes.kind == DATA_CLEAN ? MTIME_FROM_RECORD : data->mtime_source;
         break;
     case ON_DISCARDED:
+    case ON_FILE_JOINED:
         data->is_in_doubt = false;
         break;
     case ON_TRUNCATED:

@@ -345,7 +345,10 @@ static void decide(struct data *data, struct cairn_result *result, enum merge_fo
 
 static void meet_first_creator(struct data *data, struct cairn_result *result)
 {
-    if (result->status == CAIRN_NOT_FOUND || key_is_marker(&result->meta)) {
+    bool is_free = result->status == CAIRN_NOT_FOUND || key_is_marker(&result->meta);
+    if (is_free && data->is_in_doubt) {
+        refuse(data);
+    } else if (is_free) {
         /* The file "%E" takes the place of its directory's marker. */
         data->meta.version = result->status == 0 ? result->meta.version : 0;
         commit_send(data);

@@ -34,6 +34,7 @@ struct removal {
     struct inode *inode; /* a reference, or NULL */
     unsigned attempts;
     bool had_unstored; /* in the directory, before it was read: such a file may be stored by now */
+    bool was_saved;    /* the file was new and in doubt, and this unlink has given it up */
 };
 
 static void release(struct removal *self)
@@ -161,6 +162,10 @@ static void unlink_found(struct op *op, int error)
 {
     struct removal *self = OP_STATE(struct removal, op);
     struct name *name = &self->name;
+    if (error == 0 && name->found.kind == RESOLVE_NONE && self->was_saved) {
+        removal_reply(self);
+        return;
+    }
     if (error != 0 || name->found.kind != RESOLVE_FILE) {
         op_fail(op, error != 0 ? error : name->found.kind == RESOLVE_NONE ? ENOENT : EISDIR);
         return;
@@ -188,6 +193,7 @@ static void unlink_enter(struct op *op, int error);
 
 static void unlink_settled(struct op *op, int error)
 {
+    OP_STATE(struct removal, op)->was_saved |= error == ESTALE;
     unlink_enter(op, error == ESTALE ? 0 : error);
 }
 

@@ -1142,15 +1142,32 @@ static void test_an_unknown_create_of_a_blank_file_erases_nothing(void **state)
     assert_stored(world, "log", "theirs\n");
 }
 
-static void test_an_unknown_create_without_effect_is_repeated(void **state)
+/* A free name does not tell whether the file was never stored, or was stored and has gone. */
+static void assert_does_not_reappear(struct world *world)
+{
+    struct cairn_request get = { .verb = CAIRN_GET_META, .key = "log", .key_size = 3 };
+    struct cairn_result result;
+    rename_theirs(world, "log", "log.1", true);
+    assert_int_equal(commit(world), ESTALE);
+    assert_int_equal(cairn_call(world->other, &get, &result), CAIRN_NOT_FOUND);
+    cairn_result_free(&result);
+}
+
+static void test_a_new_file_in_doubt_does_not_reappear(void **state)
+{
+    create_log_with_unknown_outcome(*state, "mine\n", true);
+    assert_does_not_reappear(*state);
+    assert_stored(*state, "log.1", "mine\n");
+}
+
+static void test_a_blank_file_in_doubt_does_not_reappear(void **state)
 {
     struct world *world = *state;
-    create_log_with_unknown_outcome(world, "mine\n", false);
-    put(world->other, "log", "theirs\n");
-    rename_theirs(world, "log", "log.1", true);
-    assert_int_equal(commit(world), 0);
-    assert_stored(world, "log.1", "theirs\n");
-    assert_stored(world, "log", "mine\n");
+    create(world, "log", true);
+    describe(world, O_WRONLY); /* so the put has no deadline */
+    fake_cairn_fail(world->cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, true);
+    assert_int_equal(commit(world), EIO);
+    assert_does_not_reappear(world);
 }
 
 static void test_an_unknown_outcome_overtaken_is_stale(void **state)
@@ -1534,7 +1551,8 @@ int main(void)
         TEST(test_changes_in_doubt_are_stored_only_over_the_same_version),
         TEST(test_a_new_file_in_doubt_enters_no_other),
         TEST(test_an_unknown_create_of_a_blank_file_erases_nothing),
-        TEST(test_an_unknown_create_without_effect_is_repeated),
+        TEST(test_a_new_file_in_doubt_does_not_reappear),
+        TEST(test_a_blank_file_in_doubt_does_not_reappear),
         TEST(test_an_unknown_outcome_overtaken_is_stale),
         TEST(test_a_silent_cluster_ends_in_an_error),
         TEST(test_attributes_go_with_the_bytes),
