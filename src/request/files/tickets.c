@@ -57,6 +57,8 @@
  *     But a user can renew a ticket by storing a reference, reading it and deleting it between two
  *     passes, which changes nothing that the sweep sees. And a mount could not renew the ticket of
  *     an open file that was deleted, so it could no longer unlock that file.
+ *   - A write that stores a reference could also write the list, so that the sweep notices it. But
+ *     that adds a partition to each rename of a locked file, and released mounts do not send it.
  *   - Numbers could have 64 bits. But stored files have the number in their flags, and all mounts
  *     must lock a file in the same place. So the change needs a new stored format, and has to wait
  *     until the nodes admit only mounts that read it.
