@@ -230,7 +230,7 @@ void data_set_overdue(struct data *data, uint64_t from_us)
 bool data_is_found(const struct data *data, const struct cairn_result *result)
 {
     return result->status == 0 && !key_is_marker(&result->meta) &&
-           inode_is_file(&data->mount->inodes, data->inode, &result->meta);
+           locate_is_file(data->mount, data->inode, &result->meta, data->task->attempts);
 }
 
 /* Appends among edits do not move for readers, who keep their version after a conflict. Those that

@@ -25,9 +25,7 @@ static bool share_value(struct data *data, const struct cairn_result *record);
 /* A plain key's records have no id that would tell a removed file from its successor. */
 static bool is_found(const struct data *data, const struct cairn_result *result)
 {
-    return !data->inode->is_detached && data_is_found(data, result) &&
-           (data->task->attempts > LOCATE_REREADS_MAX ||
-            !locate_must_verify(data->inode, &result->meta));
+    return !data->inode->is_detached && data_is_found(data, result);
 }
 
 bool load_must_compare(const struct data *data)

@@ -352,7 +352,8 @@ static void record_read(struct op *op, struct cairn_result *result)
     struct mapping_target file;
     if (result->status != 0 && result->status != CAIRN_NOT_FOUND) {
         self->placed(op, data_errno(result->status));
-    } else if (result->status != 0 || !inode_is_file(&mount->inodes, inode, &result->meta)) {
+    } else if (result->status != 0 ||
+               !locate_is_file(mount, inode, &result->meta, self->attempts)) {
         op_locate(op, &self->locate, inode, located);
     } else if (xattr_id(&result->meta) != 0) {
         inode_note(inode, &result->meta);

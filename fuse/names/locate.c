@@ -358,6 +358,13 @@ bool locate_must_verify(const struct inode *inode, const struct cairn_meta *meta
     return false;
 }
 
+bool locate_is_file(const struct mount *mount, const struct inode *inode,
+                    const struct cairn_meta *meta, unsigned attempts)
+{
+    return inode_is_file(&mount->inodes, inode, meta) &&
+           (attempts > LOCATE_REREADS_MAX || !locate_must_verify(inode, meta));
+}
+
 static bool may_be_successor(const struct locate *locate)
 {
     const struct resolve *found = &locate->resolve;

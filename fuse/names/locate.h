@@ -56,6 +56,10 @@ void op_locate(struct op *op, struct locate *locate, struct inode *inode, op_ste
 /* Whether the inode must be located before it takes this record from its key. A new put of an open
  * plain key may have overwritten the file, or may have followed its rename. */
 bool locate_must_verify(const struct inode *inode, const struct cairn_meta *meta);
+/* Like inode_is_file, but false if that must be verified. A key that has changed before each of
+ * several `attempts` is taken as it is, so that a busy one stays usable. */
+bool locate_is_file(const struct mount *mount, const struct inode *inode,
+                    const struct cairn_meta *meta, unsigned attempts);
 
 /* Reads the linked inode that a hard link's own record points to. The error is ENOENT if it is
  * gone. */

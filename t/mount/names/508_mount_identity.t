@@ -8,6 +8,7 @@ use strict;
 use warnings;
 use Test::More;
 use Cwd qw(getcwd);
+use Fcntl qw(:flock);
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Mount qw(read_bytes write_bytes names error_of xattr);
 
@@ -191,7 +192,17 @@ for my $option ('ac', 'noac') {
     $case->('fstat counts a link that another host has made', sub {
         is(sh('echo x >d; exec 3<d; ln d c; mv d a; exec 4<a 3<&-; ln $N/a $N/d; stat -c %h - <&4'), "3\n");
     });
-    for my $use (qw(stat fstat)) {
+    $case->('an append to a renamed plain key does not go to its successor', sub {
+        my $key = ($M =~ s{.*/}{}r) . '/f';
+        $cluster->cairn('put', $key, 'old');
+        open my $file, '>>', "$M/f" or die "open: $!";
+        rename "$N/f", "$N/g" or die "rename: $!";
+        $cluster->cairn('put', $key, 'successor');
+        print {$file} '+line';
+        ok(close $file, 'close');
+        is(read_bytes("$N/g") . ' ' . read_bytes("$N/f"), 'old+line successor');
+    });
+    for my $use (qw(stat fstat flock)) {
         $case->("an open plain key is not taken for its successor by $use", sub {
             my $key = ($M =~ s{.*/}{}r) . '/f';
             $cluster->cairn('put', $key, 'old');
@@ -200,7 +211,7 @@ for my $option ('ac', 'noac') {
             is((stat $file)[3], 1, 'an overwrite is the same file');
             rename "$N/f", "$N/g" or die "rename: $!";
             $cluster->cairn('put', $key, 'successor');
-            stat($use eq 'stat' ? "$M/f" : $file);
+            $use eq 'flock' ? flock $file, LOCK_SH : stat($use eq 'stat' ? "$M/f" : $file);
             $cluster->cairn('del', $key);
             is((stat $file)[3], 1, 'it has a link');
             ok(chmod(0600, $file), 'fchmod');
