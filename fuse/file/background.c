@@ -119,18 +119,23 @@ void background_start(struct data *data)
     }
 }
 
-/* A rewrite is left to its close, and edits under a lock to the unlock, because they are not
- * complete. A new file has no older contents to show instead, and neither has a log that was emptied. */
-bool background_is_due_for_snapshot(const struct data *data)
+/* A rewrite is left to its close, and edits under a lock to the unlock. A log is complete at any
+ * time, also after it was emptied. */
+static bool may_be_complete(const struct data *data)
 {
     const struct ranges *appends = &data->changes.appends;
-    bool is_ready = data->changes.kind == DATA_REPLACED
-                        ? appends->count > 0 && appends->items[0].start == 0
-                        : appends->count > 0 || data->changes.kind == DATA_CLEAN ||
-                              !(description_has_locking_writer(data) ||
-                                description_has_lost_lock(data));
+    if (data->changes.kind == DATA_REPLACED) {
+        return appends->count > 0 && appends->items[0].start == 0;
+    }
+    return appends->count > 0 || data->changes.kind == DATA_CLEAN ||
+           !(description_has_locking_writer(data) || description_has_lost_lock(data));
+}
+
+/* A new file has no older contents that the snapshot could show instead. */
+bool background_is_due_for_snapshot(const struct data *data)
+{
     return (data_can_be_stored(data) || data->is_in_background) &&
-           (data->closes > 0 || data_is_new(data) || is_ready);
+           (data->closes > 0 || data_is_new(data) || may_be_complete(data));
 }
 
 struct check {

@@ -23,9 +23,9 @@
  * it. The changes are then *in doubt*, and are stored only over the version that the put named.
  * A new file has none, and is not sent again: another host may have removed it since.
  *
- * An append or a truncation is repeated after a conflict, which a busy host could win every time. So after four
- * failures the mount sets a bit in the file's time, as a rename does (ops/rename.c). Other mounts
- * then wait until its put has removed the bit. */
+ * An append or a truncation is repeated after a conflict, which a busy host could win every time.
+ * So after four failures the mount sets a bit in the file's time, as a rename does (ops/rename.c).
+ * Other mounts then wait until its put has removed the bit. */
 #include "task.h"
 
 #include <errno.h>
@@ -390,9 +390,9 @@ static enum meta_change change_to_store(const struct data *data)
 static void describe_change(const struct data *data, struct cairn_request *request)
 {
     bool is_known = request->version != 0 && request->version == data->meta.version;
-    enum meta_change change = request->verb == CAIRN_SETATTR            ? META_SAME
+    enum meta_change change = request->verb == CAIRN_SETATTR       ? META_SAME
                               : is_known || data_is_unstored(data) ? change_to_store(data)
-                                                                        : META_REWRITTEN;
+                                                                   : META_REWRITTEN;
     bool is_unfinished = change == META_SAME && !data->changes.is_finished
                              ? meta_is_unfinished(&data->meta)
                              : custody_is_unfinished(data);

@@ -69,8 +69,9 @@ static bool is_opener(const struct description *description, pid_t thread)
 void custody_note_write(struct description *description, pid_t thread)
 {
     bool matters = description->custody == CUSTODY_IDLE || description->custody == CUSTODY_OPENER;
-    description_handle(description, matters && is_opener(description, thread) ? FD_WRITTEN_BY_OPENER
-                                                                              : FD_WRITTEN_BY_OTHER);
+    description_handle(description, matters && is_opener(description, thread)
+                                        ? FD_WRITTEN_BY_OPENER
+                                        : FD_WRITTEN_BY_OTHER);
 }
 
 /* /proc cannot tell two descriptions of a file apart. If it errs for one that has written nothing,
@@ -106,7 +107,8 @@ static void note_openers_close(struct description *description, pid_t thread)
     if (fd < 0) {
         warn_if_hidden(description, thread);
         description_handle(description, FD_GIVEN_UP);
-    } else if (fd <= STDERR_FILENO || (fd > SCRIPT_FD_MAX && description->custody == CUSTODY_STREAM)) {
+    } else if (fd <= STDERR_FILENO ||
+               (fd > SCRIPT_FD_MAX && description->custody == CUSTODY_STREAM)) {
         description_handle(description, FD_KEPT_AS_STREAM);
     } else {
         description_handle(description, FD_KEPT_OTHERWISE);

@@ -7,12 +7,14 @@
  *     *retired* with the old bytes, as if a rename had replaced the file (versions.c). A lock, or an
  *     open that cannot be refused, brings all descriptions of such a knode back (pages_rejoin).
  * O3  A description never continues in a file that has taken its file's name. Only a new file, which
- *     the cluster does not have yet, joins the one that another host has stored first (merge_step.c).
+ *     the cluster does not have yet, joins the one that another host has stored first
+ *     (merge_step.c).
  * O4  Attributes and lookups do not wait for unstored data (ops/attr.c). custody.c says which closes
  *     store it, and background.c when the mount does so by itself.
  * O5  Writes through one description that leave no byte of the stored file are a rewrite, also
  *     without a truncation. Go's build cache and others write so, to let concurrent writers agree.
- *     Appends do not count, and neither do mapped pages, which have bytes that nobody has written. */
+ *     Appends do not count, and neither do mapped pages, which have bytes that nobody has written.
+ *     */
 #include "description.h"
 
 #include <errno.h>

@@ -31,7 +31,7 @@ struct description {
     struct opener opener;   /* if it can write, its `thread` is the process, which lives longer */
     uint64_t opened_us;     /* monotonic */
     uint64_t pins_until_us; /* its latest write may pin the size until then (P10) */
-    struct ranges written;   /* by its unstored edits, as far as they can make a rewrite */
+    struct ranges written;  /* by its unstored edits, as far as they can make a rewrite */
     struct locker *locker; /* belongs to ops/file_lock.c; NULL until its first lock request */
     /* pages.c, P7: the pages of its knode that are not of a former version; NULL: all. */
     struct ranges *new_pages;

@@ -4,8 +4,9 @@
  * the step that merge_step.c chooses.
  *
  * After a conflict, an attempt takes a read and perhaps an upload before its put. The host that won
- * needs only the put, and could win every time. So an append or a truncation that keeps losing marks the record,
- * which asks other mounts to yield (meta_yield_mark). Its put removes the mark. */
+ * needs only the put, and could win every time. So an append or a truncation that keeps losing
+ * marks the record, which asks other mounts to yield (meta_yield_mark). Its put removes the mark.
+ * */
 #include "task.h"
 
 #include <errno.h>

@@ -86,7 +86,8 @@ static enum merge_step meet_first_creator(const struct merge_facts *facts)
     }
     /* Appends overwrite nothing, so they may come late. */
     bool is_in_time = !facts->is_in_doubt && (facts->kind == DATA_APPENDED || !facts->is_overdue);
-    bool needs_no_base = facts->has_appends || facts->kind == DATA_REPLACED || facts->is_overwritten;
+    bool needs_no_base =
+        facts->has_appends || facts->kind == DATA_REPLACED || facts->is_overwritten;
     if (!is_in_time || !needs_no_base || facts->is_special) {
         return MERGE_REFUSE;
     }

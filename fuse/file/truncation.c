@@ -1,6 +1,7 @@
-/* A truncation to nothing is stored with the bytes that follow it, so that other hosts and interfaces
- * see a rewrite whole. Until then it is *pending*, and remembers the record that it has emptied. Its
- * put is always conditional, because whatever another client writes meanwhile comes after it:
+/* A truncation to nothing is stored with the bytes that follow it, so that other hosts and
+ * interfaces see a rewrite whole. Until then it is *pending*, and remembers the record that it has
+ * emptied. Its put is always conditional, because whatever another client writes meanwhile comes
+ * after it:
  *
  *   that client has   the truncating description has written nothing   it has written
  *   appended          only the new bytes stay                          they follow ours

@@ -173,8 +173,7 @@ static void getattr_reply(struct op *op, int error)
         op_poll(op, getattr_reply);
     } else if (getattr_must_raise(self, pages_data(self->knode))) {
         raise_size(self, pages_data(self->knode), getattr_reply);
-    } else if (self->raises < RAISES_MAX &&
-               reply_must_await_drop(op->mount, self->knode)) {
+    } else if (self->raises < RAISES_MAX && reply_must_await_drop(op->mount, self->knode)) {
         self->raises++; /* the kernel ignores this reply, as after a raise */
         op_await_pages(op, self->knode->inode, getattr_reply);
     } else if (self->description == NULL && !self->has_visited && withholds_rights(self)) {

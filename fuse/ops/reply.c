@@ -68,9 +68,8 @@ bool reply_must_await_drop(struct mount *mount, struct knode *knode)
  * them. That holds back a size that is not raised yet (file/pages.c, P6). */
 static void show(struct mount *mount, struct knode *knode, struct stat *out)
 {
-    if (has_same_rights(knode, out) &&
-        (pages_lag(knode, pages_data(knode)) ||
-         pages_prepare_size(mount, knode, (uint64_t)out->st_size))) {
+    if (has_same_rights(knode, out) && (pages_lag(knode, pages_data(knode)) ||
+                                        pages_prepare_size(mount, knode, (uint64_t)out->st_size))) {
         notifier_drop_attributes(mount->notifier, knode->number);
     }
     pages_note_attributes(knode, out);

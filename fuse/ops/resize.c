@@ -76,8 +76,11 @@ static void truncation_stored(struct op *op, int error)
 /* Whether the file's last write was an append. */
 static bool is_log(const struct data *data)
 {
-    return data->changes.kind == DATA_CLEAN ? meta_is_log(&data->inode->meta) && data->inode->meta.size > 0
-                                            : data->changes.kind == DATA_APPENDED;
+    const struct cairn_meta *record = &data->inode->meta;
+    if (data->changes.kind == DATA_CLEAN) {
+        return meta_is_log(record) && record->size > 0;
+    }
+    return data->changes.kind == DATA_APPENDED;
 }
 
 static int change_size(struct resize *self, bool is_stored)

@@ -279,9 +279,8 @@ static void begin(struct xattr *self)
     struct op *op = &self->op;
     const struct inode *inode = self->file.inode;
     struct cairn_meta view;
-    if (file_view(inode, &view) &&
-        (file_is_unstored(inode) || inode->is_detached ||
-         (xattr_id(&view) != 0 && !meta_is_xattr(self->name)))) {
+    if (file_view(inode, &view) && (file_is_unstored(inode) || inode->is_detached ||
+                                    (xattr_id(&view) != 0 && !meta_is_xattr(self->name)))) {
         read_list(self, &view);
     } else {
         op_refresh_inode(op, &self->file, refreshed);
