@@ -3,7 +3,8 @@
  * The public structs cannot grow, so the stamp travels in the unused upper halves of
  * cairn_attributes.mask and .mode, which have names of their own inside Cairn. Other programs
  * expect zeroes there. So the library fills them in only after file_access_show_stamps, or for a
- * read whose mask has RECORD_STAMP_STATED. Watches never have counters.
+ * read whose mask has RECORD_STAMP_STATED. Watches never have counters. The order of the halves
+ * needs a little-endian host, which base/bytes.h asserts.
  *
  * A write states its stamp only if its mask has that bit, which no result has. So copying
  * attributes never brings old counters back. Below LEVEL_0_8 the library sends no stamp.
@@ -72,15 +73,15 @@ static inline struct stamped record_stamped(const struct cairn_meta *meta)
                              .mtime_us = mtime_us != 0 ? mtime_us : meta->time_us };
 }
 
-/* Makes a put state that it appends to `old`, on whose version it is conditional. A plain key
- * stays plain, because it gets a new id anyway. */
-static inline void record_stamp_append(struct cairn_attributes *attributes,
+/* Makes a put state that it appends to `old`, on whose version it is conditional. The mark stays. A
+ * plain key stores its derived id, or it would become another file for the programs on a mount. */
+static inline void record_stamp_append(struct cairn_request *put, const void *key, size_t key_size,
                                        const struct cairn_meta *old)
 {
-    if (old->id != 0 || (old->attributes.mask & (CAIRN_ATTR_MODE | CAIRN_ATTR_FLAGS))) {
-        uint32_t stamp = stamp_of(record_stamped(old));
-        record_stamp_state(attributes, stamp | STAMP_APPENDED); /* the mark stays */
+    if (old->id == 0 && !(old->attributes.mask & (CAIRN_ATTR_MODE | CAIRN_ATTR_FLAGS))) {
+        put->id = cairn_file_id(key, key_size, old);
     }
+    record_stamp_state(&put->attributes, stamp_of(record_stamped(old)) | STAMP_APPENDED);
 }
 
 /* Gives `written`, the record that a PUT or SETATTR makes of `old`, the stamp that the nodes store.

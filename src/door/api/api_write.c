@@ -121,7 +121,7 @@ static void append_found(void *arg, struct cairn_result *result)
         appending->put.attributes.expires_at_us = CAIRN_END_KEPT;
     }
     if (exists) {
-        record_stamp_append(&appending->put.attributes, &result->meta);
+        record_stamp_append(&appending->put, request->key.data, request->key.len, &result->meta);
     }
     if (api_stops(call, cairn_content_open(call->cairn, request->key.data, request->key.len,
                                            exists ? result : NULL, &appending->content))) {

@@ -134,7 +134,7 @@ static int read_present(struct ctl *ctl, struct cairn_request *put, struct cairn
     put->version = status == 0 ? present->meta.version : 0;
     put->attributes = ctl_end_of(status == 0 ? &present->meta : NULL);
     if (status == 0) {
-        record_stamp_append(&put->attributes, &present->meta);
+        record_stamp_append(put, put->key, put->key_size, &present->meta);
     }
     return status == CAIRN_NOT_FOUND ? 0 : status;
 }
