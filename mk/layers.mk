@@ -36,10 +36,10 @@ SEES_pgext   := client query
 # kept out of cairn.h because that header can never change. The same goes for files/record_move.h,
 # which only builds requests of cairn.h. Add a header only if it declares nothing but calls that one
 # interface needs and that should not become public.
-CLIENT_HEADERS_door     := cairn.h history/rule_edit.h undo/undo_digest.h large/content_expect.h lock/lock_name.h mounts/mount_list.h on_behalf.h scan/scan_memory.h top/top.h watch/client_watch.h
+CLIENT_HEADERS_door     := cairn.h files/record_stamp.h history/rule_edit.h undo/undo_digest.h large/content_expect.h lock/lock_name.h mounts/mount_list.h on_behalf.h scan/scan_memory.h top/top.h watch/client_watch.h
 CLIENT_HEADERS_fsformat := cairn.h
 CLIENT_HEADERS_pgext    := cairn.h files/record_move.h history/diff_end.h history/rule_edit.h index/index_edit.h index/index_extra.h index/index_sweep.h index/generations.h scan/scan_members.h scan/scan_numbers.h snapshot/client_tentative.h txn/key_notes.h txn/txn_refusal.h
-CLIENT_HEADERS_fuse     := cairn.h capacity.h file_access.h files/record_move.h trouble.h write_guard.h large/content_local.h mounts/reporter.h transport/client_file.h transport/empty_credential.h transport/token_file.h
+CLIENT_HEADERS_fuse     := cairn.h capacity.h file_access.h files/record_move.h files/record_stamp.h trouble.h write_guard.h large/content_local.h mounts/reporter.h transport/client_file.h transport/empty_credential.h transport/token_file.h
 
 # Subdirectories: which siblings each may include. A subdirectory may also include the headers at the
 # top of its layer, and the files at the top may include every subdirectory. An entry that ends in .h
