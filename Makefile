@@ -136,7 +136,7 @@ $(BUILD)/obj/pgext/%.o $(BUILD)/obj/t/unit/pgext/%.o: ALL_CPPFLAGS += -iquote .
 CLIENT_PROGRAMS := $(BUILD)/t/writer $(BUILD)/t/failover $(BUILD)/t/history $(BUILD)/t/bank $(BUILD)/t/snapshots $(BUILD)/t/watchers \
                    $(BUILD)/t/report_flood $(BUILD)/t/watch_resume $(BUILD)/t/tenant $(BUILD)/t/ranges $(BUILD)/t/file_ids \
                    $(BUILD)/t/named_snapshots $(BUILD)/t/undo_race $(BUILD)/t/past_reads $(BUILD)/t/history_space \
-                   $(BUILD)/t/sweep_race $(BUILD)/t/staged_moves $(BUILD)/t/write_conditions
+                   $(BUILD)/t/sweep_race $(BUILD)/t/staged_moves $(BUILD)/t/write_conditions $(BUILD)/t/stamps
 $(CLIENT_PROGRAMS): $(BUILD)/t/%: $(BUILD)/obj/t/lib/%.o $(call links,$(CLIENT_LAYERS))
 	@mkdir -p $(@D)
 	@$(CC) $(ALL_LDFLAGS) -o $@ $< -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)

@@ -14,7 +14,7 @@ enum {
 
 static uint64_t digest_attributes(const struct attributes *attributes)
 {
-    uint64_t digest = attributes->mask;
+    uint64_t digest = attributes->mask | (uint64_t)attributes->stamp << 32;
     digest = hash_u64(digest ^ attributes->mode ^ (uint64_t)attributes->flags << 32);
     digest = hash_u64(digest ^ attributes->uid ^ (uint64_t)attributes->gid << 32);
     digest = hash_u64(digest ^ attributes->mtime_us);

@@ -929,7 +929,7 @@ static void bad_requests_are_refused_at_once(void **state)
     assert_int_equal(core_submit(fake->core, &request, fake_done, NULL, 0, NULL),
                      CAIRN_USAGE); /* value NULL */
     request.value_size = 0;
-    request.attributes.mask = 128;
+    request.attributes.mask = 512;
     assert_int_equal(core_submit(fake->core, &request, fake_done, NULL, 0, NULL), CAIRN_USAGE);
     request.attributes.mask = 0;
     request.verb = CAIRN_GET;

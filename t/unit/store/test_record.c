@@ -49,6 +49,24 @@ static void every_mask_comes_back(void **state)
     assert_int_equal(record_packed_size(&bare), 24 + 5);
 }
 
+static void a_stamp_comes_back_with_any_identity(void **state)
+{
+    (void)state;
+    struct span key = span_of_string("key");
+    for (uint64_t fields = 0; fields < 8; fields++) {
+        struct record in = sample(ATTRIBUTE_ALL), out;
+        uint8_t bytes[RECORD_HEAD_BYTES_MAX + 5];
+        attributes_set_identity(&in.attributes, fields & 1, fields & 2);
+        attributes_set_stamp(&in.attributes, fields & 4);
+        record_pack(&in, record_content_checksum(key, in.value), bytes);
+        struct span packed = span_of(bytes, record_packed_size(&in));
+        assert_int_equal(record_unpack_checked(key, packed, &out, NULL, NULL), 0);
+        assert_int_equal(out.attributes.mask, in.attributes.mask);
+        assert_int_equal(out.attributes.id | out.attributes.ctime_us | out.attributes.stamp, fields);
+        assert_true(span_equal(out.value, in.value));
+    }
+}
+
 static void every_flipped_bit_is_noticed(void **state)
 {
     (void)state;
@@ -116,6 +134,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_mask_comes_back),
+        cmocka_unit_test(a_stamp_comes_back_with_any_identity),
         cmocka_unit_test(every_flipped_bit_is_noticed),
         cmocka_unit_test(put_keeps_mode_owner_and_flags_only),
         cmocka_unit_test(setattr_keeps_the_rest_and_the_shown_mtime),
