@@ -9,6 +9,8 @@ import time
 from unittest import mock
 
 import cairn
+from cairn import _native
+from cairn._values import write_request
 from .common import IS_AIO, Case, blocking_only, connect, wait_until
 from .test_outages import outage
 
@@ -78,6 +80,16 @@ class QueueCase(Case):
         self.queue.run(lambda job: calls.append(job) or work(job), until_empty=True, **options)
         return calls
 
+    def store_as_a_mount(self, name, value, is_unfinished):
+        """Put a job, or with None set only its mark. See src/client/files/record_stamp.h."""
+        key = self.top + "jobs/" + name
+        verb = _native.SETATTR if value is None else _native.PUT
+        request = write_request(verb, key, value or b"")
+        request.attributes.mask = 256
+        request.attributes.mode = (1 << 12 | is_unfinished) << 16
+        with cairn.connect(timeout=120) as db:
+            db._pool.call("put", key, request, bool)
+
     def serve(self, work=bytes.upper, **options):
         thread = threading.Thread(target=self.queue.run, args=[work], kwargs=options, daemon=True)
         thread.start()
@@ -120,6 +132,27 @@ class Jobs(QueueCase):
                 self.assertEqual(len(self.drain(int, **options)), count)
             self.assertIn("ValueError", logs.output[0])
             self.assertEqual(self.state(), {"failed/a": b"x"})
+
+    def test_unfinished_job_waits_for_its_close(self):
+        self.store_as_a_mount("a", b"first", is_unfinished=True)
+        self.queue.put("x", name="b")
+        self.serve()
+        wait_until(lambda: "results/b" in self.state())
+        self.assertEqual(self.state(), {"jobs/a": b"first", "results/b": b"X"})
+        self.store_as_a_mount("a", b"first second", is_unfinished=True)
+        self.store_as_a_mount("a", None, is_unfinished=False)
+        wait_until(lambda: "results/a" in self.state())
+        self.assertEqual(self.db.get(self.top + "results/a"), b"FIRST SECOND")
+
+    def test_unfinished_job_without_a_writer_fails(self):
+        self.enterContext(mock.patch.object(_native, "WRITER_SILENT_MS", 1000))
+        for name, value in ("a", b"first"), ("empty", b""):
+            self.store_as_a_mount(name, value, is_unfinished=True)
+        with self.assertLogs("cairn") as logs:
+            # A node that has just started or stalled cannot tell yet that nobody reports the file.
+            wait_until(lambda: self.drain() or "jobs/" not in "".join(self.state()))
+        self.assertRegex(logs.output[0], "jobs/.*may be incomplete: its writer's mount ended")
+        self.assertEqual(self.state(), {"failed/a": b"first", "failed/empty": b""})
 
     def test_job_has_one_outcome(self):
         failure = "oops", {"failed/a": b"oops"}
