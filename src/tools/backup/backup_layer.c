@@ -20,6 +20,7 @@ enum {
     NAME_AT = 64,
     RECORD_HEAD_BYTES = 8,
     RECORD_MAY_SKIP = 1,
+    RECORD_HAS_STAMP = 2,
     VALUE_BYTES = 32 + ATTRIBUTES_PACKED_BYTES,
     IDENTITY_BYTES = 16, /* the file id and the change time */
     RANGE_BYTES = 16,
@@ -33,9 +34,13 @@ enum {
 
 static const uint64_t hole_bit = 1ULL << 63;
 
-enum { KIND_MAX = LAYER_STAMPED };
+enum { KIND_MAX = LAYER_BROKEN };
 enum { HEAD_FULL = 1, HEAD_FOLLOWED = 2 };
 enum { END_COMPLETE = 1, END_PAST = 2, END_COUNTS = 8, END_LACKS_KEYS = 16, END_BROKEN = 32 };
+
+/* The head of a LAYER_STAMP record. */
+static const uint8_t stamp_head[RECORD_HEAD_BYTES] = { LAYER_STAMP, RECORD_MAY_SKIP, 0, 0,
+                                                       ATTRIBUTES_STAMP_BYTES };
 
 static const char magic[16] = "cairn backup";
 
@@ -80,7 +85,7 @@ bool layer_is_count(struct span key)
 
 static bool has_ranges(unsigned kind)
 {
-    return kind == LAYER_PATCH || kind == LAYER_SPARSE || kind == LAYER_STAMPED;
+    return kind == LAYER_PATCH || kind == LAYER_SPARSE;
 }
 
 static uint8_t flags_of(unsigned kind)
@@ -200,19 +205,17 @@ int layer_add_written(struct layer_writer *writer, struct span key, const struct
     record_stamp_keep(&kept);
     uint32_t stamp = record_stamp(&kept);
     bool has_identity = ranges || meta->id != 0 || meta->ctime_us != 0 || stamp != 0;
-    size_t ranges_at =
-        VALUE_BYTES + (has_identity ? IDENTITY_BYTES : 0) + (stamp ? ATTRIBUTES_STAMP_BYTES : 0);
-    size_t size = ranges_at + range_count * RANGE_BYTES;
+    size_t size = VALUE_BYTES + (has_identity ? IDENTITY_BYTES : 0) + range_count * RANGE_BYTES;
     uint64_t stored = ranges ? 0 : meta->size;
     enum layer_kind kind = meta->attributes.form == CAIRN_NAME ? LAYER_NAME : LAYER_VALUE;
     kind = ranges ? LAYER_PATCH : kind;
     for (size_t i = 0; ranges && i < range_count; i++) {
         kind = ranges[i].is_hole ? LAYER_SPARSE : kind;
     }
-    begin_record(writer, ranges && stamp ? LAYER_STAMPED : kind, key, size);
+    begin_record(writer, kind, key, size + (stamp && !ranges ? ATTRIBUTES_STAMP_BYTES : 0));
     uint8_t *body = buf_extend(&writer->record, size);
     for (size_t i = 0; ranges && i < range_count; i++) {
-        uint8_t *at = body + ranges_at + i * RANGE_BYTES;
+        uint8_t *at = body + VALUE_BYTES + IDENTITY_BYTES + i * RANGE_BYTES;
         put_u64(at, ranges[i].offset);
         put_u64(at + 8, ranges[i].size | (ranges[i].is_hole ? hole_bit : 0));
         stored += ranges[i].is_hole ? 0 : ranges[i].size;
@@ -228,8 +231,12 @@ int layer_add_written(struct layer_writer *writer, struct span key, const struct
         put_u64(body + VALUE_BYTES, meta->id);
         put_u64(body + VALUE_BYTES + 8, meta->ctime_us);
     }
+    if (stamp != 0 && ranges) {
+        writer->record.data[1] |= RECORD_HAS_STAMP;
+        buf_append(&writer->record, stamp_head, sizeof stamp_head);
+    }
     if (stamp != 0) {
-        put_u32(body + VALUE_BYTES + IDENTITY_BYTES, stamp);
+        put_u32(buf_extend(&writer->record, ATTRIBUTES_STAMP_BYTES), stamp);
     }
     int code = stream_write(&writer->keys, writer->record.data, writer->record.size, err);
     return code || stored == 0 ? code : pad_block(writer, err);
@@ -514,8 +521,7 @@ static bool take_ranges(struct layer_record *record)
     return record->ranges.size % RANGE_BYTES == 0 && record->meta.size < hole_bit;
 }
 
-static bool take_value(const struct layer_reader *reader, enum layer_kind stored_kind,
-                       struct layer_record *record)
+static bool take_value(const struct layer_reader *reader, struct layer_record *record)
 {
     struct reader body = reader_of(record->body);
     struct attributes attributes = { 0 };
@@ -528,9 +534,8 @@ static bool take_value(const struct layer_reader *reader, enum layer_kind stored
         record->meta.id = reader_u64(&body);
         record->meta.ctime_us = reader_u64(&body);
     }
-    bool has_stamp = record->is_patch
-                         ? stored_kind == LAYER_STAMPED
-                         : record->body.size >= VALUE_BYTES + IDENTITY_BYTES + ATTRIBUTES_STAMP_BYTES;
+    bool has_stamp = !record->is_patch &&
+                     record->body.size >= VALUE_BYTES + IDENTITY_BYTES + ATTRIBUTES_STAMP_BYTES;
     uint32_t stamp = has_stamp ? reader_u32(&body) : 0;
     if (record->is_patch && !body.bad) {
         record->ranges = reader_span(&body, body.left);
@@ -570,6 +575,21 @@ static bool has_fitting_key(const struct layer_record *record)
     return (unsigned)record->kind > KIND_MAX || needs_key == (record->key.size > 0);
 }
 
+/* Reads the LAYER_STAMP that follows a patch. Returns 1 or an error. */
+static int take_stamp(struct layer_reader *reader, struct layer_record *record, struct err *err)
+{
+    uint8_t bytes[sizeof stamp_head + ATTRIBUTES_STAMP_BYTES];
+    int code = stream_read(&reader->keys, bytes, sizeof bytes, err);
+    if (code != 0) {
+        return code;
+    }
+    if (memcmp(bytes, stamp_head, sizeof stamp_head) != 0) {
+        return damaged(reader, "it contains an invalid record", err);
+    }
+    record_stamp_set(&record->meta.attributes, get_u32(bytes + sizeof stamp_head));
+    return 1;
+}
+
 /* Returns 1 or an error. */
 static int take_record(struct layer_reader *reader, const uint8_t *head,
                        struct layer_record *record, struct err *err)
@@ -598,10 +618,10 @@ static int take_record(struct layer_reader *reader, const uint8_t *head,
     if (key_size > 0 && span_compare(buf_span(&reader->before), record->key) >= 0) {
         return damaged(reader, "its keys are out of order", err);
     }
-    if (!has_fitting_key(record) || (layer_is_key(record) && !take_value(reader, head[0], record))) {
+    if (!has_fitting_key(record) || (layer_is_key(record) && !take_value(reader, record))) {
         return damaged(reader, "it contains an invalid record", err);
     }
-    return 1;
+    return record->is_patch && (head[1] & RECORD_HAS_STAMP) ? take_stamp(reader, record, err) : 1;
 }
 
 int layer_next(struct layer_reader *reader, struct layer_record *record, struct err *err)
@@ -653,7 +673,7 @@ static uint64_t follow_records(struct layer_reader *reader, uint64_t at, uint64_
             return is_first ? 0 : at;
         }
         if (stream_read(&reader->keys, head, sizeof head, NULL) != 0 || head[0] == LAYER_END ||
-            head[0] > KIND_MAX || head[1] != flags_of(head[0])) {
+            head[0] > KIND_MAX || (head[1] & ~RECORD_HAS_STAMP) != flags_of(head[0])) {
             return 0;
         }
         if (get_u16(head + 2) == 0) {

@@ -29,7 +29,8 @@
  * A record:
  *
  *        0    1 kind (enum layer_kind)
- *        1    1 1 if a reader that does not know the kind may skip it; otherwise it must stop
+ *        1    1 1 if a reader that does not know the kind may skip it; otherwise it must stop.
+ *               2 in a patch that LAYER_STAMP follows
  *        2    2 size of the key
  *        4    4 size of the body
  *        8      the key, then the body
@@ -44,8 +45,8 @@
  * change time, then for each range its offset 8 and size 8, in ascending order. The ranges' bytes
  * are adjacent in the values stream. In a sparse record, a range whose size has the highest bit set
  * is a hole: it reads as zeroes, and stores nothing. Its ranges may cover the whole value, so that
- * it can be part of any layer. A patch or sparse record with a stamp has a kind of its own, and the
- * stamp before its ranges.
+ * it can be part of any layer. The ranges run to the end of the body, so the stamp of such a record
+ * is the body of a LAYER_STAMP record that follows it.
  *
  * Zeroes between two values are padding, which limits the number of keys that one block can cost.
  *
@@ -93,7 +94,7 @@ enum layer_kind {
     LAYER_COUNT_GONE = 9, /* it may be skipped */
     LAYER_PATCH = 10,
     LAYER_SPARSE = 11, /* a patch with holes */
-    LAYER_STAMPED = 13, /* a patch with a stamp, with or without holes; from feature level 19 */
+    LAYER_STAMP = 13,  /* no key; layer_next reads it with the preceding record. It may be skipped */
 };
 
 /* Releases 0.3.0 to 0.7.0 have left an empty layer with this number in some directories. It is part
