@@ -27,7 +27,7 @@ package Cairn::Doors;
 use strict;
 use warnings;
 use Carp;
-use Errno qw(ENOENT);
+use Errno qw(ENOENT ESTALE);
 use Fcntl;
 use IO::Handle;
 use POSIX ();
@@ -125,6 +125,14 @@ sub write_file {
     return %came;
 }
 
+# ESTALE is no failure here, because another client may have removed or replaced the open file.
+sub rewrite_file {
+    my %came = write_file(@_);
+    local $! = ESTALE;
+    delete $came{why} if ($came{why} // '') eq "write, close: $!";
+    return %came;
+}
+
 sub replace_file {
     my ($path, $value) = @_;
     my $temporary = "$path.$$";
@@ -142,8 +150,8 @@ sub use_file {
         return (kind => 'get', read_file($path)) if $dice < 70;
         return (kind => 'put', value => $value, replace_file($path, $value)) if $dice < 78;
     } else {
-        return (kind => 'put', value => $value, write_file($path, $value, 1)) if $dice < 60;
-        return (kind => 'put', value => $value, write_file($path, $value)) if $dice < 75;
+        return (kind => 'put', value => $value, rewrite_file($path, $value, 1)) if $dice < 60;
+        return (kind => 'put', value => $value, rewrite_file($path, $value)) if $dice < 75;
         return (kind => 'put', value => $value, replace_file($path, $value)) if $dice < 92;
     }
     return (kind => 'delete', unlink($path) ? (outcome => 'ok') : $! == ENOENT ? (outcome => 'absent') : (outcome => 'unknown', why => "unlink: $!"));

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Two users create the same name at the same time, on one mount or on two. The later one gets the
 # file only if its owner and mode allow that, and private data never reaches another user's file.
-# The same check applies to descriptors that would continue in a file that has replaced theirs.
+# Descriptors neither write nor read a file that has replaced theirs, whatever its mode.
 # Also shows that another user's change clears a file's set-user-ID and set-group-ID bits,
 # and that `-o allow_root` keeps other users out.
 #
@@ -110,14 +110,12 @@ for my $options ('allow_other', 'allow_other,ac') {
     };
     my $count = 0;
     for my $ways (['>'], ['>>'], ['+>'], ['+>>'], ['<', '>>']) {
-        my ($error, $stored, $read) = $follow->('replaced' . $count++, 0600, @$ways);
-        is("$error $stored", 'ESTALE new', "@$ways: a private successor is not written");
-        unlike($read, qr/new/, 'or read');
-        ($error, $stored) = $follow->('replaced' . $count++, 0666, @$ways);
-        is("$error $stored", $ways->[-1] =~ />>/ ? 'none newmore' : 'none more', 'an open one is');
+        for my $mode (qw(600 666)) {
+            my ($error, $stored, $read) = $follow->('replaced' . $count++, oct $mode, @$ways);
+            is("$error $stored", 'ESTALE new', "@$ways: a successor with mode $mode is not written");
+            unlike($read, qr/new/, 'or read');
+        }
     }
-    is(($follow->('read-only', 0644, '>>'))[0], 'ESTALE', 'a writer needs write permission');
-    is(($follow->('readable3', 0644, '<', '>>'))[0], 'none', 'and a reader does not');
     $_->unmount for $m, $n;
 }
 

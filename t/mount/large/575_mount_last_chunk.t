@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Shows that a reader of a large file keeps its version when another host edits the last chunk, and
-# that it follows real appends without fetching more than the chunk that they replace.
+# Shows that a reader of a large file follows another host's edits of the last chunk, but keeps its
+# version if the file is shortened. It follows appends without fetching more than the chunk that they
+# replace.
 #
 # Tier: short
 use strict;
@@ -94,7 +95,8 @@ for my $shape (@shapes) {
         $edit->[1]->("$there/$name", $size);
         my $new = $end_on->($here);
         ok($new ne $old && $new eq $end_on->($there), "$end: a new reader sees $edit->[0]");
-        ok(read_from($reader, $size - 100) eq $old,   "$end: an open one keeps its version");
+        my ($wanted, $what) = $edit->[0] =~ /truncation/ ? ($old, 'keeps its version') : ($new, 'sees it too');
+        ok(read_from($reader, $size - 100) eq $wanted, "$end: an open one $what");
     }
 
     my ($name, $size) = make_file($finish);
@@ -122,7 +124,7 @@ for my $shape (@shapes) {
     my $appender = opened("$here/$large", O_WRONLY | O_APPEND);
     edit("$there/$large", $size - 5, 'other');
     syswrite $appender, 'line' and close $appender or die "append: $!";
-    is(read_from($reader, $size - 5), 'local', 'a reader keeps its version if a local append meets an edit');
+    is(read_from($reader, $size - 5), 'otherline', 'a reader gets both if a local append meets an edit');
 }
 
 # --- Costs

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
-# Shows that a reader tells an append from an edit even if it was idle until the nodes had freed the
-# last chunk of its version. The reader's mount is stopped meanwhile, so that it cannot hold the
-# chunk.
+# Shows that a reader tells appends and edits from a rewrite even if it was idle until the nodes had
+# freed the last chunk of its version. The reader's mount is stopped meanwhile, so that it cannot hold
+# the chunk.
 #
 # Tier: slow
 use strict;
@@ -32,6 +32,9 @@ for my $name (sort keys %overlap) {
     sysseek $writer, $size - $overlap{$name}, SEEK_SET;
     syswrite $writer, 'y' x 70_000 and close $writer or die "$name: $!";
 }
+write_bytes("$there/rewritten", 'x' x $size);
+$readers{rewritten} = opened("$here/rewritten", O_RDONLY);
+write_bytes("$there/rewritten", 'x' x ($size - 1) . 'y' x 70_000);
 kill 'STOP', $mounts[0]->pid;
 sleep 4;    # --keep-replaced
 wait_until('the old chunks are freed', sub { replaced() == 0 }, 90);
@@ -44,8 +47,9 @@ sub read_at {
     sysseek $file, $offset, SEEK_SET;
     return defined sysread($file, $bytes, 3) ? $bytes : $!{ESTALE} ? 'ESTALE' : "error: $!";
 }
-is(read_at($readers{appended}, $size),     'yyy',    'the reader follows an append');
-is(read_at($readers{edited},   $size - 1), 'ESTALE', 'after an edit it gets an error, not the other version');
+is(read_at($readers{appended},  $size),     'yyy',    'the reader follows an append');
+is(read_at($readers{edited},    $size - 1), 'yyy',    'and an edit');
+is(read_at($readers{rewritten}, $size - 1), 'ESTALE', 'after a rewrite it gets an error, not the other version');
 
 close $_ for values %readers;
 is($_->unmount, 0, 'unmounted') for @mounts;

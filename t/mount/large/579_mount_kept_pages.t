@@ -67,9 +67,10 @@ for my $size (3_000_000, 9_000_000) {
     # The old reader fills its pages only after the new one has.
     edit($there->path($size), \$bytes, 0);
     my ($reader, $old) = (opened($path, O_RDONLY), $bytes);
-    edit($there->path($size), \$bytes, $_) for 0, length($bytes) - 4;
+    substr($bytes, $_, 4) ^= 'flip' for 0, length($bytes) - 4;
+    write_bytes($there->path($size), $bytes);
     ok(read_bytes($path) eq $bytes,     'a new reader gets the new version');
-    ok(do { local $/; <$reader> } eq $old, 'an open one keeps its own');
+    ok(do { local $/; <$reader> } eq $old, 'an open one keeps its own across a rewrite');
     close $reader;
     ok(read_bytes($path) eq $bytes, 'and leaves none of its pages to the next');
 }

@@ -44,8 +44,10 @@ sub saved {
 
 sub small_conflict {
     my ($mount, $name, $bytes) = @_;
-    write_bytes($rival->path($name), 'old text') eq '1' or die "cannot write $name";
-    return conflict($mount, $name, 0, $bytes // 'new');
+    write_bytes($rival->path($name), substr $bytes // 'old text', 0, 8) eq '1' or die "cannot write $name";
+
+    # The first byte stays, because writes that cover the whole file are a rewrite.
+    return conflict($mount, $name, $bytes ? (1, substr $bytes, 1) : (0, 'new'));
 }
 
 subtest 'a small file' => sub {
