@@ -99,6 +99,9 @@ static bool is_promised(const struct states *states, const struct files_step *st
                         struct model_outcome *likely)
 {
     int outcomes = 0;
+    if (states->count == 0 || states->count == STATES_MAX) {
+        return false;
+    }
     for (int i = states->count - 1; i >= 0; i--) {
         struct model_choice choice = { 0 };
         do {
@@ -110,7 +113,7 @@ static bool is_promised(const struct states *states, const struct files_step *st
             }
         } while (model_next_choice(&choice));
     }
-    return states->count > 0 && states->count < STATES_MAX;
+    return true;
 }
 
 static bool is_read(const struct files_step *step)
@@ -346,7 +349,7 @@ static bool passes(struct checker *checker, const struct sequence *plan, const b
                 advance(checker, made, step, &seen);
                 states_tick(&checker->states, ticks);
             } else {
-                checker->states.count = STATES_MAX;
+                checker->states.count = STATES_MAX; /* the rest is skipped */
             }
             checker->driver->checked[step->call]++;
             is_open[step->descriptor] |= step->call == FILES_OPEN && seen.error == 0;

@@ -332,6 +332,8 @@ static void refuse(struct place at, int first)
         if (it->verb == CHANGE_APPEND && !is_removed) {
             at.copy->changes[at.copy->count++] = *it;
         } else if (it->verb != CHANGE_EMPTY || !is_removed) {
+            /* An append that an edit has overwritten is stored in either form. */
+            at.file->is_unknown |= at.copy->count > 0;
             at.model->descriptors[it->descriptor].owes_error = true;
         }
     }
@@ -709,6 +711,7 @@ static bool call_change(struct place at, struct model_descriptor *fd, const stru
                    at.copy->news != NEWS_REMOVED;
     if (fd->is_overtaken || (is_late && either(at))) {
         struct model_copy before = *at.copy;
+        at.model->may_have_old_size[at.host] |= fd->is_overtaken;
         if (!empty_file(at, fd)) {
             return false;
         }
@@ -831,7 +834,7 @@ static bool call_on_descriptor(struct place at, const struct files_step *step,
     struct model_descriptor *fd = &at.model->descriptors[step->descriptor];
     bool stores = step->call == FILES_FSYNC || step->call == FILES_CLOSE;
     bool is_write = step->call == FILES_WRITE && step->way == FILES_PLAIN;
-    if (fd->view == VIEW_CLOSED || (is_refused(fd) && !stores) ||
+    if (fd->view == VIEW_CLOSED || ((is_refused(fd) || at.file->is_unknown) && !stores) ||
         (has_two_creators(at) && !stores && !is_write)) {
         return false;
     }
@@ -1010,7 +1013,7 @@ static bool call_by_name(struct place at, const struct files_step *step, struct 
         return false;
     }
     at = move_to(at, file, at.host);
-    if (has_two_creators(at)) {
+    if (has_two_creators(at) || file->is_unknown) {
         return false;
     }
     switch (step->call) {

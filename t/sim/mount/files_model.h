@@ -51,6 +51,7 @@ struct model_file {
     int8_t name;
     bool has_name;
     bool is_stored; /* else only its creator's host knows it */
+    bool is_unknown; /* the rules do not say what it contains */
     bool is_log;    /* the last store was an append */
 };
 
