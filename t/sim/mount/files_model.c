@@ -520,6 +520,7 @@ static void store_for(struct place at, const struct model_descriptor *fd)
     }
     if (writes_or_locks(fd) || (fd->flags & O_CREAT)) {
         may_store(at);
+        at.copy->ticks = at.copy->count > 0 ? DUE_TICKS : 0; /* or just after the call */
         other_host(at).copy->has_old_record = true; /* the file is no longer marked as unfinished */
     }
 }
