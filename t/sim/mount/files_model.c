@@ -376,7 +376,8 @@ static bool covers(struct place at, int count, int size)
 /* Otherwise writes that cover the file may also count as edits. */
 static bool are_plain_writes(struct place at)
 {
-    return has_only(at, CHANGE_WRITE) && !has_range_lock(at);
+    bool is_mapped = at.copy->changes[at.copy->count - 1].is_mapped; /* msync follows at once */
+    return has_only(at, CHANGE_WRITE) && !has_range_lock(at) && !is_mapped;
 }
 
 /* What kind of change the first `count` are together, if they have no truncation to nothing. */
