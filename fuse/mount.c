@@ -331,37 +331,31 @@ static int open_past(struct daemon *daemon)
     return status != 0 ? cairn_error(status)->exit_code : 0;
 }
 
-/* Waits for the first listing, so that every change after the mount gets its event. Returns 0 or
- * the exit code. */
-static int open_notify(struct daemon *daemon)
+/* Returns 0 or the exit code. With `-o nowait`, only the log can report a watch that fails. */
+static int check_notify(const struct daemon *daemon, struct cairn *cairn)
 {
-    struct mount *mount = &daemon->mount;
-    int status;
-    notify_init(mount, daemon->options.notify_directory);
-    if (daemon->options.mounts_at_once) {
-        return 0; /* step_early waits instead */
-    }
-    while ((status = notify_start_status(mount)) == CAIRN_BUSY) {
-        struct pollfd fd = { .fd = cairn_fd(mount->cairn), .events = POLLIN };
-        poll(&fd, 1, sooner_ms(cairn_timeout_ms(mount->cairn), notify_timeout_ms(mount)));
-        cairn_step(mount->cairn);
-        notify_tick(mount);
-    }
-    if (status == 0 || daemon->probe.is_stale) {
+    const struct mount_options *options = &daemon->options;
+    if (!options->notifies || options->mounts_at_once || daemon->probe.is_stale) {
         return 0;
     }
-    fprintf(stderr, "cairn-fuse: not mounted: notify: cannot watch /%s: %s (%s)\n",
-            daemon->options.notify_directory, cairn_error(status)->text, cairn_error(status)->name);
-    return cairn_error(status)->exit_code;
+    int status = notify_check(cairn, &options->mapping, options->notify_directory);
+    if (status != 0) {
+        fprintf(stderr, "cairn-fuse: not mounted: notify: cannot watch /%s: %s (%s)\n",
+                options->notify_directory, cairn_error(status)->text, cairn_error(status)->name);
+        cairn_close(cairn);
+    }
+    return status != 0 ? cairn_error(status)->exit_code : 0;
 }
 
-/* Returns 0 or the exit code. */
-static int open_mount(struct daemon *daemon, struct cairn *cairn)
+/* `ledger` may be NULL. Returns 0 or the exit code. */
+static int open_mount(struct daemon *daemon, struct cairn *cairn, struct ledger *ledger)
 {
     mount_setup(&daemon->mount, cairn, &daemon->options);
     set_defaults(&daemon->mount, &daemon->options);
-    int code = open_past(daemon);
-    return code == 0 && daemon->options.notifies ? open_notify(daemon) : code;
+    if (daemon->options.notifies) {
+        notify_init(&daemon->mount, daemon->options.notify_directory, ledger);
+    }
+    return open_past(daemon);
 }
 
 /* Each worker has connections of its own. Returns 0 or the exit code. */
@@ -457,11 +451,11 @@ static int start(struct daemon *daemon)
     }
     rescue_remind();
     int code = connect_cluster(daemon, &cairn);
-    if (code != 0) {
+    if (code != 0 || (code = check_notify(daemon, cairn)) != 0) {
         return code;
     }
     spill_open();
-    code = daemon->options.recovers ? open_keeper(daemon, cairn) : open_mount(daemon, cairn);
+    code = daemon->options.recovers ? open_keeper(daemon, cairn) : open_mount(daemon, cairn, NULL);
     if (code != 0) {
         return code;
     }
@@ -499,7 +493,7 @@ static void begin_early(struct daemon *daemon, bool was_accepted)
     daemon->early = mount_early_new(&daemon->dispatcher, &daemon->options, was_accepted);
 }
 
-/* With `-o nowait` and in a worker, the loop does the waiting that `start` has left out. */
+/* With `-o nowait` or `notify`, and in a worker, the loop does the waiting that `start` has left out. */
 static void step_early(struct daemon *daemon)
 {
     struct mount_probe *probe = &daemon->probe;
@@ -804,7 +798,7 @@ static void start_worker(struct daemon *daemon, struct ledger *ledger)
     dev_t device = mount->device;
     struct cairn *cairn = NULL;
     char text[256] = "the client cannot be opened";
-    if (open_client(daemon, &cairn, text) != 0 || open_mount(daemon, cairn) != 0) {
+    if (open_client(daemon, &cairn, text) != 0 || open_mount(daemon, cairn, ledger) != 0) {
         worker_give_up(text);
     }
     if (cluster[0] != 0) {
@@ -874,8 +868,8 @@ static int serve(struct daemon *daemon)
         return keep(daemon); /* the first worker reports the start */
     }
     report_start(daemon, 0);
-    if (daemon->options.mounts_at_once) {
-        begin_early(daemon, false);
+    if (daemon->options.mounts_at_once || daemon->options.notifies) {
+        begin_early(daemon, !daemon->options.mounts_at_once);
     } else {
         use_cluster(daemon);
     }

@@ -36,6 +36,7 @@
 #include "fuse/dispatch/dispatcher.h"
 #include "fuse/inode/known.h"
 #include "fuse/keeper/ledger.h"
+#include "fuse/notify/notify.h"
 #include "fuse/op/errors.h"
 #include "fuse/sys/caller.h"
 #include "fuse/sys/host.h"
@@ -114,6 +115,13 @@ static bool needs_cluster(const struct fuse_in_header *request)
     }
 }
 
+/* A watcher of the root must not start before it, because it raises no events. */
+static bool awaits_first_listing(const struct mount *mount)
+{
+    return notify_start_status(mount) == CAIRN_BUSY &&
+           (mount->ledger == NULL || ledger_totals(mount->ledger)->recoveries == 0);
+}
+
 /* E6. The attributes in system.cairn describe the mount itself. */
 static bool is_known(const struct mount_early *early, const struct fuse_in_header *request)
 {
@@ -123,7 +131,7 @@ static bool is_known(const struct mount_early *early, const struct fuse_in_heade
     const char *name = (const char *)arguments_of(request) + sizeof(struct fuse_getxattr_in);
     switch (early->was_accepted ? request->opcode : 0) {
     case FUSE_GETATTR:
-        return request->nodeid == FUSE_ROOT_ID &&
+        return request->nodeid == FUSE_ROOT_ID && !awaits_first_listing(early->mount) &&
                (root->noted_us != 0 || mount_is_top(early->mount, root));
     case FUSE_GETXATTR:
         return strncmp(name, own, strlen(own)) == 0;

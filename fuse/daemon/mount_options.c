@@ -593,13 +593,8 @@ bool mount_options_parse(int argc, char *const *argv, struct mount_options *out,
         return fail(error, "-o recover cannot be used with at=: the directories of the past do not "
                            "survive a crash");
     }
-    if (out->has_recover && out->notifies) {
-        return fail(error, "-o recover cannot be used with notify: watchers would miss the changes "
-                           "that are made during a recovery");
-    }
     out->is_hard &= !out->reads_stale;
     out->recovers &= out->at[0] == 0;
-    out->recovers &= !out->notifies;
     out->mountpoint = words[word_count - 1];
     return (word_count == 1 || parse_source(words[0], out, error)) &&
            (!out->notifies || check_notify(out, error));

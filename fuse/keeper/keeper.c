@@ -8,7 +8,7 @@
 enum {
     CRASHES_MAX = 5, /* in CRASHES_US */
     CRASHES_US = 60 * 1000 * 1000,
-    RECOVERIES_MAX = 30000, /* the highest bit of a node id belongs to past/ */
+    RECOVERIES_MAX = 16000, /* the two highest bits of a node id belong to past/ and notify/ */
     DRAIN_MS = 10,
 };
 

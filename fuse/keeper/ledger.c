@@ -205,6 +205,13 @@ uint64_t ledger_first_number(const struct ledger *ledger)
     return ledger->head->totals.recoveries << LEDGER_WORKER_SHIFT;
 }
 
+_Atomic pid_t *ledger_event_child(struct ledger *ledger)
+{
+    struct ledger_totals *totals = ledger != NULL ? ledger_totals(ledger) : NULL;
+    return totals != NULL ? &totals->event_children[totals->recoveries % LEDGER_EVENT_CHILDREN]
+                          : NULL;
+}
+
 uint64_t ledger_draw_key(struct ledger *ledger)
 {
     return ledger != NULL ? ledger_first_number(ledger) + ++ledger->last_key : 0;

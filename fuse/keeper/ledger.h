@@ -26,6 +26,7 @@ enum ledger_kind {
     LEDGER_BAN,      /* recovery/bans.c */
     LEDGER_LOST,     /* recovery/stop.c */
     LEDGER_CLUSTER,  /* mount.c */
+    LEDGER_TOKEN,    /* notify/notify_token.c */
     /* recovery/handles.c: how many writable handles of earlier workers have this st_ino. */
     LEDGER_RETIRED_WRITERS,
     LEDGER_KINDS
@@ -35,6 +36,7 @@ enum {
     LEDGER_BODY_BYTES_MAX = 2000,
     LEDGER_INBOX_BYTES = 424,
     LEDGER_WORKER_SHIFT = 48, /* a worker's numbers have its own number above this bit */
+    LEDGER_EVENT_CHILDREN = 16,
 };
 
 /* What concerns the whole mount. Each member stands alone, and is changed in place. */
@@ -47,6 +49,9 @@ struct ledger_totals {
     uint64_t unsaved_files; /* that waited for the rescue directory at the last report */
     uint64_t report_id;     /* 0 before the first report */
     uint64_t reported_us;   /* monotonic: when that was sent */
+    /* The child that raises inotify events, for each of the last workers; 0: it has none. The child
+     * writes its own pid before its first call, so that no crash can come between the two. */
+    _Atomic pid_t event_children[LEDGER_EVENT_CHILDREN];
     /* recovery/stop.c */
     uint64_t stops;
     uint64_t accepted_crashes; /* `recoveries` at the last acceptance */
@@ -65,6 +70,8 @@ size_t ledger_used_bytes(const struct ledger *ledger);
 struct ledger_totals *ledger_totals(struct ledger *ledger);
 /* The start of this worker's range of node ids and handles. */
 uint64_t ledger_first_number(const struct ledger *ledger);
+/* This worker's member of event_children. NULL without a ledger. */
+_Atomic pid_t *ledger_event_child(struct ledger *ledger);
 /* A key that no worker has drawn before. Without a ledger, it is 0. */
 uint64_t ledger_draw_key(struct ledger *ledger);
 

@@ -16,6 +16,9 @@
  * repeats its call. The mount runs the child from a thread of its own, so that no recall queues
  * behind it.
  *
+ * The child can outlive its worker. The next worker must not take its unlink for a real one, so the
+ * child's pid is in the ledger (recovery/filter.c).
+ *
  * The simulator has no inotify, and leaves this directory out. */
 #ifndef FUSE_NOTIFY_H
 #define FUSE_NOTIFY_H
@@ -23,10 +26,14 @@
 #include "fuse/state.h"
 
 struct fuse_lowlevel_ops;
+struct ledger;
 
-/* Sets mount->notify, and starts to watch `directory`, a valid path in the mount. The other
- * functions do nothing on a mount without this. */
-void notify_init(struct mount *mount, const char *directory);
+/* Waits for the cluster, and returns why `directory`, a valid path in the mount, cannot be watched;
+ * or 0. */
+int notify_check(struct cairn *cairn, const struct mapping *mapping, const char *directory);
+/* Sets mount->notify, and starts to watch that directory, where an earlier worker has left off.
+ * `ledger` may be NULL. The functions below do nothing on a mount without this. */
+void notify_init(struct mount *mount, const char *directory, struct ledger *ledger);
 /* CAIRN_BUSY until the first listing has ended, and then its result. Later changes get events. */
 int notify_start_status(const struct mount *mount);
 /* Replaces the handlers that the child's requests need. They pass all others to past_operations. */

@@ -28,6 +28,7 @@
 #include <string.h>
 
 #include "fuse/file/data.h"
+#include "fuse/keeper/ledger.h"
 #include "fuse/ops/open_files.h"
 #include "fuse/ops/replay.h"
 
@@ -348,6 +349,7 @@ static void raise_next(struct notify *notify)
             step->needs_stand_in || step->knode != 0 || follows_other || delivery->attempts > 0,
         .may_detach = step->may_detach,
         .device = notify->mount->device,
+        .child = ledger_event_child(notify->ledger),
     };
     if (move_holds_call(notify)) {
         delivery->due_us = clock_now_us() + POLL_US;

@@ -3,13 +3,19 @@
  *
  * A watch outlives outages. If it ends, as when it has fallen behind, the directory is listed
  * again, and each key whose version differs counts as changed. So does every file with hard links.
- * At 65,536 queued names the mount stops reading its watches. */
+ * At 65,536 queued names the mount stops reading its watches.
+ *
+ * A crash takes the tree. The next worker lists the directory without events, and then resumes the
+ * watches from the tokens in the ledger. It cannot know whether watchers were told of a name that
+ * this *replay* writes, so it reports the name as new. If a token has expired, it does that for all
+ * names, and reports those as deleted that the mount knows and the listing lacks. */
 #include "notify_private.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/mem.h"
 #include "base/name.h"
 #include "fsformat/xattr_list.h"
 #include "fuse/inode/meta.h"
@@ -56,6 +62,38 @@ static void note_write(struct notify *notify, struct tree_name *name,
     struct span key = span_of(change->key, change->key_size);
     *stamp = own_merge(notify, *stamp, own_stamp(key, change->meta.version));
     tree_queue(&notify->tree, name);
+}
+
+/* Reports an existing name as new, behind the directories above it that this host has not used. A
+ * directory that it knows under another id is reported as replaced. */
+static void report_anew(struct notify *notify, struct tree_name *name)
+{
+    if (name->parent == NULL) {
+        return;
+    }
+    if (name->parent->told != RESOLVE_NONE &&
+        deliver_latest_knode(deliver_inode(notify, name->parent)) == NULL) {
+        report_anew(notify, name->parent);
+    }
+    const struct inode *known = deliver_inode(notify, name);
+    if (name->told != RESOLVE_DIRECTORY || known == NULL || !known->is_directory ||
+        known->id == 0 || known->id == name->told_id) {
+        tree_tell(name, RESOLVE_NONE, 0);
+    } else {
+        tree_tell(name, RESOLVE_DIRECTORY, known->id);
+    }
+    name->has_new_marker |= tree_kind(name) == RESOLVE_DIRECTORY;
+    tree_queue(&notify->tree, name);
+}
+
+/* Reports a key that the tree lacks as one that came and went. */
+static void report_gone(struct notify *notify, const struct mapping_path *path, enum tree_key key)
+{
+    struct tree_name *name = tree_get(&notify->tree, path);
+    if (name != NULL && tree_kind(name) == RESOLVE_NONE) {
+        tree_set_version(&notify->tree, name, key, 1);
+        tree_set_version(&notify->tree, name, key, 0);
+    }
 }
 
 /* --- The directory's keys */
@@ -110,6 +148,14 @@ static void put_key(struct notify *notify, const struct mapping_path *path, enum
     }
     uint64_t before = name->versions[key], version = change->meta.version & ~NAME_VERSION;
     name->listings[key] = notify->listing;
+    if (notify->names.is_replay && version <= before && change->kind == CAIRN_CHANGE_PUT) {
+        report_anew(notify, name);
+        return;
+    }
+    if (notify->names.is_replay && version <= before) {
+        note_write(notify, name, change, true);
+        return;
+    }
     if (version == before) {
         return;
     }
@@ -150,6 +196,9 @@ static void take_name(struct notify *notify, const struct cairn_change *change)
     if (change->kind != CAIRN_CHANGE_DELETE) {
         put = may_be_marker && key_is_marker(&change->meta) ? TREE_MARKER : TREE_VALUE;
         put_key(notify, &paths[put], put, change);
+    } else if (notify->names.is_replay) {
+        enum tree_key gone = may_be_marker ? TREE_MARKER : TREE_VALUE;
+        report_gone(notify, &paths[gone], gone);
     }
     if (put != TREE_VALUE) {
         remove_key(&notify->tree, &paths[TREE_VALUE], TREE_VALUE);
@@ -169,6 +218,30 @@ static void remove_unlisted(void *arg, struct tree_name *name)
     }
     if (name->told != tree_kind(name)) {
         tree_queue(&notify->tree, name);
+    }
+}
+
+static void report_listed(void *notify, struct tree_name *name)
+{
+    if (tree_kind(name) != RESOLVE_NONE) {
+        report_anew(notify, name);
+    }
+}
+
+static void report_unlisted(struct notify *notify, const struct inode *inode)
+{
+    struct mapping_path path = { .size = inode->path_size };
+    if (inode_path_error(inode) != 0 || inode == notify->mount->inodes.linked) {
+        return;
+    }
+    LIST_FOR(link, &inode->children)
+    {
+        report_unlisted(notify, container_of(link, struct inode, sibling));
+    }
+    CHECK(path.size < sizeof path.text);
+    memcpy(path.text, inode->path, path.size);
+    if (path.size > notify->directory.size && feed_covers(notify, &path)) {
+        report_gone(notify, &path, inode->is_directory ? TREE_MARKER : TREE_VALUE);
     }
 }
 
@@ -198,15 +271,33 @@ static void suspect_link(void *arg, struct tree_name *name)
 
 /* --- The watches */
 
+/* The listing after a crash has ended. The watch starts again, from the dead worker's token. */
+static void begin_replay(struct notify *notify, struct feed *feed)
+{
+    notify->listed = mem_strdup(cairn_watch_token(feed->watch));
+    cairn_watch_close(feed->watch);
+    feed->watch = NULL;
+    feed->is_replay = true;
+}
+
 static void feed_ready(struct notify *notify, struct feed *feed)
 {
     bool is_names = feed == &notify->names;
-    if (feed->status != CAIRN_BUSY) {
+    notify->tree.is_silent &= !is_names;
+    if (feed->since != NULL && is_names && !feed->is_replay) {
+        begin_replay(notify, feed);
+        return;
+    }
+    if (feed->since == NULL && (feed->status != CAIRN_BUSY || feed->has_gap)) {
         tree_visit(&notify->tree, is_names ? remove_unlisted : suspect_link, notify);
         host_log(LOG_INFO, "notify: caught up watch=%s", is_names ? "names" : "links");
     }
-    feed->status = 0;
-    notify->tree.is_silent &= !is_names;
+    if (feed->has_gap && is_names) {
+        tree_visit(&notify->tree, report_listed, notify);
+        report_unlisted(notify, notify->mount->inodes.root);
+    }
+    mem_free(feed->since);
+    *feed = (struct feed){ .watch = feed->watch, .is_replay = feed->is_replay };
 }
 
 static void feed_failed(struct notify *notify, struct feed *feed, int status)
@@ -219,21 +310,32 @@ static void feed_failed(struct notify *notify, struct feed *feed, int status)
     if (feed->watch != NULL) {
         cairn_watch_close(feed->watch);
     }
-    uint64_t pause_us = feed->status == 0 ? 0 : status == CAIRN_DENIED ? DENIED_RETRY_US : RETRY_US;
-    *feed = (struct feed){ .due_us = clock_now_us() + pause_us, .status = status };
+    bool is_prompt = feed->status == 0 || status == CAIRN_TOO_OLD;
+    uint64_t pause_us = is_prompt ? 0 : status == CAIRN_DENIED ? DENIED_RETRY_US : RETRY_US;
+    feed->watch = NULL;
+    feed->due_us = clock_now_us() + pause_us;
+    feed->status = status;
+    if (feed->since != NULL && status != CAIRN_TOO_OLD && cairn_error(status)->is_retryable) {
+        return;
+    }
+    feed->has_gap |= feed->since != NULL || feed->is_replay;
+    feed->is_replay = false;
+    mem_free(feed->since);
+    feed->since = NULL;
     notify->tree.is_silent &= !is_names;
 }
 
 static int feed_open(struct notify *notify, struct feed *feed)
 {
-    bool is_names = feed == &notify->names;
+    bool is_names = feed == &notify->names, lists = is_names && !feed->is_replay;
     struct cairn_watch_options options = {
         .prefix = is_names ? (const void *)notify->prefix.key : CAIRN_NAMES_FOLDER,
         .prefix_size = is_names ? notify->prefix.key_size : strlen(CAIRN_NAMES_FOLDER),
-        .initial = is_names,
+        .since = lists ? NULL : feed->since,
+        .initial = lists,
         .meta_only = true,
     };
-    notify->listing += is_names;
+    notify->listing += lists;
     return cairn_watch_open(notify->mount->cairn, &options, &feed->watch);
 }
 
@@ -242,14 +344,31 @@ static void fetched(void *feed, int status)
     ((struct feed *)feed)->due_us = 0; /* cairn_watch_try repeats an error */
 }
 
+/* The links' changes from before a crash need the names. */
+uint64_t feed_due_us(const struct notify *notify, const struct feed *feed)
+{
+    bool needs_names = feed == &notify->links && (feed->since != NULL || feed->has_gap);
+    return needs_names && notify->names.status != 0 ? UINT64_MAX : feed->due_us;
+}
+
+void feed_save(struct notify *notify, struct feed *feed)
+{
+    if (feed->has_moved && feed->status == 0 && notify->tree.queued_count == 0 &&
+        notify->delivery.name == NULL) {
+        feed->has_moved = false;
+        token_save(notify, feed);
+    }
+}
+
 void feed_tick(struct notify *notify, struct feed *feed)
 {
-    if (feed->due_us == UINT64_MAX || clock_now_us() < feed->due_us) {
+    if (clock_now_us() < feed_due_us(notify, feed)) {
         return;
     }
     int status = feed->watch == NULL ? feed_open(notify, feed) : 0;
-    for (int i = 0;
-         status >= 0 && i < NOTIFY_PER_TICK && notify->tree.queued_count < NOTIFY_QUEUED_MAX; i++) {
+    for (int i = 0; status >= 0 && feed->watch != NULL && i < NOTIFY_PER_TICK &&
+                    notify->tree.queued_count < NOTIFY_QUEUED_MAX;
+         i++) {
         struct cairn_change change;
         status = cairn_watch_try(feed->watch, &change);
         if (status == 1 && change.kind == CAIRN_CHANGE_READY) {
@@ -258,7 +377,9 @@ void feed_tick(struct notify *notify, struct feed *feed)
             (feed == &notify->names ? take_name : take_link)(notify, &change);
         }
     }
+    feed->has_moved = true;
     if (status == CAIRN_BUSY) {
+        feed->is_replay = feed->is_replay && cairn_watch_has_reached(feed->watch, notify->listed) != 1;
         feed->due_us = UINT64_MAX;
         status = cairn_watch_fetch(feed->watch, fetched, feed);
     }

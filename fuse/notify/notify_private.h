@@ -23,6 +23,11 @@ struct feed {
     struct cairn_watch *watch; /* NULL: to be opened at due_us */
     uint64_t due_us;           /* UINT64_MAX while a fetch is pending */
     int status;                /* CAIRN_BUSY at first, 0 when it is ready, else its last error */
+    bool has_moved;            /* since its token was saved */
+    /* After a crash. */
+    char *since;    /* the dead worker's token, until the watch has resumed from it; or NULL */
+    bool is_replay; /* it has resumed, and may report changes that the listing has shown */
+    bool has_gap;   /* changes without events may be hidden in the listing */
 };
 
 /* One call of the child. */
@@ -64,11 +69,13 @@ struct move {
 
 struct notify {
     struct mount *mount;
+    struct ledger *ledger; /* or NULL */
     struct mapping_path directory;
     struct mapping_target prefix; /* of its keys */
     struct tree tree;
     struct feed names, links;
     uint32_t listing; /* counts the starts of `names` */
+    char *listed;     /* after a crash: the token of that listing's end, until the replay is there */
     struct delivery delivery;
     uint64_t own[NOTIFY_OWN_SLOTS];
     struct move moves[NOTIFY_MOVES_MAX];
@@ -78,8 +85,19 @@ struct notify {
 /* --- notify_feed.c: from the cluster's changes to the tree */
 
 void feed_tick(struct notify *notify, struct feed *feed);
+/* When feed_tick has something to do; UINT64_MAX: never. */
+uint64_t feed_due_us(const struct notify *notify, const struct feed *feed);
+/* Saves the watch's position, unless changes are waiting for their events. */
+void feed_save(struct notify *notify, struct feed *feed);
 /* Whether the path is that of the watched directory, or below it. */
 bool feed_covers(const struct notify *notify, const struct mapping_path *path);
+
+/* --- notify_token.c: the ledger's record of a watch's position */
+
+/* All of the watch's changes so far have had their events. Without a ledger, it does nothing. */
+void token_save(const struct notify *notify, const struct feed *feed);
+/* Returns the token that was saved last, as a string to free; or NULL. */
+char *token_load(const struct notify *notify, const struct feed *feed);
 
 /* --- notify_own.c: this mount's changes */
 

@@ -186,22 +186,10 @@ bool tenure_covers(const struct tenure *tenure, const pid_t *pids, size_t count)
 
 /* --- File locks */
 
-/* False also for a zombie, whose children have a new parent already. */
-static bool is_alive(pid_t pid)
-{
-    int watch = process_watch(pid);
-    if (watch < 0) {
-        return false;
-    }
-    bool is_running = process_is_alive(watch);
-    process_unwatch(watch);
-    return is_running;
-}
-
 static void forget_exited(struct tenure *tenure)
 {
     for (size_t i = tenure->count; i-- > 0;) {
-        if (!is_alive(tenure->holders[i])) {
+        if (!process_exists(tenure->holders[i])) {
             tenure->holders[i] = tenure->holders[--tenure->count];
             record(tenure);
         }
@@ -297,7 +285,7 @@ static void find_heirs(struct tenure *tenure)
     }
     tenure->searched_us = now_us;
     for (size_t i = 0; i < tenure->count; i++) {
-        if (is_alive(tenure->holders[i])) {
+        if (process_exists(tenure->holders[i])) {
             return;
         }
     }

@@ -297,8 +297,29 @@ static ssize_t apply_bans(struct mount *mount, struct fuse_in_header *request)
     return is_forbidden(mount, request) ? refuse(mount, request) : (ssize_t)request->len;
 }
 
+/* The children of notify/ only pretend to change files. */
+static bool is_of_event_child(const struct mount *mount, const struct fuse_in_header *request)
+{
+    return request->pid != 0 && *ledger_event_child(mount->ledger) == (pid_t)request->pid;
+}
+
+/* No handler knows which event an earlier worker's child means. */
+static bool is_of_orphan(const struct mount *mount, const struct fuse_in_header *request)
+{
+    const struct ledger_totals *totals = ledger_totals(mount->ledger);
+    for (int i = 0; totals->recoveries > 0 && request->pid != 0 && i < LEDGER_EVENT_CHILDREN; i++) {
+        if (totals->event_children[i] == (pid_t)request->pid) {
+            return !is_of_event_child(mount, request);
+        }
+    }
+    return false;
+}
+
 static ssize_t admit(struct mount *mount, struct fuse_in_header *request)
 {
+    if (is_of_orphan(mount, request) && effect_of(request) != EFFECT_NONE) {
+        return end(mount, request, ENOMEM); /* after other errors, the kernel drops the dentry */
+    }
     uint64_t first = ledger_first_number(mount->ledger);
     uint64_t *handle = handle_of(request);
     if (handle != NULL) {
@@ -313,7 +334,8 @@ static ssize_t admit(struct mount *mount, struct fuse_in_header *request)
         }
         *handle -= first;
     }
-    return first > 0 ? apply_bans(mount, request) : (ssize_t)request->len;
+    return first > 0 && !is_of_event_child(mount, request) ? apply_bans(mount, request)
+                                                           : (ssize_t)request->len;
 }
 
 /* As after a timeout, a change that fails here may have happened. */
@@ -324,7 +346,9 @@ static ssize_t repeat(struct mount *mount, uint64_t unique, struct fuse_in_heade
     enum effect effect = effect_of(request);
     bool may_repeat = (effect == EFFECT_LOOKS || effect == EFFECT_OPENS) &&
                       request->len <= sizeof kept->bytes && kept->repeats++ < REPEATS_MAX;
-    return may_repeat || effect == EFFECT_NONE ? admit(mount, request) : fail(mount, request);
+    return may_repeat || effect == EFFECT_NONE || is_of_orphan(mount, request)
+               ? admit(mount, request)
+               : fail(mount, request);
 }
 
 bool recovery_has_requests(const struct mount *mount)
@@ -365,7 +389,7 @@ static uint64_t stamp_handle(struct mount *mount, const struct fuse_in_header *r
     struct fuse_open_out *opened = (void *)((struct fuse_entry_out *)body->iov_base + creates);
     CHECK(opened->fh >> LEDGER_WORKER_SHIFT == 0);
     opened->fh += ledger_first_number(mount->ledger);
-    if (request->opcode != FUSE_OPENDIR &&
+    if (request->opcode != FUSE_OPENDIR && !is_of_event_child(mount, request) &&
         (mount->past == NULL || !past_owns(mount, request->nodeid))) {
         handles_add(mount, opened->fh, request->unique);
     }

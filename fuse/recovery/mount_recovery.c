@@ -163,6 +163,16 @@ void recovery_finish(struct mount *mount)
     }
 }
 
+static void sweep_event_children(struct ledger *ledger)
+{
+    for (int i = 0; i < LEDGER_EVENT_CHILDREN; i++) {
+        _Atomic pid_t *child = &ledger_totals(ledger)->event_children[i];
+        if (child != ledger_event_child(ledger) && *child != 0 && !process_exists(*child)) {
+            *child = 0;
+        }
+    }
+}
+
 /* The ids of runs and sessions that have ended must leave the ledger before they are used again. */
 void recovery_tick(struct mount *mount, uint64_t now_us)
 {
@@ -175,6 +185,7 @@ void recovery_tick(struct mount *mount, uint64_t now_us)
         self->swept_us = now_us;
         runs_sweep(&mount->runs);
         bans_sweep(mount);
+        sweep_event_children(mount->ledger);
     }
     mount_tick_at(mount, self->swept_us + SWEEP_EVERY_US);
 }

@@ -16,6 +16,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/sysmacros.h>
@@ -155,6 +156,10 @@ static int run_child(void *arg)
     job->child = getpid();
     close(notifier->device_fd);
     syscall(SYS_close_range, 0, ~0U, 0); /* the sockets; this call needs Linux 5.9 */
+    if (job->call.child != NULL) {
+        *job->call.child = job->child;
+        prctl(PR_SET_PDEATHSIG, SIGKILL); /* only its own worker can answer it */
+    }
     if (job->worker == &notifier->events) {
         return event_call_make(notifier->mountpoint, job->name, &job->call);
     }
@@ -173,6 +178,9 @@ static void call_in_child(struct job *job)
     int status = 0;
     pid_t child = clone(run_child, stack + sizeof stack, CLONE_VM | CLONE_VFORK | SIGCHLD, job);
     job->child = 0;
+    if (job->call.child != NULL) {
+        *job->call.child = 0;
+    }
     bool has_exited = child > 0 && waitpid(child, &status, 0) == child && WIFEXITED(status);
     job->error = ECHILD;
     if (has_exited) {

@@ -87,6 +87,7 @@ struct notifier_call {
     bool needs_lookup; /* of the last component, even if the kernel has cached it */
     bool may_detach;   /* the name's dentry; the call gives EEXIST if that would unmount anything */
     dev_t device;      /* of the mount */
+    _Atomic pid_t *child; /* has the child's pid from before its first call to its end; or NULL */
 };
 
 /* Starts the thread for notifier_raise, and returns whether it could. */

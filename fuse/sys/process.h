@@ -35,4 +35,16 @@ int process_watch(pid_t pid);
 bool process_is_alive(int watch);
 void process_unwatch(int watch);
 
+/* False also for a zombie, whose children have a new parent already. */
+static inline bool process_exists(pid_t pid)
+{
+    int watch = process_watch(pid);
+    if (watch < 0) {
+        return false;
+    }
+    bool is_running = process_is_alive(watch);
+    process_unwatch(watch);
+    return is_running;
+}
+
 #endif

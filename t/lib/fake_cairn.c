@@ -1634,6 +1634,16 @@ int cairn_watch_open(struct cairn *cairn, const struct cairn_watch_options *opti
     return CAIRN_UNSUPPORTED;
 }
 
+int cairn_watch_next(struct cairn_watch *watch, struct cairn_change *change, int timeout_ms)
+{
+    return CAIRN_UNSUPPORTED;
+}
+
+int cairn_watch_has_reached(struct cairn_watch *watch, const char *token)
+{
+    return 0;
+}
+
 int cairn_watch_try(struct cairn_watch *watch, struct cairn_change *change)
 {
     return CAIRN_UNSUPPORTED;

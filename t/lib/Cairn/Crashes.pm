@@ -30,7 +30,7 @@ sub start_cluster {
     Test::More::plan(skip_all => 'needs /dev/fuse and root') unless can_mount() && $> == 0;
     Cairn::Mount::hide_others();
     $ENV{LC_ALL} = 'C';
-    return Cairn::Cluster->new(nodes => 1, timeout => '60s', args => [qw(--partitions 2)]);
+    return Cairn::Cluster->new(nodes => 1, timeout => '60s', args => [ @_ ? @_ : qw(--partitions 2) ]);
 }
 
 # The mount of another host, which does not crash.

@@ -81,7 +81,7 @@ sub mount {
     $has_defaults{$program} //= (run_command([ $program, '--help' ]))[1] =~ /norecover/;
     @options = old_options(@options) unless $has_defaults{$program} || $self->{is_verbatim};
     my $options = join ',', @options;
-    $self->{has_keeper} = $has_defaults{$program} ? !grep {/^(?:norecover$|at=|notify)/} @options : grep { $_ eq 'recover' } @options;
+    $self->{has_keeper} = $has_defaults{$program} ? !grep {/^(?:norecover$|at=)/} @options : grep { $_ eq 'recover' } @options;
     if ($ENV{CAIRN_TIME_SCALE}) {
         $options = join ',', 'timeout=5s', $options || () if $options !~ /\btimeout=/;    # the default
         $options =~ s/\btimeout=\K(\d+)/scaled($1)/ge;

@@ -20,7 +20,7 @@ plan skip_all => 'needs /dev/fuse and root' unless -e '/dev/fuse' && $> == 0;
 $ENV{BUILD} = abs_path($ENV{BUILD} // 'build');    # the test changes its directory
 my ($port)  = free_ports(1);
 my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 16 --http), "127.0.0.1:$port"]);
-sub mount { return Cairn::Mount->new(source => $cluster->endpoints . '/app', options => "timeout=30s,$_[0]", without => $_[1]) }
+sub mount { return Cairn::Mount->new(source => $cluster->endpoints . '/app', options => "timeout=30s,$_[0]") }
 
 my $there = mount('notify');
 mkdir $there->path($_) or die "mkdir: $!" for 'd', 'outside';
@@ -224,18 +224,6 @@ subtest "this host's changes" => sub {
     is(events(), written('log'), 'an append');
     unlink $here->path('d/log');
     is(events(), 'DELETE log', 'unlink');
-};
-
-subtest "this host's draft" => sub {
-    my $drafts = mount('notify=d/', 'inplace: the subject is a draft');
-    my $own    = Cairn::Inotify->inotifywait($drafts->path('d'));
-    open my $draft, '>', $drafts->path('d/early') or die "open: $!";
-    syswrite $draft, 'draft';
-    events($own);
-    close $draft or die "close: $!";
-    like(events($own), qr/MODIFY early/, 'a finished draft gives IN_MODIFY, because only now can others read it');
-    $own->stop;
-    is($drafts->unmount, 0, 'the mount ends');
 };
 
 subtest 'the events write nothing' => sub {

@@ -123,7 +123,7 @@ subtest 'other file systems' => sub {
 
 subtest 'a killed mount' => sub {
     my $child = catch_child();
-    kill 'KILL', $pid;
+    kill 'KILL', $mount->{pid}, $pid;
     is($mount->reap, 'signal 9', 'ends');
     ok(wait_until('the child to end', sub { state_of($child) eq 'Z' }), 'and so does its child');
     like(read_bytes($mount->path('d/changed')), qr/not connected/, 'calls fail at once');
