@@ -483,6 +483,9 @@ static void use_cluster(struct daemon *daemon)
         outage_begin(&daemon->mount, daemon->probe.outage_error);
     }
     outage_prepare(&daemon->mount);
+    if (daemon->options.recovers) {
+        recovery_use_cluster(&daemon->mount);
+    }
     mount_report_start(&daemon->report, &daemon->mount, daemon->mountpoint);
 }
 
@@ -493,7 +496,8 @@ static void begin_early(struct daemon *daemon, bool was_accepted)
     daemon->early = mount_early_new(&daemon->dispatcher, &daemon->options, was_accepted);
 }
 
-/* With `-o nowait` or `notify`, and in a worker, the loop does the waiting that `start` has left out. */
+/* With `-o nowait` or `notify`, and in a worker, the loop does the waiting that `start` has left
+ * out. */
 static void step_early(struct daemon *daemon)
 {
     struct mount_probe *probe = &daemon->probe;

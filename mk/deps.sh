@@ -50,9 +50,9 @@ for group; do
         nghttp2-client sqlite3 zsh fish libjson-xs-perl python3-pip python3-setuptools python3-wheel
         python3-aiohttp python3-gevent python3-freezegun python3-uvloop
         mariadb-server-core mariadb-client-core e2fsprogs nginx strace python3-tdb tdb-tools
-        busybox-static jq logrotate" ;;
+        busybox-static jq logrotate dovecot-imapd dovecot-lmtpd" ;;
     mount) more="iproute2 inotify-tools python3-watchdog rsync nodejs sqlite3 e2fsprogs nginx
-        strace python3-tdb tdb-tools bsdutils python3-pip" ;;
+        strace python3-tdb tdb-tools bsdutils python3-pip dovecot-imapd dovecot-lmtpd" ;;
     go) more="golang-go protoc-gen-go protoc-gen-go-grpc golang-google-grpc-dev
         golang-google-protobuf-dev golang-github-golang-protobuf-1-5-dev" ;;
     lint) more="clang-tidy shellcheck flake8 mypy eslint node-typescript systemd" ;;

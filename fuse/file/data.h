@@ -52,6 +52,7 @@ struct data {
     size_t key_size;
     uint8_t key[CAIRN_KEY_BYTES_MAX];
     struct cairn_meta meta; /* the record read or written last; of a new file, the one to write */
+    bool was_loaded;        /* with that record, by a worker that has crashed (recovery/reopen.c) */
 
     /* file_state.c */
     enum data_naming naming;
@@ -188,6 +189,12 @@ static inline bool data_is_loaded(const struct data *data)
     return data->freshness != FRESHNESS_UNLOADED;
 }
 
+/* Whether its descriptions may have seen the bytes of `meta`, perhaps before a crash. */
+static inline bool data_was_seen(const struct data *data)
+{
+    return data_is_loaded(data) || data->was_loaded;
+}
+
 static inline bool data_has_write_time(const struct data *data)
 {
     return data->mtime_source != MTIME_FROM_RECORD;
@@ -246,16 +253,16 @@ static inline bool data_is_ready(const struct data *data)
  * has decided whether they follow it. Accepts NULL. */
 static inline bool data_is_held(const struct data *data)
 {
-    return data != NULL && data->readers > 0 && data_is_loaded(data) && !data_is_changed(data);
+    return data != NULL && data->readers > 0 && data_was_seen(data) && !data_is_changed(data);
 }
 
 /* Whether the bytes are older than a record that the mount has seen. This stays true after the file
  * is gone, when they can no longer be refreshed. Accepts NULL. */
 static inline bool data_is_behind(const struct data *data)
 {
-    return data != NULL && data_is_loaded(data) && !data_is_local(data) &&
+    return data != NULL && data_was_seen(data) && !data_is_local(data) &&
            data->changes.kind == DATA_CLEAN &&
-           (data->freshness == FRESHNESS_OUTDATED ||
+           (data->freshness != FRESHNESS_LOADED ||
             data->base_version < data->inode->meta.version);
 }
 

@@ -23,6 +23,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "fuse/keeper/ledger.h"
 #include "fuse/sys/sharers.h"
 #include "pages.h"
 #include "task.h"
@@ -96,6 +97,15 @@ void description_close(struct description *description)
     }
     ranges_clear(&description->written);
     free(description);
+}
+
+uint64_t description_kernel_handle(const struct description *description)
+{
+    const struct ledger *ledger = description->data->mount->ledger;
+    if (description->old_handle != 0) {
+        return description->old_handle;
+    }
+    return (ledger != NULL ? ledger_first_number(ledger) : 0) + (uintptr_t)description;
 }
 
 void description_move(struct description *description, struct data *data)
@@ -251,6 +261,18 @@ void description_note_dropped(struct data *data, bool with_appends)
     {
         struct description *at = DESCRIPTION(link);
         if (description_has_edits(at) || (with_appends && description_has_appends(at))) {
+            description_handle(at, FD_CHANGES_DROPPED);
+        }
+    }
+}
+
+void description_refuse_editors(struct data *data)
+{
+    LIST_FOR(link, &data->descriptions)
+    {
+        struct description *at = DESCRIPTION(link);
+        if (description_can_write(at) && !at->is_append && !at->has_locked &&
+            at->writing != WRITING_POSTPONED && at->old_handle != 0) {
             description_handle(at, FD_CHANGES_DROPPED);
         }
     }

@@ -29,6 +29,8 @@ struct description {
     bool is_expelled;  /* it counts as having lost a lock (shm/) */
 
     struct opener opener;   /* if it can write, its `thread` is the process, which lives longer */
+    uint64_t old_handle;    /* from before a crash (recovery/reopen.c); or 0 */
+    uint64_t recorded_hash; /* of its state in the ledger (recovery/handles.c) */
     uint64_t opened_us;     /* monotonic */
     uint64_t pins_until_us; /* its latest write may pin the size until then (P10) */
     struct ranges written;  /* by its unstored edits, as far as they can make a rewrite */
@@ -83,6 +85,8 @@ static inline bool description_has_appends(const struct description *description
 struct description *description_open(struct knode *knode, struct data *data,
                                      struct fuse_file_info *file, const struct opener *opener);
 void description_close(struct description *description);
+/* The file handle under which the kernel has it. */
+uint64_t description_kernel_handle(const struct description *description);
 void description_move(struct description *description, struct data *data);
 
 /* --- Changes */
@@ -116,6 +120,9 @@ int description_store_error(const struct description *description, int error);
 void description_note_stored(struct data *data, enum data_change rest);
 /* The edits are dropped, and perhaps the appends. */
 void description_note_dropped(struct data *data, bool with_appends);
+/* Another client has rewritten the file since a crash took its bytes. The writers from before then
+ * get ESTALE, as their edits would have, unless they append, lock, or begin with a truncation. */
+void description_refuse_editors(struct data *data);
 bool description_has_appender(const struct data *data);
 /* Whether a description has made one of the unstored changes. */
 bool description_has_changer(const struct data *data);

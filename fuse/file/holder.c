@@ -166,7 +166,7 @@ void holder_note_exclusive(struct locker *locker, pid_t thread)
     if (holder->tenure == NULL) {
         holder->tenure = tenure_begin(holder->mount, description->opener.process.thread,
                                       &description->knode->shown);
-        tenure_bind(holder->tenure, description);
+        tenure_bind(holder->tenure, description_kernel_handle(description));
     }
     tenure_add(holder->tenure, thread);
 }
@@ -181,7 +181,7 @@ void holder_note_shared(struct locker *locker, pid_t thread)
     if (holder->shared_tenure == NULL) {
         holder->shared_tenure = tenure_begin_shared(
             holder->mount, description->opener.process.thread, &description->knode->shown);
-        tenure_bind(holder->shared_tenure, description);
+        tenure_bind(holder->shared_tenure, description_kernel_handle(description));
     }
     tenure_add(holder->shared_tenure, thread);
 }

@@ -12,7 +12,6 @@
 #include "description.h"
 #include "former.h"
 #include "fuse/inode/known.h"
-#include "fuse/sys/process.h"
 #include "unstored.h"
 
 struct opener opener_of(struct op *op, int flags, struct inode *inode,
@@ -24,11 +23,6 @@ struct opener opener_of(struct op *op, int flags, struct inode *inode,
     if (flags & (O_CREAT | O_TRUNC)) {
         former_note_writer(op->mount, inode, caller->pid);
         op->changing = inode;
-    }
-    bool needs_session = op->mount->ledger != NULL;
-    pid_t session = needs_session ? process_session(caller->pid) : SESSION_HIDDEN;
-    if (needs_session && (flags & (O_CREAT | O_TRUNC))) {
-        writers_add_session(&inode->writers, session);
         unstored_touch(op->mount, inode);
     }
     return (struct opener){
@@ -39,7 +33,6 @@ struct opener opener_of(struct op *op, int flags, struct inode *inode,
         .mode = file.st_mode,
         .uid = file.st_uid,
         .gid = file.st_gid,
-        .session = session,
         .label = (flags & (O_ACCMODE | O_TRUNC)) != O_RDONLY ? *op_label(op) : (struct label){ "" },
     };
 }

@@ -13,7 +13,6 @@ struct opener {
     mode_t mode;
     uid_t uid;
     gid_t gid;
-    pid_t session;      /* under `-o recover` */
     struct label label; /* of all changes through its description */
 };
 

@@ -63,6 +63,7 @@
 #include "fuse/sys/host.h"
 #include "fuse/sys/notifier.h"
 #include "twins.h"
+#include "unstored.h"
 
 enum {
     /* Until the caller of truncate has run again, the kernel ignores all sizes and would fill its
@@ -421,6 +422,10 @@ void pages_note_filled(struct knode *knode, const struct data *data, uint64_t st
     }
     LIST_FOR(link, &knode->descriptions)
     {
+        if (!KNODE_DESCRIPTION(link)->has_pages &&
+            KNODE_DESCRIPTION(link)->access == OPEN_READ_WRITE) {
+            unstored_touch(data->mount, data->inode);
+        }
         KNODE_DESCRIPTION(link)->has_pages = true;
         if (KNODE_DESCRIPTION(link)->new_pages != NULL) {
             ranges_add(KNODE_DESCRIPTION(link)->new_pages, start, end);

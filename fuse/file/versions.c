@@ -24,7 +24,8 @@ static struct data *split_old_version(struct data *data)
 {
     struct data *old = data_open_old(data);
     old->meta = data->meta;
-    data_handle(old, ON_LOADED);
+    old->was_loaded = data->was_loaded;
+    data_handle(old, data_is_loaded(data) ? ON_LOADED : ON_UNLOADED);
     old->shown_number = data->inode->shown_number;
     if (seen_size(data) < data_size(data)) {
         buffer_resize(&data->buffer, seen_size(data));
@@ -134,16 +135,30 @@ void task_take_version(struct data *data, struct cairn_result *result, task_step
     }
 }
 
+/* A crash has taken the bytes, so only the records can be compared. */
+static void compare_records(struct data *data)
+{
+    enum meta_change change = meta_change_since(&data->origin, &data->task->other_meta);
+    if (change != META_SAME) {
+        pages_note_foreign_version(data, change == META_APPENDED ? data->origin.size : 0);
+    }
+    if (change == META_REWRITTEN) {
+        description_refuse_editors(data);
+    }
+}
+
 void data_adopt(struct data *data)
 {
     struct task *task = data->task;
     const struct cairn_meta *meta = &task->other_meta;
-    bool had_bytes = data_is_loaded(data);
+    bool had_bytes = data_was_seen(data);
     bool has_grown = task->is_extension && task->other.size > data_size(data);
     bool has_same_bytes = task->is_extension && task->other.size == data_size(data);
     bool keeps_pages = (has_grown || (has_same_bytes && !data_is_dirty(data))) &&
                        data->mount->outage.began_us == 0;
-    if (had_bytes && !has_same_bytes) {
+    if (had_bytes && !data_is_loaded(data)) {
+        compare_records(data);
+    } else if (had_bytes && !has_same_bytes) {
         data_handle(data, ON_OVERWRITTEN);
         pages_note_foreign_version(data, task->is_extension ? seen_size(data) : 0);
     }
@@ -153,6 +168,7 @@ void data_adopt(struct data *data)
     }
     buffer_move(&data->buffer, &task->other);
     data->meta = data->origin = *meta;
+    data->was_loaded = false;
     data->base_version = meta->version;
     data->base = (struct buffer_digest){ .size = meta->size };
     data_handle(data, ON_VERSION_REPLACED);

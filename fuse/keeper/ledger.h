@@ -23,12 +23,10 @@ enum ledger_kind {
     LEDGER_UNSTORED, /* file/unstored.c */
     LEDGER_UNLINK,   /* file/unstored.c */
     LEDGER_HANDLE,   /* recovery/handles.c */
-    LEDGER_BAN,      /* recovery/bans.c */
+    LEDGER_LISTING,  /* recovery/listings.c */
     LEDGER_LOST,     /* recovery/stop.c */
     LEDGER_CLUSTER,  /* mount.c */
     LEDGER_TOKEN,    /* notify/notify_token.c */
-    /* recovery/handles.c: how many writable handles of earlier workers have this st_ino. */
-    LEDGER_RETIRED_WRITERS,
     LEDGER_KINDS
 };
 

@@ -84,6 +84,7 @@ struct dir {
     struct hashtab skipped; /* hashes of the names that were read before dir_discard */
     uint64_t *given;        /* hashes of the names at offsets 0 … given_count */
     size_t given_count, given_capacity;
+    size_t taken_count; /* see dir_take_hashes */
 
     struct held *stack;
     size_t stack_count, stack_capacity;
@@ -294,7 +295,25 @@ static void note_given(struct dir *dir, uint64_t hash)
         dir->given_capacity = dir->given_capacity * 2 + 64;
         dir->given = mem_realloc(dir->given, dir->given_capacity * sizeof *dir->given);
     }
+    dir->taken_count = dir->taken_count < dir->given_count ? dir->taken_count : dir->given_count;
     dir->given[dir->given_count++] = hash;
+}
+
+const uint64_t *dir_take_hashes(struct dir *dir, size_t *from, size_t *count)
+{
+    *from = dir->taken_count;
+    *count = dir->taken_count = dir->given_count;
+    return dir->given;
+}
+
+void dir_resume(struct dir *dir, const uint64_t *hashes, size_t count)
+{
+    dir->given_count = dir->checkpoint_count = 0;
+    for (size_t i = 0; i < count; i++) {
+        note_given(dir, hashes[i]);
+    }
+    dir->taken_count = count;
+    dir_discard(dir, count);
 }
 
 /* Takes the name. In a second pass it gets the offset that it had. */

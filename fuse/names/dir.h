@@ -13,6 +13,8 @@
 struct cache;
 struct dir;
 
+enum { DIR_DOTS = 2 }; /* "." and "..", which come before the entries in the kernel's offsets */
+
 struct dir_entry {
     char *name;
     bool is_directory;
@@ -38,6 +40,11 @@ void dir_add_local(struct dir *dir, const char *name);
 
 /* Discards the entries from `offset` on. The next dir_seek reads the remaining names again. */
 void dir_discard(struct dir *dir, uint64_t offset);
+/* The hashes of the names at the offsets so far, borrowed until the next dir_seek. The first *from
+ * of them were the same at the last call. */
+const uint64_t *dir_take_hashes(struct dir *dir, size_t *from, size_t *count);
+/* Makes it go on like a listing that has given the names with these hashes (copied). */
+void dir_resume(struct dir *dir, const uint64_t *hashes, size_t count);
 /* If the path is not the directory's yet, adopts it, calls dir_discard and returns true. */
 bool dir_move(struct dir *dir, const char *path, size_t path_size, uint64_t offset);
 

@@ -379,7 +379,8 @@ void feed_tick(struct notify *notify, struct feed *feed)
     }
     feed->has_moved = true;
     if (status == CAIRN_BUSY) {
-        feed->is_replay = feed->is_replay && cairn_watch_has_reached(feed->watch, notify->listed) != 1;
+        feed->is_replay =
+            feed->is_replay && cairn_watch_has_reached(feed->watch, notify->listed) != 1;
         feed->due_us = UINT64_MAX;
         status = cairn_watch_fetch(feed->watch, fetched, feed);
     }

@@ -75,7 +75,7 @@ struct notify {
     struct tree tree;
     struct feed names, links;
     uint32_t listing; /* counts the starts of `names` */
-    char *listed;     /* after a crash: the token of that listing's end, until the replay is there */
+    char *listed; /* after a crash: the token of that listing's end, until the replay is there */
     struct delivery delivery;
     uint64_t own[NOTIFY_OWN_SLOTS];
     struct move moves[NOTIFY_MOVES_MAX];

@@ -75,6 +75,8 @@ struct tenure {
     uint64_t handle; /* of a file lock's description */
     bool is_shared;  /* it is in no list */
     bool has_crashed;
+    bool was_refused;      /* a call after the crash; it then lasts until its holders exit */
+    bool was_refused_read; /* an open for reading */
 };
 
 #define TENURE(link_) container_of(link_, struct tenure, link)
@@ -243,19 +245,11 @@ struct tenure *tenure_begin_shared(struct mount *mount, pid_t opener,
     return tenure;
 }
 
-static void begin_recording(struct tenure *tenure, uint64_t handle)
+void tenure_bind(struct tenure *tenure, uint64_t handle)
 {
-    tenure->key = ledger_draw_key(tenure->mount->ledger);
+    tenure->key = tenure->key != 0 ? tenure->key : ledger_draw_key(tenure->mount->ledger);
     tenure->handle = handle;
     record(tenure);
-}
-
-void tenure_bind(struct tenure *tenure, const struct description *description)
-{
-    const struct ledger *ledger = tenure->mount->ledger;
-    if (ledger != NULL) {
-        begin_recording(tenure, ledger_first_number(ledger) + (uintptr_t)description);
-    }
 }
 
 void tenure_add(struct tenure *tenure, pid_t locker)
@@ -392,7 +386,7 @@ struct tenure *tenure_begin_command(struct mount *mount, pid_t pid, uid_t uid)
                                .watch = watch,
                                .uid = uid };
     list_append(&mount->fence.others, &tenure->link);
-    begin_recording(tenure, 0);
+    tenure_bind(tenure, 0);
     mount_tick_at(mount, 0);
     return tenure;
 }
@@ -519,6 +513,17 @@ static void watch_command(struct tenure *tenure)
     }
 }
 
+/* The script of a refused holder can outlast its descriptor, as in `exec 9>&-; rm input`. */
+static void watch_refused(struct tenure *tenure)
+{
+    if (tenure->was_refused && tenure->is_closed && tenure->state == TENURE_LOST) {
+        forget_exited(tenure);
+        if (tenure->count == 0) {
+            tenure_end(tenure);
+        }
+    }
+}
+
 void fence_tick(struct mount *mount, uint64_t now_us, bool (*sweep)(struct mount *mount))
 {
     struct fence *fence = &mount->fence;
@@ -527,6 +532,7 @@ void fence_tick(struct mount *mount, uint64_t now_us, bool (*sweep)(struct mount
         LIST_FOR_SAFE(link, &fence->others)
         {
             watch_command(TENURE(link));
+            watch_refused(TENURE(link));
         }
     }
     if (fence->needs_sweep) {
@@ -565,7 +571,7 @@ static void restore(void *arg, uint64_t key, const void *body)
     int watch = dead->is_command ? process_watch(dead->holders[0]) : -1;
     bool is_open =
         !dead->is_closed && ledger_find(mount->ledger, LEDGER_HANDLE, dead->handle) != NULL;
-    if (watch < 0 && !is_open) {
+    if (watch < 0 && !is_open && (dead->is_command || !dead->was_refused)) {
         ledger_drop(mount->ledger, LEDGER_TENURE, key);
         return;
     }
@@ -578,6 +584,7 @@ static void restore(void *arg, uint64_t key, const void *body)
     tenure->state = TENURE_LOST;
     tenure->is_shared = false;
     tenure->has_crashed = true;
+    tenure->is_closed = !is_open && !dead->is_command;
     list_append(&mount->fence.others, &tenure->link);
     ask_for_sweep(mount);
 }
@@ -587,30 +594,54 @@ void fence_restore(struct mount *mount)
     ledger_visit(mount->ledger, LEDGER_TENURE, restore, mount);
 }
 
-void fence_refuse_lock(struct mount *mount, uint64_t handle, pid_t opener, pid_t locker,
-                       const struct shown_numbers *shown)
+static bool is_crashed_handle(const struct tenure *tenure, uint64_t handle)
+{
+    return tenure->has_crashed && tenure->handle == handle && !tenure->is_closed;
+}
+
+static struct tenure *find_crashed(const struct mount *mount, uint64_t handle)
 {
     LIST_FOR(link, &mount->fence.others)
     {
-        if (TENURE(link)->handle == handle) {
-            tenure_add(TENURE(link), locker);
-            return;
+        if (is_crashed_handle(TENURE(link), handle)) {
+            return TENURE(link);
         }
     }
-    struct tenure *tenure = tenure_begin(mount, opener, shown);
+    return NULL;
+}
+
+bool fence_has_handle(const struct mount *mount, uint64_t handle)
+{
+    return find_crashed(mount, handle) != NULL;
+}
+
+void fence_refuse_lock(struct mount *mount, uint64_t handle, pid_t opener, pid_t locker,
+                       const struct shown_numbers *shown)
+{
+    struct tenure *tenure = find_crashed(mount, handle);
+    if (tenure != NULL) {
+        tenure_add(tenure, locker);
+        return;
+    }
+    tenure = tenure_begin(mount, opener, shown);
     tenure->has_crashed = true;
     tenure_add(tenure, locker);
     tenure_lose(tenure);
-    begin_recording(tenure, handle);
+    tenure_bind(tenure, handle);
 }
 
 void fence_release_handle(struct mount *mount, uint64_t handle)
 {
     LIST_FOR_SAFE(link, &mount->fence.others)
     {
-        if (TENURE(link)->handle == handle) {
-            tenure_note_close(TENURE(link));
-            tenure_end(TENURE(link));
+        struct tenure *tenure = TENURE(link);
+        if (is_crashed_handle(tenure, handle)) {
+            tenure_note_close(tenure);
+            if (tenure->was_refused) {
+                watch_refused(tenure);
+            } else {
+                tenure_end(tenure);
+            }
         }
     }
 }
@@ -621,16 +652,25 @@ static bool covers_thread(struct tenure *tenure, pid_t thread)
     return covers_with_heirs(tenure, ancestry->pids, ancestry->count);
 }
 
-bool fence_has_crashed(struct mount *mount, pid_t thread)
+enum fence_refusal fence_refuse_crashed(struct mount *mount, pid_t thread, bool is_read)
 {
+    enum fence_refusal refusal = FENCE_ADMITS;
     LIST_FOR(link, &mount->fence.others)
     {
         struct tenure *tenure = TENURE(link);
-        if (tenure->has_crashed && tenure->state == TENURE_LOST && covers_thread(tenure, thread)) {
-            return true;
+        if (!tenure->has_crashed || tenure->state != TENURE_LOST || tenure->is_closed ||
+            !covers_thread(tenure, thread)) {
+            continue;
         }
+        if (refusal != FENCE_REFUSES_FIRST_READ) {
+            refusal =
+                is_read && !tenure->was_refused_read ? FENCE_REFUSES_FIRST_READ : FENCE_REFUSES;
+        }
+        tenure->was_refused = true;
+        tenure->was_refused_read |= is_read;
+        record(tenure);
     }
-    return false;
+    return refusal;
 }
 
 /* tenure_lose moves a tenure to the list's end, so these two loops can meet it twice. */

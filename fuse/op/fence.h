@@ -8,7 +8,6 @@
 #include "fuse/sys/sharers.h"
 #include "op_queue.h"
 
-struct description;
 struct mount;
 
 /* The time for which some processes hold an exclusive lock. */
@@ -47,8 +46,9 @@ struct tenure *tenure_begin(struct mount *mount, pid_t opener, const struct show
 /* The same for a shared lock, under `-o recover`. Its tenure has no effect unless the worker dies. */
 struct tenure *tenure_begin_shared(struct mount *mount, pid_t opener,
                                    const struct shown_numbers *shown);
-/* Names the description whose close ends the tenure after a crash. Call it at once. */
-void tenure_bind(struct tenure *tenure, const struct description *description);
+/* Names the kernel's handle whose close ends the tenure after a crash. Without this, the tenure
+ * does not outlast one. */
+void tenure_bind(struct tenure *tenure, uint64_t handle);
 /* Call it for each exclusive lock that is granted through that description. */
 void tenure_add(struct tenure *tenure, pid_t locker);
 /* The description is closed, so no process can have inherited it. Accepts NULL. */
@@ -104,12 +104,19 @@ void fence_tick(struct mount *mount, uint64_t now_us, bool (*sweep)(struct mount
 
 /* Takes over the ledger's tenures as lost. */
 void fence_restore(struct mount *mount);
+/* Whether a crash has taken a lock from the handle. */
+bool fence_has_handle(const struct mount *mount, uint64_t handle);
 /* A lock through an earlier worker's handle fails, which counts as losing it. */
 void fence_refuse_lock(struct mount *mount, uint64_t handle, pid_t opener, pid_t locker,
                        const struct shown_numbers *shown);
 void fence_release_handle(struct mount *mount, uint64_t handle);
-/* Whether a crash has taken a lock from the thread's process or an ancestor. */
-bool fence_has_crashed(struct mount *mount, pid_t thread);
+
+enum fence_refusal { FENCE_ADMITS, FENCE_REFUSES, FENCE_REFUSES_FIRST_READ };
+
+/* Judges an open or a change. It must fail if a crash has taken a lock from the thread's process or
+ * an ancestor, and that descriptor is still open. Those holders then stay fenced until they
+ * exit. */
+enum fence_refusal fence_refuse_crashed(struct mount *mount, pid_t thread, bool is_read);
 /* A call of the thread fails because of a crash. Any `cairn lock` above it loses its tenure, which
  * counts as written. */
 void fence_note_refusal(struct mount *mount, pid_t thread);

@@ -24,6 +24,7 @@ struct run {
     uid_t uid;
     int watch;
     struct label label;
+    bool has_loss;
 };
 
 static void remove_run(struct run **link)
@@ -67,22 +68,23 @@ int runs_register(struct runs *runs, pid_t thread, uid_t uid, pid_t own_pid,
         return EUSERS;
     }
     struct run *run = mem_alloc(sizeof *run);
-    *run = (struct run){ runs->first, process.pid, uid, watch, *label };
+    *run = (struct run){ runs->first, process.pid, uid, watch, *label, false };
     runs->first = run;
     ledger_put(runs->ledger, LEDGER_RUN, (uint64_t)run->pid, run, sizeof *run);
     return 0;
 }
 
-static const struct run *find(const struct runs *runs, pid_t pid)
+static struct run *find(const struct runs *runs, pid_t pid)
 {
-    const struct run *run = runs->first;
+    struct run *run = runs->first;
     while (run != NULL && run->pid != pid) {
         run = run->next;
     }
     return run != NULL && process_is_alive(run->watch) ? run : NULL;
 }
 
-const struct label *runs_label(struct runs *runs, pid_t thread)
+/* The nearest run among the thread's process and its ancestors, or NULL. */
+static struct run *find_nearest(struct runs *runs, pid_t thread)
 {
     if (runs->first != NULL && clock_now_us() > runs->swept_us + SWEEP_EVERY_US) {
         sweep(runs, 0);
@@ -90,11 +92,11 @@ const struct label *runs_label(struct runs *runs, pid_t thread)
     pid_t at = thread, lost = 0;
     for (int i = 0; runs->first != NULL && at > 0 && i < STEPS_MAX; i++) {
         struct process process;
-        const struct run *run = find(runs, at);
+        struct run *run = find(runs, at);
         bool is_seen = run == NULL && process_inspect(at, &process);
         run = is_seen && process.pid != at ? find(runs, process.pid) : run;
         if (run != NULL) {
-            return &run->label;
+            return run;
         }
         if (is_seen) {
             at = process.parent;
@@ -105,7 +107,39 @@ const struct label *runs_label(struct runs *runs, pid_t thread)
             at = thread;
         }
     }
-    return &runs->others;
+    return NULL;
+}
+
+const struct label *runs_label(struct runs *runs, pid_t thread)
+{
+    const struct run *run = find_nearest(runs, thread);
+    return run != NULL ? &run->label : &runs->others;
+}
+
+static void note_loss(struct runs *runs, struct run *run)
+{
+    if (run != NULL && !run->has_loss) {
+        run->has_loss = true;
+        ledger_put(runs->ledger, LEDGER_RUN, (uint64_t)run->pid, run, sizeof *run);
+    }
+}
+
+void runs_note_loss(struct runs *runs, pid_t thread)
+{
+    note_loss(runs, find_nearest(runs, thread));
+}
+
+void runs_note_stop(struct runs *runs)
+{
+    for (struct run *run = runs->first; run != NULL; run = run->next) {
+        note_loss(runs, run);
+    }
+}
+
+bool runs_have_loss(struct runs *runs, pid_t thread)
+{
+    const struct run *run = find_nearest(runs, thread);
+    return run != NULL && run->has_loss;
 }
 
 static void restore(void *arg, uint64_t pid, const void *body)

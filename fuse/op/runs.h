@@ -25,6 +25,12 @@ int runs_register(struct runs *runs, pid_t thread, uid_t uid, pid_t own_pid,
  * thread must be waiting for a reply. It reads /proc only while there are runs. */
 const struct label *runs_label(struct runs *runs, pid_t thread);
 
+/* A crash has failed a call of this thread, or has stopped the mount. The thread's run, or every
+ * run, may then lack changes, also after the losses are accepted. */
+void runs_note_loss(struct runs *runs, pid_t thread);
+void runs_note_stop(struct runs *runs);
+bool runs_have_loss(struct runs *runs, pid_t thread);
+
 /* Takes over the ledger's runs, and records all later ones there. */
 void runs_restore(struct runs *runs, struct ledger *ledger);
 /* Forgets the runs that have ended. */

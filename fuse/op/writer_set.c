@@ -43,7 +43,6 @@ void writers_init(struct writers *writers)
 void writers_clear(struct writers *writers)
 {
     free(writers->pids);
-    free(writers->sessions);
     writers_init(writers);
 }
 
@@ -88,20 +87,4 @@ void writers_note(struct writers *writers, struct mount *mount, pid_t thread)
     for (size_t i = 0; i < ancestry->count; i++) {
         add(writers, ancestry->pids[i]);
     }
-}
-
-void writers_add_session(struct writers *writers, pid_t session)
-{
-    for (unsigned i = 0; i < writers->session_count; i++) {
-        if (writers->sessions[i] == session) {
-            return;
-        }
-    }
-    if (writers->session_count == WRITER_SESSIONS_MAX) {
-        writers->sessions[WRITER_SESSIONS_MAX - 1] = SESSION_HIDDEN;
-        return;
-    }
-    writers->sessions =
-        mem_realloc(writers->sessions, (writers->session_count + 1U) * sizeof session);
-    writers->sessions[writers->session_count++] = session;
 }

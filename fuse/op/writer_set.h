@@ -10,8 +10,6 @@
 
 struct mount;
 
-enum { WRITER_SESSIONS_MAX = 256 };
-
 struct writers {
     struct write_guard guard;
     struct mount *mount; /* NULL before the first change */
@@ -20,18 +18,12 @@ struct writers {
     pid_t last;       /* the thread that was noted last */
     bool is_traced;   /* the ancestors of `last` are among `pids` */
     bool is_expelled; /* one is a former holder: no write goes out until the changes are saved */
-    /* Their Unix sessions, under `-o recover` (file/unstored.c). */
-    uint16_t session_count;
-    pid_t session_thread; /* whose session was added last; or 0 */
-    pid_t *sessions;
 };
 
 void writers_init(struct writers *writers);
 /* Forgets all processes, and frees the memory. */
 void writers_clear(struct writers *writers);
 void writers_note(struct writers *writers, struct mount *mount, pid_t thread);
-/* If there are too many, the last one becomes SESSION_HIDDEN. */
-void writers_add_session(struct writers *writers, pid_t session);
 /* Sets is_expelled if one of the processes is a former holder, and returns it. */
 bool writers_check(struct writers *writers);
 

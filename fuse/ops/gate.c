@@ -17,7 +17,6 @@
 #include "fuse/file/former.h"
 #include "fuse/file/holder.h"
 #include "fuse/file/pages.h"
-#include "fuse/file/unstored.h"
 #include "fuse/lock/owners.h"
 #include "fuse/shm/database.h"
 #include "handlers.h"
@@ -105,25 +104,12 @@ static struct inode *inode_of(struct mount *mount, const struct change *change)
     return knode != NULL ? knode->inode : NULL;
 }
 
-static void note_sessions(struct mount *mount, struct inode *inode, pid_t thread,
-                          const struct change *change)
-{
-    const struct description *description =
-        change->kind != CHANGE_SETATTR ? description_of(change->file) : NULL;
-    if (description != NULL && change->file->writepage) {
-        unstored_note_page(description);
-    } else {
-        unstored_note_writer(mount, inode, thread, description);
-    }
-}
-
 static void handle(fuse_req_t request, pid_t thread, const struct change *change)
 {
     struct mount *mount = mount_of(request);
     struct inode *inode = inode_of(mount, change);
     if (inode != NULL && !inode->is_directory) {
         former_note_writer(mount, inode, thread);
-        note_sessions(mount, inode, thread, change);
     }
     switch (change->kind) {
     case CHANGE_SETATTR:

@@ -26,8 +26,6 @@
 #include "refusal.h"
 #include "reply.h"
 
-enum { DOTS = 2 };
-
 struct readdir {
     struct op op;
     struct inode *directory;
@@ -222,22 +220,22 @@ static void readdir_reply(struct readdir *self)
 {
     const struct inode *directory = self->directory;
     const struct dir_entry *listed;
-    for (; self->offset < DOTS; self->offset++) {
+    for (; self->offset < DIR_DOTS; self->offset++) {
         bool is_self = self->offset == 0 || directory->parent == NULL;
         struct fuse_entry_param dot = { .attr.st_mode = S_IFDIR };
         dot.attr.st_ino = (is_self ? directory : directory->parent)->shown_number;
         add(self, self->offset == 0 ? "." : "..", &dot); /* the kernel asks for a page at least */
     }
-    uint64_t at = self->offset - DOTS;
+    uint64_t at = self->offset - DIR_DOTS;
     int found;
     for (; (found = dir_peek(self->dir, &at, &listed)) == 1 && has_room(self, listed->name); at++) {
-        self->offset = at + DOTS;
+        self->offset = at + DIR_DOTS;
         if (!mount_hides(self->op.mount, directory, listed->name)) {
             add_entry(self, listed);
         }
     }
     if (self->used == 0 && found < 0) { /* an empty reply would end the listing */
-        self->offset = at + DOTS;
+        self->offset = at + DIR_DOTS;
         readdir_read(self);
         return;
     }
@@ -249,7 +247,7 @@ static void readdir_reply(struct readdir *self)
 
 static uint64_t sought(const struct readdir *self)
 {
-    return self->offset < DOTS ? 0 : self->offset - DOTS;
+    return self->offset < DIR_DOTS ? 0 : self->offset - DIR_DOTS;
 }
 
 /* Returns whether the directory has a new path. */

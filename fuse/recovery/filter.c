@@ -1,13 +1,15 @@
 /* Every request and reply passes here, so no handler sees a handle of an earlier worker, a change
- * that one may have begun, or a request that a ban or a stop forbids.
+ * that one may have begun, or a request that a stop forbids.
  *
  * An error alone does not stop a script. A shell takes a failed read for the end of the file in
  * `while read`, and a failed listing for the end of the directory in `*`. Many programs ignore a
- * failed write, and a pipeline or a loop hides the failure of any call. So whoever gets an error from
- * a crash or a stop is banned as well, unless the call only closes or syncs.
+ * failed write, and a pipeline or a loop hides the failure of any call. So a call that a crash
+ * makes fail stops the mount, unless it only closes or syncs. A former lock holder is fenced
+ * instead, but what it fails to read stops the mount too, because others may be waiting for its
+ * output.
  *
- * For the same reason, no read is refused, and a listing fails only after its last entry. No lookup
- * or page is refused either, because the kernel would drop that name or page for all processes. */
+ * For the same reason, a stop refuses no read, and a listing fails only after its last entry. It
+ * refuses no lookup or page either, because the kernel would drop those for all processes. */
 #include "recovery_private.h"
 
 #include <errno.h>
@@ -18,9 +20,9 @@
 #include "base/mem.h"
 #include "fsformat/accept_xattr.h"
 #include "fsformat/run_ioctl.h"
-#include "fuse/file/unstored.h"
+#include "fuse/file/pages.h"
 #include "fuse/past/past_inode.h"
-#include "fuse/sys/process.h"
+#include "fuse/sys/caller.h"
 #include "fuse/sys/system.h"
 
 enum { REPEATS_MAX = 2 }; /* the request itself may be what crashes the workers */
@@ -62,6 +64,7 @@ static enum effect effect_of(struct fuse_in_header *request)
 {
     const struct fuse_open_in *open = arguments_of(request);
     const struct fuse_lk_in *lock = arguments_of(request);
+    const struct fuse_setattr_in *set = arguments_of(request);
     switch (request->opcode) {
     case FUSE_DESTROY:
     case FUSE_INTERRUPT:
@@ -86,6 +89,9 @@ static enum effect effect_of(struct fuse_in_header *request)
         return is_acceptance(request) ? EFFECT_SYNCS : EFFECT_LOOKS;
     case FUSE_IOCTL:
         return is_ioctl(request, RUN_IOCTL_SETTLE) ? EFFECT_SYNCS : EFFECT_LOOKS;
+    case FUSE_SETATTR: /* that of the visitor sets nothing (ops/revisit.c) */
+        return set->valid & ~(uint32_t)(FATTR_CTIME | FATTR_KILL_SUIDGID) ? EFFECT_CHANGES
+                                                                          : EFFECT_LOOKS;
     case FUSE_OPEN:
         return open->flags & O_TRUNC ? EFFECT_CHANGES : EFFECT_OPENS;
     case FUSE_READ:
@@ -138,163 +144,14 @@ static bool writes_page(struct fuse_in_header *request)
     return request->opcode == FUSE_WRITE && (write->write_flags & FUSE_WRITE_CACHE);
 }
 
-/* --- Requests */
-
-static ssize_t end(struct mount *mount, const struct fuse_in_header *request, int error)
+static bool lists(const struct fuse_in_header *request)
 {
-    requests_end(mount->ledger, mount->recovery->fd, request->unique, error);
-    return -EAGAIN;
+    return request->opcode == FUSE_READDIR || request->opcode == FUSE_READDIRPLUS;
 }
 
-static void ban_caller(struct mount *mount, const struct fuse_in_header *request, enum ban ban)
+static bool is_past(const struct mount *mount, const struct fuse_in_header *request)
 {
-    pid_t thread = (pid_t)request->pid, session = process_session(thread);
-    if (session == SESSION_HIDDEN && thread != 0) {
-        return; /* the caller of a read-ahead or of asynchronous I/O may be gone */
-    }
-    fence_note_refusal(mount, thread);
-    bans_add(mount, session, thread, ban);
-    handles_ban_openers(mount, request->nodeid, thread);
-}
-
-/* Ends a request that the crash has made impossible. */
-static ssize_t fail(struct mount *mount, struct fuse_in_header *request)
-{
-    const uint64_t *handle = handle_of(request);
-    enum effect effect = effect_of(request);
-    if (handle != NULL && request->opcode == FUSE_WRITE) {
-        handles_lose_write(mount, *handle, (pid_t)request->pid, writes_page(request));
-        if (!writes_page(request)) {
-            ban_caller(mount, request, BAN_USE);
-        }
-    } else if (handle != NULL && effect == EFFECT_LOCKS) {
-        handles_lose_lock(mount, *handle, (pid_t)request->pid);
-    } else if (effect != EFFECT_NONE && effect != EFFECT_SYNCS) {
-        ban_caller(mount, request, BAN_CHANGES);
-    }
-    bool releases = request->opcode == FUSE_RELEASE || request->opcode == FUSE_RELEASEDIR;
-    return end(mount, request, releases ? 0 : EIO);
-}
-
-/* Such an open counts as a change, because the changes of a mapping cannot be refused. */
-static bool opens_for_writing(struct fuse_in_header *request)
-{
-    const struct fuse_open_in *open = arguments_of(request);
-    return request->opcode == FUSE_OPEN && (open->flags & O_ACCMODE) != O_RDONLY;
-}
-
-static bool is_hidden(struct mount *mount, const struct fuse_in_header *request)
-{
-    const struct knode *knode = stop_is_on(mount) ? knode_find(mount, request->nodeid) : NULL;
-    return knode != NULL && stop_hides(mount, knode->inode);
-}
-
-/* A lock's former holder is banned by its first refusal, because its script outlasts the tenure. */
-static bool is_forbidden(struct mount *mount, struct fuse_in_header *request)
-{
-    enum effect effect = effect_of(request);
-    if ((effect == EFFECT_OPENS || effect == EFFECT_CHANGES) &&
-        fence_has_crashed(mount, (pid_t)request->pid)) {
-        ban_caller(mount, request, BAN_CHANGES);
-        return true;
-    }
-    enum ban ban = bans_judge(mount, (pid_t)request->pid);
-    if (effect == EFFECT_CHANGES || effect == EFFECT_SYNCS || opens_for_writing(request)) {
-        return ban != BAN_NONE || stop_is_on(mount);
-    }
-    return (ban == BAN_USE && effect != EFFECT_READS) ||
-           (effect == EFFECT_OPENS && is_hidden(mount, request));
-}
-
-/* The caller may ignore the error, and must not go on when the losses are accepted. */
-static void note_refusal(struct mount *mount, struct fuse_in_header *request)
-{
-    pid_t thread = (pid_t)request->pid, session = process_session(thread);
-    enum ban ban = request->opcode == FUSE_WRITE ? BAN_USE : BAN_CHANGES;
-    bool is_gone = session == SESSION_HIDDEN && thread != 0;
-    fence_note_refusal(mount, thread);
-    stop_remind(mount);
-    if (stop_is_on(mount) && effect_of(request) != EFFECT_SYNCS && !is_gone &&
-        bans_judge(mount, thread) < ban) {
-        bans_add_refused(mount, session, thread, ban);
-    }
-}
-
-/* A replacement that lacks these bytes must not be stored by its close. The writer may ignore the
- * error, so the file counts as lost. Its script may be in the session of the file's opener. */
-static void lose_write(struct mount *mount, const struct fuse_write_in *write, pid_t thread)
-{
-    struct description *description = description_of(&(struct fuse_file_info){ .fh = write->fh });
-    struct data *data = description->data;
-    stop_note_loss(mount, stop_last_crash(mount), thread);
-    if (stop_is_on(mount)) {
-        bans_add_refused(mount, description->opener.session, description->opener.process.thread,
-                         BAN_USE);
-    }
-    if (!data->inode->is_detached) {
-        stop_add_file(mount, stop_identify(data->inode, true), data->inode->path);
-    }
-    data_note_failed_write(data, write->offset, write->size, EIO);
-}
-
-static ssize_t refuse(struct mount *mount, struct fuse_in_header *request)
-{
-    if (is_ioctl(request, RUN_IOCTL_SETTLE)) {
-        return end(mount, request, ENOTRECOVERABLE);
-    }
-    if (request->opcode == FUSE_WRITE) {
-        lose_write(mount, arguments_of(request), (pid_t)request->pid);
-    }
-    note_refusal(mount, request);
-    return end(mount, request, EIO);
-}
-
-static ssize_t accept_losses(struct mount *mount, const struct fuse_in_header *request)
-{
-    struct {
-        struct fuse_out_header header;
-        struct fuse_getxattr_out result;
-    } reply = { .header = { sizeof reply, 0, request->unique } };
-    if (system_is_owner(request->uid)) {
-        recovery_accept(mount, (pid_t)request->pid);
-    } else if (stop_is_on(mount)) {
-        return end(mount, request, EPERM);
-    }
-    if (bans_judge(mount, (pid_t)request->pid) != BAN_NONE) {
-        reply.result.size = ACCEPT_STILL_BANNED;
-    }
-    requests_reply(mount->ledger, mount->recovery->fd, &(struct iovec){ &reply, sizeof reply }, 1);
-    return -EAGAIN;
-}
-
-/* For a request that has no earlier worker's handle. One for a retired knode gets ESTALE from its
- * handler. It must not be held, because a truncation keeps the kernel from writing that file's pages. */
-static ssize_t apply_bans(struct mount *mount, struct fuse_in_header *request)
-{
-    struct recovery *self = mount->recovery;
-    enum effect effect = effect_of(request);
-    pid_t thread = (pid_t)request->pid;
-    if (effect != EFFECT_NONE && handles_is_user(mount, request->nodeid, thread) &&
-        !(effect == EFFECT_LOOKS && handles_has_read_all(mount, request->nodeid, thread))) {
-        ban_caller(mount, request, BAN_CHANGES); /* cat gives up at its fstat */
-    }
-    if (effect == EFFECT_NONE || effect == EFFECT_LOOKS || request->opcode == FUSE_READ ||
-        writes_page(request)) {
-        return request->len;
-    }
-    if (self->drops > 0 && effect != EFFECT_READS && knode_find(mount, request->nodeid) != NULL) {
-        struct held_request *held = MEM_NEW(struct held_request);
-        held->message = mem_dup(request, request->len);
-        list_append(&self->held, &held->link);
-        return -EAGAIN;
-    }
-    if (is_acceptance(request)) {
-        return accept_losses(mount, request);
-    }
-    if (effect == EFFECT_READS && is_hidden(mount, request)) {
-        note_refusal(mount, request); /* see ends_hidden_listing */
-    }
-    return is_forbidden(mount, request) ? refuse(mount, request) : (ssize_t)request->len;
+    return mount->past != NULL && past_owns(mount, request->nodeid);
 }
 
 /* The children of notify/ only pretend to change files. */
@@ -315,27 +172,261 @@ static bool is_of_orphan(const struct mount *mount, const struct fuse_in_header 
     return false;
 }
 
+/* --- Calls that a crash makes fail */
+
+static ssize_t end(struct mount *mount, const struct fuse_in_header *request, int error)
+{
+    requests_end(mount->ledger, mount->recovery->fd, request->unique, error);
+    return -EAGAIN;
+}
+
+/* The caller may ignore the error, but `cairn lock` and `cairn run` above it must not. */
+static void note_refusal(struct mount *mount, const struct fuse_in_header *request)
+{
+    fence_note_refusal(mount, (pid_t)request->pid);
+    runs_note_loss(&mount->runs, (pid_t)request->pid);
+    stop_remind(mount);
+}
+
+/* Ends a request that the crash has made impossible, or whose outcome is unknown. */
+static ssize_t fail(struct mount *mount, struct fuse_in_header *request)
+{
+    const uint64_t *handle = handle_of(request);
+    enum effect effect = effect_of(request);
+    pid_t thread = (pid_t)request->pid;
+    if (effect == EFFECT_NONE || effect == EFFECT_SYNCS) {
+        return end(mount, request, EIO);
+    }
+    bool is_recorded = handle != NULL && handles_find(mount, *handle) != NULL;
+    if (is_recorded && effect == EFFECT_CHANGES) {
+        handles_lose_write(mount, *handle, thread);
+    } else if (is_recorded && effect == EFFECT_LOCKS) {
+        handles_lose_lock(mount, *handle, thread);
+    } else if (is_recorded && effect == EFFECT_READS) {
+        handles_lose_read(mount, *handle, thread);
+    } else {
+        host_log(LOG_ERR, "a call has failed, and may have taken effect reason=crash");
+        stop_begin(mount, thread);
+    }
+    note_refusal(mount, request);
+    return end(mount, request, EIO);
+}
+
+/* The end of a file that is gone is still known, and `tail -f` reads nothing else. */
+static ssize_t fail_read(struct mount *mount, struct fuse_in_header *request)
+{
+    const struct fuse_read_in *read = arguments_of(request);
+    const struct description *description = reopen_find(mount, read->fh);
+    return read->offset >= description->data->meta.size ? end(mount, request, 0)
+                                                        : fail(mount, request);
+}
+
+/* --- Calls that a stop or a lost lock forbids */
+
+/* Such an open counts as a change, because the changes of a mapping cannot be refused. */
+static bool opens_for_writing(struct fuse_in_header *request)
+{
+    const struct fuse_open_in *open = arguments_of(request);
+    return request->opcode == FUSE_OPEN && (open->flags & O_ACCMODE) != O_RDONLY;
+}
+
+static bool is_hidden(struct mount *mount, const struct fuse_in_header *request)
+{
+    const struct knode *knode = stop_is_on(mount) ? knode_find(mount, request->nodeid) : NULL;
+    return knode != NULL && stop_hides(mount, knode->inode);
+}
+
+static bool is_forbidden(struct mount *mount, struct fuse_in_header *request)
+{
+    enum effect effect = effect_of(request);
+    bool changes = effect == EFFECT_CHANGES || opens_for_writing(request);
+    enum fence_refusal refusal = effect == EFFECT_OPENS || effect == EFFECT_CHANGES
+                                     ? fence_refuse_crashed(mount, (pid_t)request->pid, !changes)
+                                     : FENCE_ADMITS;
+    if (refusal == FENCE_REFUSES_FIRST_READ) {
+        host_log(LOG_ERR, "a former lock holder was refused a file to read reason=crash");
+        stop_begin(mount, (pid_t)request->pid);
+    }
+    if (refusal != FENCE_ADMITS) {
+        return true;
+    }
+    if (changes || effect == EFFECT_SYNCS) {
+        return stop_is_on(mount);
+    }
+    return effect == EFFECT_OPENS && is_hidden(mount, request);
+}
+
+/* A replacement that lacks these bytes must not be stored by its close. The writer may ignore the
+ * error, so the file counts as lost. */
+static void lose_write(struct mount *mount, const struct fuse_write_in *write, pid_t thread)
+{
+    struct data *data = description_of(&(struct fuse_file_info){ .fh = write->fh })->data;
+    stop_note_loss(mount, stop_last_crash(mount), thread);
+    if (!data->inode->is_detached) {
+        stop_add_file(mount, data->inode, true);
+    }
+    data_note_failed_write(data, write->offset, write->size, EIO);
+}
+
+static ssize_t refuse(struct mount *mount, struct fuse_in_header *request)
+{
+    if (request->opcode == FUSE_WRITE) {
+        lose_write(mount, arguments_of(request), (pid_t)request->pid);
+    }
+    note_refusal(mount, request);
+    return end(mount, request, EIO);
+}
+
+static ssize_t accept_losses(struct mount *mount, const struct fuse_in_header *request)
+{
+    struct {
+        struct fuse_out_header header;
+        struct fuse_getxattr_out result;
+    } reply = { .header = { sizeof reply, 0, request->unique } };
+    if (system_is_owner(request->uid)) {
+        recovery_accept(mount, (pid_t)request->pid);
+    } else if (stop_is_on(mount)) {
+        return end(mount, request, EPERM);
+    }
+    requests_reply(mount->ledger, mount->recovery->fd, &(struct iovec){ &reply, sizeof reply }, 1);
+    return -EAGAIN;
+}
+
+static void find_past_reader(void *arg, uint64_t handle, const void *body)
+{
+    uint64_t *knode_and_handle = arg;
+    if (((const struct handle_record *)body)->knode == knode_and_handle[0]) {
+        knode_and_handle[1] = handle;
+    }
+}
+
+/* The inodes of the past do not return, so this fstat gets ESTALE, and cat gives up before it
+ * reads. */
+static void note_past_fstat(struct mount *mount, const struct fuse_in_header *request)
+{
+    uint64_t knode_and_handle[] = { request->nodeid, UINT64_MAX };
+    ledger_visit(mount->ledger, LEDGER_HANDLE, find_past_reader, knode_and_handle);
+    if (knode_and_handle[1] < ledger_first_number(mount->ledger) &&
+        caller_gave((pid_t)request->pid) != CALLER_GAVE_NAME) {
+        handles_lose_read(mount, knode_and_handle[1], (pid_t)request->pid);
+    }
+}
+
+static bool is_retired(struct mount *mount, const struct fuse_in_header *request)
+{
+    const struct knode *knode = knode_find(mount, request->nodeid);
+    return knode != NULL && !list_is_empty(&knode->descriptions) &&
+           pages_data(knode)->role == DATA_OLD_VERSION;
+}
+
+/* Until the drops have shown whether the mount must stop. A truncation keeps the kernel from
+ * writing its file's pages, so it is sent to another knode instead. */
+static ssize_t hold(struct mount *mount, struct fuse_in_header *request)
+{
+    if (effect_of(request) == EFFECT_CHANGES && is_retired(mount, request)) {
+        return end(mount, request, ESTALE);
+    }
+    struct held_request *held = MEM_NEW(struct held_request);
+    held->message = mem_dup(request, request->len);
+    list_append(&mount->recovery->held, &held->link);
+    return -EAGAIN;
+}
+
+/* For a request after a crash, whose handle is translated. */
+static ssize_t apply_stop(struct mount *mount, struct fuse_in_header *request)
+{
+    enum effect effect = effect_of(request);
+    if (request->opcode == FUSE_GETATTR && is_past(mount, request)) {
+        note_past_fstat(mount, request);
+    }
+    if (lists(request) && is_hidden(mount, request)) {
+        note_refusal(mount, request); /* see ends_hidden_listing */
+    }
+    if (effect == EFFECT_NONE || effect == EFFECT_LOOKS || effect == EFFECT_READS ||
+        writes_page(request) || is_of_event_child(mount, request)) {
+        return request->len;
+    }
+    if (mount->recovery->drops > 0) {
+        return hold(mount, request);
+    }
+    if (is_acceptance(request)) {
+        return accept_losses(mount, request);
+    }
+    if (is_ioctl(request, RUN_IOCTL_SETTLE) &&
+        (stop_is_on(mount) || runs_have_loss(&mount->runs, (pid_t)request->pid))) {
+        return end(mount, request, ENOTRECOVERABLE);
+    }
+    return is_forbidden(mount, request) ? refuse(mount, request) : (ssize_t)request->len;
+}
+
+/* --- Handles of earlier workers */
+
+static ssize_t admit_old_directory(struct mount *mount, struct fuse_in_header *request,
+                                   uint64_t *handle)
+{
+    const struct fuse_read_in *read = arguments_of(request);
+    struct dir *dir =
+        listings_reopen(mount, *handle, request->nodeid, lists(request) ? &read->offset : NULL);
+    if (dir == NULL) {
+        return fail(mount, request);
+    }
+    *handle = (uintptr_t)dir;
+    return apply_stop(mount, request);
+}
+
+static ssize_t admit_old_file(struct mount *mount, struct fuse_in_header *request, uint64_t *handle)
+{
+    const struct description *description = reopen_find(mount, *handle);
+    if (description == NULL) {
+        return fail(mount, request);
+    }
+    enum handle_loss loss = handles_find(mount, *handle)->loss;
+    enum effect effect = effect_of(request);
+    if (loss == LOSS_FILE && (effect == EFFECT_NONE || effect == EFFECT_SYNCS) &&
+        request->opcode != FUSE_GETLK) {
+        return end(mount, request, 0); /* it has nothing to store or to unlock */
+    }
+    if (loss <= LOSS_FILE && effect == EFFECT_READS && reopen_lacks_bytes(description)) {
+        return fail_read(mount, request);
+    }
+    if (loss != LOSS_NONE && effect != EFFECT_LOOKS &&
+        (loss != LOSS_FILE || effect != EFFECT_READS)) {
+        return fail(mount, request);
+    }
+    *handle = (uintptr_t)description;
+    return apply_stop(mount, request);
+}
+
+static ssize_t admit_release(struct mount *mount, struct fuse_in_header *request, uint64_t *handle)
+{
+    uint64_t first = ledger_first_number(mount->ledger);
+    uintptr_t open = *handle >= first ? *handle - first : (uintptr_t)reopen_find(mount, *handle);
+    handles_release(mount, *handle);
+    if (request->opcode == FUSE_RELEASEDIR) {
+        listings_release(mount, *handle);
+    }
+    *handle = open;
+    return open != 0 ? (ssize_t)request->len : end(mount, request, 0);
+}
+
 static ssize_t admit(struct mount *mount, struct fuse_in_header *request)
 {
+    uint64_t first = ledger_first_number(mount->ledger);
+    uint64_t *handle = handle_of(request);
+    if (request->opcode == FUSE_RELEASE || request->opcode == FUSE_RELEASEDIR) {
+        return admit_release(mount, request, handle);
+    }
     if (is_of_orphan(mount, request) && effect_of(request) != EFFECT_NONE) {
         return end(mount, request, ENOMEM); /* after other errors, the kernel drops the dentry */
     }
-    uint64_t first = ledger_first_number(mount->ledger);
-    uint64_t *handle = handle_of(request);
+    if (handle != NULL && *handle < first) {
+        bool is_directory = lists(request) || request->opcode == FUSE_FSYNCDIR;
+        return (is_directory ? admit_old_directory : admit_old_file)(mount, request, handle);
+    }
     if (handle != NULL) {
-        if (request->opcode == FUSE_RELEASE) {
-            handles_release(mount, *handle);
-        }
-        if (*handle < first) {
-            return fail(mount, request);
-        }
-        if (effect_of(request) == EFFECT_LOCKS) {
-            handles_note_lock(mount, *handle);
-        }
         *handle -= first;
     }
-    return first > 0 && !is_of_event_child(mount, request) ? apply_bans(mount, request)
-                                                           : (ssize_t)request->len;
+    return first > 0 ? apply_stop(mount, request) : (ssize_t)request->len;
 }
 
 /* As after a timeout, a change that fails here may have happened. */
@@ -344,11 +435,12 @@ static ssize_t repeat(struct mount *mount, uint64_t unique, struct fuse_in_heade
     struct kept_request *kept = ledger_find(mount->ledger, LEDGER_REQUEST, unique);
     memcpy(request, kept->bytes, sizeof kept->bytes);
     enum effect effect = effect_of(request);
-    bool may_repeat = (effect == EFFECT_LOOKS || effect == EFFECT_OPENS) &&
+    if (effect == EFFECT_NONE || is_of_orphan(mount, request)) {
+        return admit(mount, request);
+    }
+    bool may_repeat = effect != EFFECT_CHANGES && !is_acceptance(request) &&
                       request->len <= sizeof kept->bytes && kept->repeats++ < REPEATS_MAX;
-    return may_repeat || effect == EFFECT_NONE || is_of_orphan(mount, request)
-               ? admit(mount, request)
-               : fail(mount, request);
+    return may_repeat ? admit(mount, request) : fail(mount, request);
 }
 
 bool recovery_has_requests(const struct mount *mount)
@@ -370,7 +462,7 @@ ssize_t recovery_read(struct mount *mount, void *bytes, size_t capacity)
         memcpy(bytes, held->message, held->message->len);
         mem_free(held->message);
         mem_free(held);
-        return apply_bans(mount, bytes);
+        return apply_stop(mount, bytes);
     }
     ssize_t size = requests_read(mount->ledger, self->fd, bytes, capacity);
     return size > 0 ? admit(mount, bytes) : size;
@@ -389,9 +481,9 @@ static uint64_t stamp_handle(struct mount *mount, const struct fuse_in_header *r
     struct fuse_open_out *opened = (void *)((struct fuse_entry_out *)body->iov_base + creates);
     CHECK(opened->fh >> LEDGER_WORKER_SHIFT == 0);
     opened->fh += ledger_first_number(mount->ledger);
-    if (request->opcode != FUSE_OPENDIR && !is_of_event_child(mount, request) &&
-        (mount->past == NULL || !past_owns(mount, request->nodeid))) {
-        handles_add(mount, opened->fh, request->unique);
+    if ((request->opcode != FUSE_OPENDIR || is_past(mount, request)) &&
+        !is_of_event_child(mount, request)) {
+        handles_add(mount, opened->fh, request);
     }
     return opened->fh;
 }
@@ -401,21 +493,41 @@ static uint64_t stamp_handle(struct mount *mount, const struct fuse_in_header *r
 static bool ends_hidden_listing(struct mount *mount, const struct fuse_in_header *request,
                                 const struct fuse_out_header *reply)
 {
-    return (request->opcode == FUSE_READDIR || request->opcode == FUSE_READDIRPLUS) &&
-           reply->error == 0 && reply->len == sizeof *reply && is_hidden(mount, request);
+    return lists(request) && reply->error == 0 && reply->len == sizeof *reply &&
+           is_hidden(mount, request);
+}
+
+/* The read's own load has found that the bytes of a reopened description are gone. */
+static bool is_lost_read(const struct mount *mount, struct fuse_in_header *request,
+                         const struct fuse_out_header *reply)
+{
+    const struct description *description = request->opcode == FUSE_READ && reply->error != 0
+                                                ? reopen_find(mount, *handle_of(request))
+                                                : NULL;
+    return description != NULL && reopen_lacks_bytes(description);
 }
 
 ssize_t recovery_reply(struct mount *mount, const struct iovec *parts, int count)
 {
     const struct fuse_out_header *reply = parts[0].iov_base;
-    const struct kept_request *kept = ledger_find(mount->ledger, LEDGER_REQUEST, reply->unique);
-    bool has_body = kept != NULL && reply->error == 0 && count > 1;
-    uint64_t handle = has_body ? stamp_handle(mount, &kept->header, &parts[1]) : 0;
-    unstored_settle(mount);
-    if (kept != NULL && ends_hidden_listing(mount, &kept->header, reply)) {
-        requests_end(mount->ledger, mount->recovery->fd, reply->unique, EIO);
+    struct kept_request *kept = ledger_find(mount->ledger, LEDGER_REQUEST, reply->unique);
+    struct fuse_in_header *request = kept != NULL ? &kept->header : NULL;
+    handles_settle(mount);
+    if (request == NULL) {
+        return requests_reply(mount->ledger, mount->recovery->fd, parts, count);
+    }
+    if (lists(request) && reply->error == 0 && !is_past(mount, request)) {
+        listings_note(mount, *handle_of(request));
+    }
+    if (ends_hidden_listing(mount, request, reply)) {
+        end(mount, request, EIO);
         return sizeof *reply;
     }
+    if (is_lost_read(mount, request, reply)) {
+        fail_read(mount, request);
+        return sizeof *reply;
+    }
+    uint64_t handle = reply->error == 0 && count > 1 ? stamp_handle(mount, request, &parts[1]) : 0;
     ssize_t size = requests_reply(mount->ledger, mount->recovery->fd, parts, count);
     if (size < 0 && handle != 0) {
         handles_release(mount, handle);

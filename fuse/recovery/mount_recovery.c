@@ -55,49 +55,38 @@ static void log_unsaved(struct mount *mount)
     }
 }
 
-static void lose(struct mount *mount, enum ledger_kind kind, uint64_t number,
-                 const struct unstored_record *record)
+/* A new, empty file is not lost if reopen.c has created it again. */
+static void lose_changes(void *arg, uint64_t number, const void *body)
 {
+    struct mount *mount = arg;
+    const struct unstored_record *record = body;
     const struct inode *inode = inode_find(&mount->inodes, number);
-    uint32_t count = record->session_count;
-    if (!record->is_blank && !stop_is_on(mount)) { /* the search reads /proc */
-        pid_t hit = count > 0 ? bans_find_member(record->sessions[count - 1], record->thread) : 0;
-        stop_note_loss(mount, stop_last_crash(mount), hit);
+    bool is_back = inode != NULL && inode->data != NULL && data_is_unstored(inode->data);
+    if (!record->is_blank || (record->is_new && !is_back)) {
+        stop_note_loss(mount, stop_last_crash(mount), record->thread);
+        if (inode != NULL) {
+            stop_add_file(mount, inode, !inode->is_detached);
+        }
     }
-    for (uint32_t i = 0; i < count; i++) {
-        bans_add(mount, record->sessions[i], record->thread, BAN_USE);
+    if (inode != NULL) {
+        unstored_touch(mount, inode); /* the record goes after those of the file's handles */
+    } else {
+        ledger_drop(mount->ledger, LEDGER_UNSTORED, number);
     }
-    if (!record->is_blank && inode != NULL) {
-        char *path = knode_find_path(mount, inode);
-        bool has_name = kind == LEDGER_UNLINK || !inode->is_detached;
-        stop_add_file(mount, stop_identify(inode, has_name), path);
-        mem_free(path);
-    }
-    ledger_drop(mount->ledger, kind, number);
 }
 
-static void lose_changes(void *mount, uint64_t number, const void *record)
+static void lose_unlink(void *arg, uint64_t number, const void *body)
 {
-    lose(mount, LEDGER_UNSTORED, number, record);
-}
-
-static void lose_unlink(void *mount, uint64_t number, const void *record)
-{
-    lose(mount, LEDGER_UNLINK, number, record);
+    struct mount *mount = arg;
+    const struct inode *inode = inode_find(&mount->inodes, number);
+    stop_note_loss(mount, stop_last_crash(mount), ((const struct unstored_record *)body)->thread);
+    if (inode != NULL) {
+        stop_add_file(mount, inode, true);
+    }
+    ledger_drop(mount->ledger, LEDGER_UNLINK, number);
 }
 
 /* --- Starting */
-
-/* The ban of init's session, or of one that began outside this PID namespace, would never end. */
-static void check_writers(void *arg, uint64_t number, const void *body)
-{
-    const struct unstored_record *record = body;
-    for (uint32_t i = 0; i < record->session_count; i++) {
-        if (record->sessions[i] <= 1) {
-            *(const char **)arg = "a process that has lost changes is hidden, or in init's session";
-        }
-    }
-}
 
 static void restore_tree(struct mount *mount, struct ledger *ledger)
 {
@@ -116,8 +105,6 @@ const char *recovery_start(struct mount *mount, struct ledger *ledger, int fd,
                            const char *mountpoint)
 {
     const char *doubt = ledger_flaw(ledger);
-    ledger_visit(ledger, LEDGER_UNSTORED, check_writers, (void *)&doubt);
-    ledger_visit(ledger, LEDGER_UNLINK, check_writers, (void *)&doubt);
     if (doubt != NULL) {
         return doubt;
     }
@@ -137,23 +124,23 @@ const char *recovery_start(struct mount *mount, struct ledger *ledger, int fd,
     restore_tree(mount, ledger);
     damage_restore(mount);
     writeback_restore(mount);
+    runs_restore(&mount->runs, ledger);
+    reopen_all(mount);
     ledger_visit(ledger, LEDGER_UNSTORED, lose_changes, mount);
     ledger_visit(ledger, LEDGER_UNLINK, lose_unlink, mount);
     if (totals->unsaved_files > 0) {
         stop_note_loss(mount, stop_last_crash(mount), 0);
     }
     log_unsaved(mount);
-    handles_retire(mount);
+    handles_settle(mount);
     inode_end_restoring(&mount->inodes);
-    fence_restore(mount);
-    runs_restore(&mount->runs, ledger);
     return NULL;
 }
 
 void recovery_finish(struct mount *mount)
 {
     const struct ledger_totals *totals = ledger_totals(mount->ledger);
-    handles_drop_pages(mount);
+    reopen_drop_pages(mount);
     if (totals->recoveries > 0) {
         host_log(LOG_WARNING,
                  "the mount has recovered recoveries=%" PRIu64 " lost_files=%" PRIu64
@@ -161,6 +148,11 @@ void recovery_finish(struct mount *mount)
                  totals->recoveries, totals->lost_files, mount->knodes.by_number.count,
                  ledger_used_bytes(mount->ledger));
     }
+}
+
+void recovery_use_cluster(struct mount *mount)
+{
+    mount->recovery->may_load = true;
 }
 
 static void sweep_event_children(struct ledger *ledger)
@@ -173,18 +165,18 @@ static void sweep_event_children(struct ledger *ledger)
     }
 }
 
-/* The ids of runs and sessions that have ended must leave the ledger before they are used again. */
+/* The ids of processes that have ended must leave the ledger before they are used again. */
 void recovery_tick(struct mount *mount, uint64_t now_us)
 {
     struct recovery *self = mount->recovery;
-    unstored_settle(mount);
+    reopen_tick(mount);
+    handles_settle(mount);
     if (mount->runs.first == NULL && ledger_totals(mount->ledger)->recoveries == 0) {
         return;
     }
     if (now_us >= self->swept_us + SWEEP_EVERY_US) {
         self->swept_us = now_us;
         runs_sweep(&mount->runs);
-        bans_sweep(mount);
         sweep_event_children(mount->ledger);
     }
     mount_tick_at(mount, self->swept_us + SWEEP_EVERY_US);

@@ -17,9 +17,11 @@ const char *recovery_start(struct mount *mount, struct ledger *ledger, int fd,
 bool recovery_has_requests(const struct mount *mount);
 /* Call it once the first of those are handled. */
 void recovery_finish(struct mount *mount);
+/* The cluster has accepted this worker, so the files that were open can be loaded. */
+void recovery_use_cluster(struct mount *mount);
 /* Call it after mount_tick, before the loop sleeps. */
 void recovery_tick(struct mount *mount, uint64_t now_us);
-/* Accepts all crashes so far, and ends the stop. Bans stay. The log names the thread. */
+/* Accepts all crashes so far, and ends the stop. The log names the thread. */
 void recovery_accept(struct mount *mount, pid_t thread);
 
 /* These replace the reads from /dev/fuse and the writes of replies, and return a size or a negative

@@ -1,4 +1,4 @@
-/* Lost bytes *stop* the mount until its owner accepts the crash (K9 of keeper/README.md).
+/* A loss *stops* the mount until its owner accepts it (K9 of keeper/README.md).
  *
  * In `ssh host 'job >>log' && ssh host rm src`, nothing connects the two sessions, and the second
  * looks like a restarted service. So a stopped mount refuses the changes of everybody (filter.c).
@@ -12,9 +12,15 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "base/mem.h"
 #include "fuse/sys/host.h"
 
 enum { LOG_EVERY_US = 10 * 1000 * 1000 };
+
+/* It is known by hashes of paths too, because the cluster may never have had it. */
+struct lost_file {
+    uint64_t id, name, directory;
+};
 
 /* LEDGER_LOST. Each member of a struct lost_file is the key of one, unless it is 0. */
 struct lost_record {
@@ -43,24 +49,33 @@ uint64_t stop_last_crash(const struct mount *mount)
     return ledger_totals(mount->ledger)->recoveries;
 }
 
-void stop_note_loss(struct mount *mount, uint64_t crash, pid_t hit)
+void stop_begin(struct mount *mount, pid_t hit)
 {
     struct ledger_totals *totals = ledger_totals(mount->ledger);
-    CHECK(crash > 0 && crash <= totals->recoveries);
-    if (crash > totals->accepted_crashes && !totals->is_stopped) {
+    if (!totals->is_stopped) {
         process_describe(hit, totals->first_hit);
         totals->stops++;
         totals->is_stopped = true;
         fence_lose_writing_commands(mount);
+        runs_note_stop(&mount->runs);
         mount->recovery->quiet_us = 0;
         stop_remind(mount);
+    }
+}
+
+void stop_note_loss(struct mount *mount, uint64_t crash, pid_t hit)
+{
+    const struct ledger_totals *totals = ledger_totals(mount->ledger);
+    CHECK(crash > 0 && crash <= totals->recoveries);
+    if (crash > totals->accepted_crashes) {
+        stop_begin(mount, hit);
     }
 }
 
 void recovery_accept(struct mount *mount, pid_t thread)
 {
     struct ledger_totals *totals = ledger_totals(mount->ledger);
-    if (totals->accepted_crashes < totals->recoveries) {
+    if (totals->accepted_crashes < totals->recoveries || totals->is_stopped) {
         char who[PROCESS_TEXT_BYTES];
         process_describe(thread, who);
         host_log(LOG_INFO, "the losses are accepted %s", who);
@@ -76,7 +91,7 @@ static uint64_t hash_directory(const struct inode *directory)
     return hash_bytes(directory->path, directory->path_size) | 1;
 }
 
-struct lost_file stop_identify(const struct inode *inode, bool has_name)
+static struct lost_file identify(const struct inode *inode, bool has_name)
 {
     if (!has_name) {
         return (struct lost_file){ .name = hash_bytes(&inode->number, sizeof inode->number) | 1 };
@@ -94,13 +109,16 @@ static bool is_lost(const struct mount *mount, uint64_t key)
     return record != NULL && record->stop == ledger_totals(mount->ledger)->stops;
 }
 
-void stop_add_file(struct mount *mount, struct lost_file file, const char *path)
+void stop_add_file(struct mount *mount, const struct inode *inode, bool has_name)
 {
+    struct lost_file file = identify(inode, has_name);
     const struct ledger_totals *totals = ledger_totals(mount->ledger);
     const struct lost_record *known = ledger_find(mount->ledger, LEDGER_LOST, file.name);
     struct lost_record record = { totals->stops, totals->recoveries };
     if (known == NULL || (known->worker != record.worker && !is_lost(mount, file.name))) {
+        char *path = knode_find_path(mount, inode);
         recovery_note_loss(mount, path);
+        mem_free(path);
     }
     const uint64_t keys[] = { file.name, file.id, file.directory };
     for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
@@ -115,5 +133,5 @@ bool stop_hides(const struct mount *mount, const struct inode *inode)
     if (inode->is_directory) {
         return is_lost(mount, hash_directory(inode));
     }
-    return is_lost(mount, inode->id) || is_lost(mount, stop_identify(inode, true).name);
+    return is_lost(mount, inode->id) || is_lost(mount, identify(inode, true).name);
 }

@@ -30,6 +30,7 @@
 #include "base/mem.h"
 #include "fuse/file/backlog.h"
 #include "fuse/file/pages.h"
+#include "fuse/file/unstored.h"
 #include "fuse/lock/link_tag.h"
 
 enum { PAGES_HELD_US = 2000 * 1000 };
@@ -192,8 +193,11 @@ static void update_member(struct member *member)
     if (self->stage == STAGE_OWNING && member->tenure == NULL && !self->is_lost) { /* M2 */
         member->tenure = tenure_begin(self->mount, description->opener.process.thread,
                                       &description->knode->shown);
-        tenure_bind(member->tenure, description);
     }
+    if (member->tenure != NULL && ownership_is_confirmed(self)) {
+        tenure_bind(member->tenure, description_kernel_handle(description));
+    }
+    unstored_touch(self->mount, description->data->inode);
 }
 
 void ownership_join(struct ownership *self, struct description *description)
@@ -217,6 +221,17 @@ void ownership_enter(struct ownership *self, enum ownership_stage stage)
     LIST_FOR(link, &self->members)
     {
         update_member(MEMBER(link));
+    }
+}
+
+void ownership_confirm(struct ownership *self)
+{
+    if (!self->is_confirmed) {
+        self->is_confirmed = true;
+        LIST_FOR(link, &self->members)
+        {
+            update_member(MEMBER(link));
+        }
     }
 }
 

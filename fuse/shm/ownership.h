@@ -25,6 +25,7 @@ struct ownership {
     uint64_t owner; /* of its locks */
     enum ownership_stage stage;
     bool has_page_writes;        /* region.c: mapped pages were written back in this stage */
+    bool is_confirmed;    /* see ownership_confirm */
     bool is_data_file;           /* region.c: of LMDB or Berkeley DB; it need not be mapped */
     bool has_locked_log;         /* database.c: D7 is done, or cannot be */
     bool is_lost;                /* final */
@@ -65,6 +66,14 @@ void ownership_join(struct ownership *self, struct description *description);
 /* Harmless if the description is no member. With `is_closing`, the files are stored. */
 void ownership_leave(struct description *description, bool is_closing);
 void ownership_enter(struct ownership *self, enum ownership_stage stage);
+/* The region is known to be shared memory. Until then, a crash only ends the ownership, as if the
+ * mount had found no changes (region.c, R2). From then on, the members lose a lock by it. */
+void ownership_confirm(struct ownership *self);
+
+static inline bool ownership_is_confirmed(const struct ownership *self)
+{
+    return self->is_confirmed || self->database != NULL;
+}
 static inline bool ownership_has_lost_file(const struct data *file)
 {
     return !data_is_local(file) &&

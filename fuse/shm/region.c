@@ -149,6 +149,7 @@ void region_note_page_write(const struct description *description)
 {
     if (description->member != NULL) {
         description->member->ownership->has_page_writes = true;
+        ownership_confirm(description->member->ownership);
     }
     bool is_late = false;
     LIST_FOR(link, &description->knode->descriptions)
@@ -224,6 +225,7 @@ static void probed(void *arg, int error)
                            lock_object_has_wide(locks) ? FD_EXEMPTED : FD_FOUND_UNCHANGED);
         ownership_leave(description, false);
     }
+    ownership_confirm(self); /* for the members that are left */
     ownership_unref(self);
 }
 
@@ -331,6 +333,10 @@ static void admit_use(fuse_req_t request, struct shm_call *call)
     CHECK(description->member != NULL);
     struct ownership *self = description->member->ownership;
     self->is_data_file |= is_data_file(description);
+    if (self->is_data_file || description->memory_use == MEMORY_CHANGED_LATE ||
+        is_berkeley_file(data)) {
+        ownership_confirm(self);
+    }
     if (data_is_unstored(data) && (data->creator.flags & O_TRUNC) && !self->is_data_file) {
         /* Its creator shares it with nobody, and a lock would store it half-written. Its pages are
          * dropped once it is stored anyway, so that there is another fault. */

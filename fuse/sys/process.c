@@ -5,7 +5,6 @@
 #include "process.h"
 
 #include <ctype.h>
-#include <dirent.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -42,30 +41,6 @@ size_t process_list_children(pid_t pid, pid_t *children, size_t capacity)
         }
     }
     return count;
-}
-
-pid_t process_session(pid_t thread)
-{
-    return thread > 0 ? getsid(thread) : SESSION_HIDDEN;
-}
-
-pid_t process_find_in_session(pid_t session)
-{
-    DIR *listing = opendir("/proc");
-    pid_t found = -1;
-    if (listing == NULL) {
-        return found;
-    }
-    for (const struct dirent *entry; found <= 0 && (entry = readdir(listing)) != NULL;) {
-        pid_t pid = (pid_t)strtol(entry->d_name, NULL, 10);
-        if (process_session(pid) == session) {
-            found = pid;
-        } else if (pid == 1) {
-            found = 0; /* hidepid would hide init too */
-        }
-    }
-    closedir(listing);
-    return found;
 }
 
 void process_describe(pid_t pid, char text[PROCESS_TEXT_BYTES])

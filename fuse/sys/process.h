@@ -16,14 +16,6 @@ bool process_inspect(pid_t thread, struct process *out);
 /* Lists up to `capacity` children of the process's main thread, and returns their number. */
 size_t process_list_children(pid_t pid, pid_t *children, size_t capacity);
 
-enum { SESSION_HIDDEN = -1 };
-
-/* The thread's Unix session; 0 if its leader is outside the mount's PID namespace. SESSION_HIDDEN
- * if the thread is 0 or gone. It takes one system call. */
-pid_t process_session(pid_t thread);
-/* Returns a process of the session, 0 if it has none, or -1 if /proc may be hiding one. */
-pid_t process_find_in_session(pid_t session);
-
 enum { PROCESS_TEXT_BYTES = 64 };
 
 /* Writes "program=NAME uid=N" for the log, with question marks if the process is gone. */

@@ -270,29 +270,6 @@ bool sharers_has_open(pid_t process, dev_t device, const struct shown_numbers *s
            search(process, is_descriptor_of, &file) && may_have_inherited(process);
 }
 
-struct reading {
-    const struct shown_numbers *shown;
-    uint64_t size;
-    bool is_open;
-};
-
-static bool is_unfinished(void *arg, pid_t thread, int fd, const char *fdinfo)
-{
-    struct reading *reading = arg;
-    if (!is_of_file(thread, fdinfo, 0, reading->shown)) {
-        return false;
-    }
-    reading->is_open = true;
-    return (proc_number(fdinfo, "flags:", 8) & O_ACCMODE) != O_RDONLY ||
-           proc_number(fdinfo, "pos:", 10) < reading->size;
-}
-
-bool sharers_has_read_all(pid_t process, const struct shown_numbers *shown, uint64_t size)
-{
-    struct reading reading = { .shown = shown, .size = size };
-    return process > 0 && !search(process, is_unfinished, &reading) && reading.is_open;
-}
-
 size_t sharers_find_all(dev_t device, const struct shown_numbers *shown, pid_t *pids,
                         size_t capacity)
 {

@@ -47,8 +47,6 @@ void sharers_list(pid_t thread, const struct held_file *file, void (*each)(void 
 /* Whether the process has the file open in any mode. It may miss a descriptor that the process has
  * not inherited. A negative answer usually reads nothing. */
 bool sharers_has_open(pid_t process, dev_t device, const struct shown_numbers *shown);
-/* Whether the process has the file open, and only for reading at `size` or beyond. */
-bool sharers_has_read_all(pid_t process, const struct shown_numbers *shown, uint64_t size);
 /* Lists up to `capacity` processes that have the file open in any mode, and returns their number.
  * It reads every descriptor of the host, which can take many milliseconds. */
 size_t sharers_find_all(dev_t device, const struct shown_numbers *shown, pid_t *pids,

@@ -8,7 +8,4 @@
 
 #define ACCEPT_LOSSES_XATTR "system.cairn.accept-losses"
 
-/* The result instead of 0 if a crash has hit the caller's own session. */
-enum { ACCEPT_STILL_BANNED = 1 };
-
 #endif

@@ -22,8 +22,8 @@ struct run_registration {
 
 /* Waits for the changes that `-o writeback` and `-o defer_unlink` have left pending, for up to the
  * mount's timeout. Unlike fsync of a directory, it does not receive a loss, which may be another
- * program's. ENOTRECOVERABLE means that a crash under `-o recover` has stopped the mount, or banned
- * the caller's session. */
+ * program's. ENOTRECOVERABLE means that the mount is stopped after a crash, or was during the
+ * caller's run, or that a crash has failed a call of that run. */
 #define RUN_IOCTL_SETTLE _IO(0xCB, 0xA3)
 
 #endif

@@ -911,9 +911,9 @@ const struct ctl_command ctl_commands[] = {
             "--boot creates and protects the directory, adds a line to /etc/fstab, and has systemd "
             "mount it. The line has nowait, allow_other, the options for booting, and those "
             "of -o. `cairn umount --boot` reverses that.\n\n"
-            "A crash that loses bytes stops the mount, which then refuses all changes. Read its "
+            "A crash that loses data stops the mount, which then refuses all changes. Read its "
             "log, and run `cairn mount --accept-losses MOUNTPOINT` to go on with the files as they "
-            "are stored. After that, no earlier crash stops the mount.\n\n"
+            "are stored. After that, the crash stops it again only if a read fails.\n\n"
             "`cairn-fuse --help` lists all mount options and their defaults.",
         .examples = {
             "sudo cairn mount --boot :/app /mnt/app",

@@ -423,9 +423,6 @@ static int accept_losses(const char *mountpoint)
     ssize_t result = getxattr(mountpoint, ACCEPT_LOSSES_XATTR, NULL, 0);
     int error = result < 0 ? errno : 0;
     bool is_unknown = error == EOPNOTSUPP || error == ENODATA;
-    if (result == ACCEPT_STILL_BANNED) {
-        ctl_warn("the mount works, but not for this session, which a crash has hit; log in again");
-    }
     if (error == 0 || (is_unknown && getxattr(mountpoint, MOUNT_CLUSTER_XATTR, NULL, 0) > 0)) {
         return 0;
     }

@@ -168,7 +168,7 @@ enum run_storage run_settle(const struct run *run)
         if (error == ENOTRECOVERABLE) {
             ctl_fail(CAIRN_FAILED,
                      "the command's changes in %s may be lost, because a crash has stopped that "
-                     "mount or hit this session; see the mount's log",
+                     "mount or failed a call; see the mount's log",
                      mount->mountpoint);
             storage = RUN_LOST;
         } else if (error == EIO || error == EINTR) {

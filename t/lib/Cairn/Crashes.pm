@@ -7,8 +7,8 @@ package Cairn::Crashes;
 #   $mount->crash('ABRT');
 #   is($mount->script('cat f'), "text\n");
 #
-# A crash bans the Unix sessions that it hits, so programs under test get sessions of
-# their own. The fifth crash in a minute ends a mount, so most cases take a new one.
+# Programs under test get sessions of their own, so that none descends from another's lock holder.
+# The fifth crash in a minute ends a mount, so most cases take a new one.
 use strict;
 use warnings;
 use parent 'Cairn::Mount';
@@ -21,7 +21,7 @@ use Cairn::Cluster qw(bin wait_until);
 use Cairn::Mount qw(can_mount read_bytes);
 use Cairn::Short qw(transcript);
 
-our @EXPORT = qw(start_cluster plain_mount start_session await_exit is_gone new_shell);
+our @EXPORT = qw(start_cluster plain_mount start_session await_exit is_gone new_shell new_python);
 
 my %sessions;
 my $owner = $$;
@@ -59,6 +59,26 @@ sub crash {
     my $before = $count->();
     kill $signal // 'KILL', $self->worker or croak "kill: $!";
     eval { wait_until('the recovery', sub { $count->() > $before }) } or croak $@, $self->log_text;
+}
+
+# Crashes right after the code, which the paused node keeps from storing anything. The put may still
+# arrive afterwards.
+sub crash_after {
+    my ($self, $code, $signal) = @_;
+    my $cluster = Cairn::Cluster->first;
+    $cluster->pause(1);
+    $code->();
+    $self->crash($signal);
+    $cluster->resume(1);
+}
+
+# Loses a line in a crash. Returns its writer, a new_python in which `fd` is the descriptor.
+sub lose_line {
+    my ($self, $path, $flags) = @_;
+    my $writer = new_python($self->root);
+    $writer->("fd = open('$path', O_WRONLY | O_CREAT | " . ($flags // 'O_APPEND') . ', 0o644)');
+    $self->crash_after(sub { $writer->('write(fd, b"lost\\n")') });
+    return $writer;
 }
 
 sub accept_losses { return transcript([ bin('cairn'), qw(mount --accept-losses), $_[0]->root ]) }
@@ -110,7 +130,32 @@ sub new_shell {
     return $run;
 }
 
-# Runs one command in such a shell, as `ssh HOST COMMAND` does.
+# The same for Python, with the names of `os`. A shell closes a copy of the descriptor after each
+# redirection, which stores the file. The function returns the line's value, or the name of its errno.
+sub new_python {
+    my ($directory) = @_;
+    my $shell = new_shell($directory);
+    $shell->(q{exec python3 -ISuc '
+import errno, fcntl, mmap, sys
+from os import *
+def run(line):
+    try:
+        code = compile(line, "", "eval")
+    except SyntaxError:
+        code = compile(line, "", "exec")
+    try:
+        value = eval(code, globals())
+    except OSError as error:
+        return errno.errorcode[error.errno]
+    return "" if value is None else value.decode() if isinstance(value, bytes) else value
+print(end="\0")
+for line in sys.stdin:
+    if not line.startswith("printf"):
+        print(run(line), end="\0")'});
+    return $shell;
+}
+
+# Runs one command in a new shell, as `ssh HOST COMMAND` does.
 sub login {
     my ($self, $command) = @_;
     my $shell = new_shell($self->root);

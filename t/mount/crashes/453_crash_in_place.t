@@ -1,7 +1,7 @@
 #!/usr/bin/perl
-# Shows what the kernel keeps when the worker of a mount with -o recover dies: binds, nested mounts,
-# working directories, sockets and watches go on, old descriptors and mappings fail, and nothing
-# that was cached is stale.
+# Shows what the kernel keeps when the worker of a mount dies: binds, nested mounts, working
+# directories, sockets, watches and descriptors go on, shared memory fails, and nothing that was
+# cached is stale.
 #
 # Tier: slow
 use strict;
@@ -66,29 +66,31 @@ subtest 'old descriptors' => sub {
         $mount->crash;
         my $rival = Cairn::Shell->new;
         is(join('', $rival->run('cd ' . $mount->root . '; exec 3<>one 4<>two; cat read')), "0read\n", "crash $count: new opens work");
-        like(($shell->run($_))[1], qr{\A.*Input/output error}, "$_ fails") for 'read <&3', 'echo late >&4';
-        is($mount->accept_losses . $mount->script('cat one two written'), "written\n", 'and reaches no file');
+        is(join('', $shell->run("read -n 2 -u 3 text; echo \$text >&4")), '0', 'and so do old descriptors');
+        is($mount->script('cat one two written'), "written\n" . substr("re\nad\n", 0, 3 * $count), 'which reach their own files');
     }
-    is(join('', $idle->run('echo again >>written; cat written')), "0written\nagain\n",
-        'a shell that has lost nothing opens the file again');
+    is(join('', $idle->run('echo again >>written; cat <&3')), "0read\n", 'also after two crashes without a use');
     undef $_ for $shell, $idle;
     is($mount->unmount, 0, 'the mount ends normally');
 };
 
-subtest 'a writable mapping' => sub {
+subtest 'shared memory' => sub {
     my $mount = Cairn::Crashes->new;
     write_bytes($other->path('mapped'), 'old');
     my $pid = start_session("$local/mapper", qw(prlimit --core=0 python3 -Suc), <<'PY', $mount->path('mapped'));
-import mmap, os, sys, time
-pages = mmap.mmap(os.open(sys.argv[1], os.O_RDWR), 0)
+import fcntl, mmap, os, sys, time
+fd = os.open(sys.argv[1], os.O_RDWR)
+fcntl.lockf(fd, fcntl.LOCK_SH, 1)
+pages = mmap.mmap(fd, 0)
 while True:
+    pages[0] = ord('o')
     print(pages[:3])
     time.sleep(0.1)
 PY
     wait_until('the mapping', sub { read_bytes("$local/mapper") =~ /old/ });
     $mount->crash;
     is(await_exit($pid) & 127, POSIX::SIGBUS, 'its process gets SIGBUS');
-    is($mount->script('cat mapped'), 'old', 'the file stays readable');
+    is($mount->accept_losses . $mount->script('cat mapped'), 'old', 'the stored file stays');
     $mount->unmount;
 };
 

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
-# Shows that a mount with -o recover leaves no caller hanging: when its worker dies during an outage
+# Shows that a mount leaves no caller hanging: when its worker dies during an outage
 # or while it invalidates names, after five crashes, and when the keeper is killed or stopped.
-# Neither does a mount without the option.
+# Neither does a mount with -o norecover.
 #
 # Tier: slow
 use strict;
@@ -35,7 +35,7 @@ sub is_dead {
 
 subtest 'a crash during an outage' => sub {
     my ($hard, $soft, $leaving) = map { Cairn::Crashes->new(@$_) } [],
-        [ options => 'timeout=2s', without => 'hard: a call must time out' ], [ options => 'timeout=2s' ];
+        [ options => 'soft,timeout=2s' ], [ options => 'timeout=2s' ];
     is($hard->script('df . >/dev/null; cat f'), 'f', 'the mount works');
     my $mode = $hard->script('stat -c %a .');
     $cluster->kill9(1);
@@ -45,7 +45,7 @@ subtest 'a crash during an outage' => sub {
     kill 'KILL', $doomed;
     is(await_exit($doomed), 9, 'a caller from before the crash can be killed');
     is($hard->script('df . >/dev/null; stat -c %a .'), $mode, 'df and stat of the root answer');
-    like($soft->script('cat uncached'), qr{Input/output error}, 'without -o hard, a call times out');
+    like($soft->script('cat uncached'), qr{Input/output error}, 'with -o soft, a call times out');
     is($leaving->unmount, 0, 'a mount can end');
     $cluster->start(1);
     $cluster->wait_ready;
@@ -148,9 +148,8 @@ subtest 'both processes are killed during an invalidation' => sub {
 };
 
 for my $signal (qw(KILL ABRT)) {
-    subtest "SIG$signal during an invalidation, without -o recover" => sub {
-        my $mount   = Cairn::Mount->new(source => $cluster->endpoints, options => 'ac', launcher => [qw(prlimit --core=0)],
-            without => 'recover: the watchdog must end the waiting calls');
+    subtest "SIG$signal during an invalidation, with -o norecover" => sub {
+        my $mount   = Cairn::Mount->new(source => $cluster->endpoints, options => 'ac,norecover', launcher => [qw(prlimit --core=0)]);
         my @blocked = (block_invalidation($mount), $mount->pid);
         kill $signal, $mount->pid;
         ends_cleanly(@blocked);

@@ -12,7 +12,6 @@ use Cairn::Crashes;
 use Cairn::Idioms;
 use Cairn::Mount qw(read_bytes write_bytes);
 use Cairn::Seed;
-use Cairn::Short qw(pick);
 
 plan skip_all => 'needs strace' unless -x '/usr/bin/strace';
 my $cluster = start_cluster();
@@ -48,12 +47,11 @@ sub prepare {
     return sub { $run->('second') };
 }
 
-my %kinds = (recipe => [], drafts => [ without => 'inplace: a crash must not publish a draft either' ]);
 my ($count, %seen);
 
 sub try_script {
-    my ($kind, $shell, $script) = @_;
-    my $mount    = Cairn::Crashes->new(@{ $kinds{$kind} });
+    my ($shell, $script) = @_;
+    my $mount    = Cairn::Crashes->new;
     my $worker   = $mount->worker;
     my $name     = ++$count;
     my $expected = prepare($shell, $script, ("$top/$name") x 2)->();
@@ -65,14 +63,14 @@ sub try_script {
     my $got;
     $seen{kills}++ if traced($worker, sub { $got = $run->() }, '-e', "inject=$moment:signal=KILL") =~ /killed by SIGKILL/;
 
-    my $what = "$kind, $moment, $shell: $script";
+    my $what = "$moment, $shell: $script";
     if ($got->{exit} eq '0') {
         is_deeply([ @$got{qw(exit out files)} ], [ @$expected{qw(exit out files)} ], "succeeds: $what") or diag $mount->log_text;
     } else {
         $seen{failures}++ if $expected->{exit} eq '0';
         # An rm that fails may have taken effect.
         my $is_safe = ($got->{files}{'/input'} // '') eq 'precious' || eq_hash($got->{files}, $expected->{files});
-        # A stopped session can still see the names and sizes of what is stored.
+        # A stopped mount still shows the names and sizes of what is stored.
         my $has_right_output = $script =~ /\b(stat|ls|test|find|du)\b|\[ / || index($expected->{out}, $got->{out}) == 0;
         ok($is_safe && $got->{exit} ne 'timeout' && $has_right_output, "fails safely: $what")
             or diag explain $got, $mount->log_text;
@@ -84,7 +82,7 @@ sub try_script {
 }
 
 for my $script ((@scripts) x ($ENV{ROUNDS} // 1)) {
-    try_script($_, pick('bash -eo pipefail', 'dash -e'), $script) for qw(recipe drafts);
+    try_script($_, $script) for 'bash -eo pipefail', 'dash -e';
 }
 cmp_ok($seen{kills},    '>', $count / 3, "$seen{kills} of $count runs have reached their kill");
 cmp_ok($seen{failures}, '>', 0,          "it has stopped $seen{failures} scripts");

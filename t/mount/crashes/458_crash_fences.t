@@ -44,25 +44,22 @@ set -m; (job >out) && cp out report && rm src
 ( { sleep 0.2; job >report && rm src; } & ) | cat
 setsid sh -c '{ sleep 0.2; job >report && rm src; } &' | cat
 SH
-my %kinds = (recipe => [], drafts => [ without => 'inplace: a lost draft must stop a script too' ]);
 my ($count, $stopped);
-for my $kind (qw(recipe drafts)) {
-    for my $script (@scripts) {
-        my $mount = Cairn::Crashes->new(@{ $kinds{$kind} });
-        my $name  = ++$count;
-        local $ENV{WORKER} = $mount->worker;
-        $mount->script("mkdir $name; cd $name; echo old | tee out report >src");
-        my $said  = $mount->script("cd $name; $script");
-        my $files = join '', map { read_bytes($other->path($name, $_)) } qw(report src);
-        $stopped++ if $said =~ $EIO;
-        # On a slow machine, the bytes may have been stored before the crash.
-        like($files, $said =~ $EIO ? qr/\A(?:old\n|new\n)?old\n\z/ : qr/\Anew\n/, "$kind: $script") or diag $said, $mount->log_text;
-        my $output = $script =~ /job >\S*out/ ? 'out' : 'report';
-        is($mount->accept_losses . $mount->script("cd $name; echo again >$output && echo again >out && mv out report && cat report"), "again\n", 'a new session can repeat the work');
-        $mount->unmount;
-    }
+for my $script (@scripts) {
+    my $mount = Cairn::Crashes->new;
+    my $name  = ++$count;
+    local $ENV{WORKER} = $mount->worker;
+    $mount->script("mkdir $name; cd $name; echo old | tee out report >src");
+    my $said  = $mount->script("cd $name; $script");
+    my $files = join '', map { read_bytes($other->path($name, $_)) } qw(report src);
+    $stopped++ if $said =~ $EIO;
+    # On a slow machine, the bytes may have been stored before the crash.
+    like($files, $said =~ $EIO ? qr/\A(?:old\n|new\n)?old\n\z/ : qr/\Anew\n/, $script) or diag $said, $mount->log_text;
+    my $output = $script =~ /job >\S*out/ ? 'out' : 'report';
+    is($mount->accept_losses . $mount->script("cd $name; echo again >$output && echo again >out && mv out report && cat report"), "again\n", 'the work can be repeated');
+    $mount->unmount;
 }
-cmp_ok($stopped, '>=', scalar @scripts, "$stopped scripts were stopped");
+cmp_ok($stopped, '>=', @scripts / 2, "$stopped scripts were stopped");
 
 subtest 'a former holder of flock' => sub {
     my $mount = Cairn::Crashes->new;
@@ -80,6 +77,15 @@ subtest 'a former holder of flock' => sub {
     ok(wait_until('a read', sub { ($holder->run('flock lock cat state'))[0] == 0 }), 'it can close the lock file and lock again');
     like(($holder->run('rm state'))[1], $EIO, 'but its script cannot go on to change files');
     $_->run('cd /') for $holder, $bystander;
+    $mount->unmount;
+};
+
+subtest 'a former holder whose output another process takes for complete' => sub {
+    my $mount = Cairn::Crashes->new;
+    local $ENV{WORKER} = $mount->worker;
+    $mount->script('mkdir piped; cd piped; echo old | tee lock a b >report');
+    like($mount->script(q{cd piped; text=$(flock -s lock sh -c 'cat a a; job >/dev/null; cat b'); echo "$text" >report}), $EIO, 'its read fails');
+    is(read_bytes($other->path('piped/report')), "old\n", 'and nobody publishes the rest');
     $mount->unmount;
 };
 

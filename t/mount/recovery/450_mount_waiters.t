@@ -1,7 +1,6 @@
 #!/usr/bin/perl
-# Shows that a crash under `-o recover` stops the scripts that wait for a writer in another session,
+# Shows that a crash that loses bytes stops the scripts that wait for a writer in another session,
 # and how a mount returns to normal. The test plays sshd: none of its shells descends from another.
-# Each writer writes again after the crash and ignores the error, so it loses bytes at any speed.
 #
 # Tier: slow
 use strict;
@@ -15,7 +14,6 @@ use Cairn::Short qw(cairn);
 my $cluster = start_cluster();
 my $cairn   = bin('cairn') . ' --endpoints ' . $cluster->endpoints;
 my ($mount, $writer, $waiter, $count);
-my @drafts = (without => 'inplace: the subject is drafts');
 cairn(qw(history keep app/ --for 1h));
 
 sub login { return $mount->login(@_) }
@@ -30,13 +28,6 @@ sub with_mount {
     $mount->unmount;
 }
 
-sub lose_bytes {
-    my ($redirection) = @_;
-    $writer->("exec 3$redirection; echo first >&3");
-    $mount->crash;
-    $writer->('echo second >&3; exec 3>&-');
-}
-
 # Starts a command in the writer's shell. The worker dies between its `echo` and its `read`.
 sub run_through_crash {
     my ($command) = @_;
@@ -46,29 +37,26 @@ sub run_through_crash {
 }
 
 my @destroying = ('rm src', ': >src', 'truncate -s 0 src', 'mv src done', 'mv d/old src', 'mv d e');
-for my $kind ('in place', 'drafts') {
-    for my $out (qw(d/old d/new)) {
-        with_mount "$kind: job >$out", sub {
-            lose_bytes(">$out");
-            is($waiter->($_), 'EIO', "an older session: $_") for 'rm src', 'touch done', 'sync .', 'sync d';
-            like($waiter->('tar cf - d 2>&1 >/dev/zero'), qr/EIO/, 'it cannot archive the directory');
-            is($waiter->('cat src'), 'old', 'it can read other files');
-            like($mount->log_text, qr/no longer open or change files session=\d+ program=bash uid=0/, 'the log names the writer');
-            for my $crashes (1, 2) {
-                is(login($_), 'EIO', "a session after crash $crashes: $_") for @destroying, "echo >>$out", 'sync .';
-                like(login("gzip $out"), qr/EIO|No such file/, 'it cannot use the output');
-                $mount->crash if $crashes == 1;
-            }
-            is(login("echo again >$out"), 'EIO', 'the job cannot be repeated yet');
-            is($mount->accept_losses . login("echo again >$out; rm src"), '', 'but it can once the losses are accepted');
-            is($waiter->("cat $out; touch done"), "again\nEIO", 'the older session was refused, so it can only read');
-        }, $kind eq 'drafts' ? @drafts : ();
-    }
+for my $out (qw(d/old d/new)) {
+    with_mount "job >$out", sub {
+        $mount->lose_line($out, 'O_TRUNC')->();
+        is($waiter->($_), 'EIO', "an older session: $_") for 'rm src', 'touch done', 'sync .', 'sync d';
+        like($waiter->('tar cf - d 2>&1 >/dev/zero'), qr/EIO/, 'it cannot archive the directory');
+        is($waiter->('cat src'), 'old', 'it can read other files');
+        like($mount->log_text, qr/stopped the mount, because it hit program=python3 uid=0/, 'the log names the writer');
+        for my $crashes (1, 2) {
+            is(login($_), 'EIO', "a session after crash $crashes: $_") for @destroying, "echo >>$out", 'sync .';
+            like(login("gzip $out"), qr/EIO|No such file/, 'it cannot use the output');
+            $mount->crash if $crashes == 1;
+        }
+        is(login("echo again >$out"), 'EIO', 'the job cannot be repeated yet');
+        is($mount->accept_losses . login("echo again >$out; rm src"), '', 'but it can once the losses are accepted');
+        is($waiter->("cat $out; touch done"), 'again', 'and the older session goes on');
+    };
 }
 
 with_mount 'accepting', sub {
-    $writer->('exec 4>d/new; echo lost >&4');
-    lose_bytes('>d/old');
+    $mount->lose_line('d/old', 'O_TRUNC')->();
     chmod 0755, $mount->{folder};
     like(login("setpriv --reuid 65534 /proc/self/fd/5 mount --accept-losses . 5<" . bin('cairn')), qr/only root/, 'another user may not');
     like(login("$cairn mount --accept-losses /"), qr/not a Cairn mount/, 'another file system is an error');
@@ -77,56 +65,55 @@ with_mount 'accepting', sub {
     is(login("setpriv --reuid 65534 /proc/self/fd/5 mount --accept-losses . 5<" . bin('cairn')), '', 'anybody may if there is nothing to accept');
     $mount->crash;
     is($waiter->('cat d/old; mv d e; mv e/old src'), 'old', 'the stored files are usable, also after another crash');
-    like($writer->("$cairn mount --accept-losses .; echo \$?"), qr/log in again\n0\z/, "the writer's own attempt warns");
-    is($writer->('rm src'), 'EIO', 'the writer stays stopped');
 }, options => 'allow_other';
 
 with_mount 'a service with a log and a database', sub {
     my $sql = q{python3 -ISc 'import sqlite3, sys; sqlite3.connect("db").executescript(sys.argv[1])'};
     login("$sql 'pragma journal_mode = persist; create table t (a)'");
-    $writer->('exec 4>out');
-    lose_bytes('>>d/old');
-    $writer->('echo lost >&4');
+    $mount->lose_line('d/old')->();
     is($waiter->('cat d/old; rm d/old'), "EIO\nEIO", 'an older session cannot use the log');
     is(login("$sql 'select * from t'"), '', 'the database can be read');
     is($mount->accept_losses . login("$sql 'insert into t values (1)'; echo back >>d/old; tail -n 1 d/old"), 'back', 'a restarted service accepts the losses, and has both');
     is(login('mv d/old d/old.1'), '', 'the log can then be rotated');
 };
 
-with_mount 'a failed read, and then a failed write, in another session', sub {
-    $writer->('exec 3<>src 4>>log; sync log');
+with_mount 'a failed read in another session', sub {
+    $writer->('echo input >in; exec 3<>in; rm in');
     $mount->crash;
     is($waiter->('touch free; exec 3>>d/old'), '', 'nobody is stopped while the crash has had no effect');
-    like($writer->('cat <&3 | wc -c && rm src'), qr/^0\nEIO\z/m, "the reader's script cannot remove the unread input");
-    is($waiter->('rm free'), '', 'but the read stops nobody else');
-    $writer->('echo lost >&4');
-    is($waiter->('rm src'), 'EIO', 'the write does');
+    like($writer->('cat <&3 | wc -c && rm src'), qr/^0\nEIO\z/m, "the reader's script cannot go on");
+    is($waiter->('rm src'), 'EIO', 'and neither can another');
     is($waiter->('echo refused >&3') . login('cat d/old'), 'EIOEIO', 'a file that lacks a refused write counts as lost');
 };
 
 with_mount 'a replacement that the stop has torn', sub {
-    $writer->('exec 3<>src');
+    $writer->('echo input >in; exec 3<>in; rm in');
     $mount->crash;
-    $waiter->('exec 3>d/old; echo half >&3');
-    $writer->('echo lost >&3');
-    $waiter->('echo refused >&3; exec 3>&-');
+    my $rewriter = new_python($mount->root);
+    $rewriter->('fd = open("d/old", O_WRONLY | O_TRUNC); write(fd, b"half")');
+    $writer->('read -u 3');
+    $rewriter->($_) for 'write(fd, b"refused")', 'close(fd)';
     wait_until('its copy', sub { $mount->log_text =~ /changes saved/ });
     $mount->crash;
-    is($mount->accept_losses . login('cat d/old; mv d/old report'), "old\nEIO", 'it is not published, even after a crash and an acceptance');
-}, @drafts;
+    is($mount->accept_losses . login('cat d/old'), 'old', 'it is not published, even after a crash and an acceptance');
+    $rewriter->();
+};
 
-for my $redirection ('>o', '>>o') {
-    with_mount "make, with $redirection", sub {
-        login(qq{printf '.DELETE_ON_ERROR:\\no:\\n\\techo 0 >o; { echo 1; sync o; echo >&5; read x; echo 2; } 5>&1 $redirection\\n' >Makefile});
-        like(run_through_crash('MAKEFLAGS= make -s'), qr/\A2 /, 'it fails');
-        is(login('cat o'), 'EIO', 'nobody can use its partial target');
-        like($mount->log_text, qr/changes lost path=o /, 'which the log names');
-    };
-}
+# The job waits at its `echo` with a change that the mount stores only after five seconds.
+my $job = q{perl -e '$| = 1; open my $f, "+<", shift or die; syswrite $f, "x"; print "\n"; <STDIN>; syswrite $f, "y"'};
+
+with_mount 'make', sub {
+    login("cat >job <<'END'\n$job o\nEND\n" . q{printf '.DELETE_ON_ERROR:\no:\n\techo 0 >o; sh job; sync o\n' >Makefile});
+    like(run_through_crash('MAKEFLAGS= make -s'), qr/\A2 /, 'it fails');
+    is(login('cat o'), 'EIO', 'nobody can use its partial target');
+    like($mount->log_text, qr/changes lost path=o /, 'which the log names');
+};
 
 with_mount 'cairn run', sub {
-    like(run_through_crash("$cairn run -- sh -c 'exec 3>out; echo; read x; echo lost >&3; true'"),
-        qr/\A125 (?!.*not stored all changes yet).*may be lost/s, 'it reports the loss');
+    login("cat >job <<'END'\n$job src; $cairn mount --accept-losses .\nEND");
+    like(run_through_crash("$cairn run -- sh job"), qr/\A125 (?!.*not stored all changes yet).*may be lost/s,
+        'it reports the loss, although that is accepted');
+    like(run_through_crash("$cairn run -- sh -c 'exec 3>>out; echo; read x; echo kept >&3'"), qr/\A0 /, 'but not a crash that loses nothing');
 };
 
 with_mount 'cairn lock', sub {

@@ -1,7 +1,6 @@
 #!/usr/bin/perl
 # Shows that a mount which a crash has stopped ends scripts that begin a session for each step, as
-# with ssh, and how operators, services and `cairn lock` deal with it. Each writer writes again after
-# the crash, so it loses bytes at any speed.
+# with ssh, and how operators, services and `cairn lock` deal with it.
 #
 # Tier: slow
 use strict;
@@ -15,7 +14,7 @@ use Cairn::Short qw(transcript);
 
 my $cluster = start_cluster();
 my $cairn   = bin('cairn') . ' --endpoints ' . $cluster->endpoints;
-my ($mount, $first, $count);
+my ($mount, $first, $loser, $count);
 
 sub login  { return $mount->login(@_) }
 sub health { return ($cluster->cairn('health'))[1] }
@@ -28,15 +27,15 @@ sub with_mount {
     login('mkdir d e; echo old | tee d/log e/f >src; ln d/log e/link; ls d');
     $first = new_shell($mount->root);
     subtest $name => $code or diag $mount->log_text;
-    $first->();
+    $_->() for $first, $loser // ();
+    undef $loser;
     $mount->unmount;
 }
 
-sub lose_bytes {
-    $first->("exec 3>>$_[0]; echo first >&3; ls d");
-    $mount->crash;
-    $first->('echo second >&3');
-}
+sub lose_bytes { $loser = $mount->lose_line(@_) }
+
+# Has the next crash take the bytes of the first shell's descriptor 3. Its first use stops the mount.
+sub open_removed { $first->('echo input >removed; exec 3<>removed; rm removed') }
 
 with_mount 'somebody reopens the short log', sub {
     lose_bytes('d/log');
@@ -55,32 +54,24 @@ for my $log (qw(d/log d/new)) {
 }
 
 with_mount 'a loop takes a failed read for the end', sub {
-    $first->('exec 3<>src');
+    open_removed();
     $mount->crash;
-    is($first->('while read -u 3 l; do :; done; echo $?'), "EIO\n0", 'it succeeds');
-    is($first->('rm src'), 'EIO', 'its script cannot remove the input');
+    is($mount->accept_losses, '', 'the crash is accepted early');
+    is($first->('while read -u 3 l; do :; done; echo $?'), "EIO\n0", 'the loop succeeds');
+    is($first->('rm src'), 'EIO', 'its script cannot go on');
+    like($mount->log_text, qr/a read has failed path=removed /, 'the log names the file');
     $mount->crash;
-    is($first->('rm src'), 'EIO', 'also after another crash');
-    is(login('touch done'), '', 'no bytes are lost, so another session goes on');
+    is(login('rm src'), 'EIO', 'neither can another session, also after another crash');
+    is($mount->accept_losses . $first->('read -u 3; rm src'), 'EIO', 'one descriptor stops the mount only once');
 };
 
 with_mount 'the stop refuses a part of what later scripts do', sub {
-    $first->('echo old >d/f; exec 3>>d/f');
-    $mount->crash;
-    my %steps = (writer => 'echo >&4', appender => 'echo >>e/parts', reader => 'cat d/f', lister => 'ls d >/dev/null');
-    my %shell = map { $_ => new_shell($mount->root) } keys %steps, 'bystander';
-    $shell{writer}->('exec 4>e/tmp; echo >&4');
-    $first->('echo lost >&3');
-    is($shell{$_}->($steps{$_}), 'EIO', "the $_ is refused") for sort keys %steps;
-    is($shell{bystander}->('cat src; sync src'), "old\nEIO", 'a bystander only reads and syncs');
+    $first->('echo old >d/f; exec 4>>e/f');
+    lose_bytes('d/f');
+    is($first->($_), 'EIO', "$_ is refused") for 'echo >&4', 'echo >>e/parts', 'cat d/f', 'ls d >/dev/null';
+    is(login('cat src; sync src'), "old\nEIO", 'a bystander only reads and syncs');
     is($mount->accept_losses, '', 'the losses are accepted');
-    for my $name (sort keys %steps) {
-        my $session = $shell{$name}->('echo $$');
-        is(logged("a session can no longer .* session=$session .*stopped mount has refused"), 1, "the log names the $name");
-        is($shell{$name}->('rm src'), 'EIO', 'which cannot go on');
-    }
-    is($shell{bystander}->('rm src'), '', 'the bystander can');
-    $_->() for values %shell;
+    is($first->('echo new >&4; cat e/f; rm src'), "old\nnew", 'all can go on, also through a descriptor that was refused');
 };
 
 with_mount "a lost file's directory", sub {
@@ -98,28 +89,28 @@ with_mount 'the operator', sub {
     $first->('echo >&4');
     my $began = time;
     login('for i in {1..50}; do echo >>d/new; done');
-    like($mount->log_text, qr/a crash has stopped the mount.* program=bash uid=0 .*$command/, 'the log has the program and the command');
+    like($mount->log_text, qr/a crash has stopped the mount.* program=python3 uid=0 .*$command/, 'the log has the program and the command');
     cmp_ok(logged('a crash has stopped'), '<=', 3 + (time - $began) / 10, 'but not for each call');
     ok(wait_until('the note', sub { health() =~ /\Q$root on $host\E is stopped.*$command/s }), 'so has cairn health');
     like(($cluster->cairn(qw(clients --mounts)))[1], qr/ stopped .* \Q$root\E$/m, 'the list of mounts shows the state');
     ok(wait_until('the gauge', sub { stopped_mounts() == 1 }), 'and a gauge counts it');
     is(login("$cairn mount $root --accept-losses; rm src"), '', 'the option may come last');
     $first->('echo >&5');
-    is(login('touch done'), '', 'the banned session does not stop the mount again');
+    is(login('touch done'), '', 'another descriptor of the lost file does not stop the mount again');
     ok(wait_until('the note to end', sub { health() !~ /is stopped/ }), 'the note ends');
     ok(wait_until('the gauge to fall', sub { stopped_mounts() == 0 }), 'and so does the gauge');
     like(health(), qr/lost changes to 1 file in/, 'the file counts once');
     is(logged('changes lost'), 1, 'and is logged once');
 };
 
-with_mount 'banned programs go on failing', sub {
+with_mount 'what a crash has hit goes on failing', sub {
     my $holder = new_shell($mount->root);
     $holder->('exec 9<src; flock 9');
-    $first->('exec 4>>e/f 5<>src');
+    $first->('exec 4>>d/log');
     lose_bytes('d/log');
     $holder->('setsid -w rm src');
     is($mount->accept_losses, '', 'the losses are accepted');
-    for my $call ('echo >&3', 'echo >&4', 'read -u 5', 'setsid -w bash -c "echo >&3"', 'rm src') {
+    for my $call ('echo >&4', 'setsid -w bash -c "echo >&4"') {
         is($first->($call) . login('echo >>d/log; cat e/f'), 'EIOold', "$call fails, and stops nobody else");
     }
     is($holder->('setsid -w rm src') . login('mv d/log d/log.1'), 'EIO', "neither does a former holder's next job");
@@ -150,12 +141,14 @@ with_mount 'cairn lock --fence-mounts', sub {
     my ($root, $other) = ($mount->root, plain_mount());
     my $elsewhere = 'echo >>' . $other->path('elsewhere');
     my ($stranger, $latecomer) = map { start_service($elsewhere) } 1, 2;
-    $first->('exec 3>>d/log');
+    $first->('exec 4>>d/log');
+    open_removed();
     $mount->crash;
     my $writer = start_service("touch $root/written");
     $first->('echo lost >&3');
     is(status_of($writer), 125, 'a command that has written ends when the mount stops');
     ok(!is_lock_free(), 'its lock is left to expire');
+    $first->('echo refused >&4');
     for my $line ("echo >>$root/src", "cat $root/d/log") {
         is(status_of(start_service($line)), 125, "a later one ends after $line");
         ok(is_lock_free(), 'it has written nothing, so another machine can have its lock at once');
@@ -173,15 +166,14 @@ with_mount 'cairn lock --fence-mounts', sub {
 with_mount 'accepting during an outage', sub {
     my $bound = "$mount->{folder}/bound";
     my %with  = (source => $cluster->endpoints, options => 'nowait');
-    my @alone = (without => 'recover: the command must work without it');
-    my %idle  = ('without recover' => Cairn::Mount->new(source => $cluster->endpoints, @alone), 'without a crash' => Cairn::Crashes->new);
+    my %idle  = ('without recover' => Cairn::Mount->new(source => $cluster->endpoints, options => 'norecover'), 'without a crash' => Cairn::Crashes->new);
     is(login("mkdir $bound; mount --bind e $bound"), '', 'a directory is bound, as in a container');
-    $first->('exec 3>>d/log');
+    open_removed();
     $cluster->stop(1);
     $mount->crash;
     $first->('echo lost >&3');
     $idle{'that has never had a cluster'}       = Cairn::Mount->new(%with);
-    $idle{'with neither recover nor a cluster'} = Cairn::Mount->new(%with, @alone);
+    $idle{'with neither recover nor a cluster'} = Cairn::Mount->new(%with, options => 'nowait,norecover');
     is(Cairn::Crashes::accept_losses($idle{$_}), '', "a mount $_ has nothing to accept") for sort keys %idle;
     is(transcript([ bin('cairn'), qw(mount --accept-losses), $bound ]), '', "call $_ through the bound directory") for 1, 2;
     is(logged('losses are accepted'), 1, 'only the first is logged');

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
-# Shows that one crash stops a mount at most once, and only if bytes were lost. Several users have
-# idle programs when the worker dies, and these wake up one by one. Each is banned. After each, a new
-# login tries a change.
+# Shows that a crash stops a mount only if something is lost, and that lost writes stop it at most
+# once. Several users have idle programs when the worker dies, and these wake up one by one. After
+# each, a new login tries a change.
 #
 # Tier: slow
 use strict;
@@ -19,21 +19,22 @@ sub idle_python { return qq{coproc python3 -ISc '$_[0]; print(flush=True); input
 my $wake = 'echo >&${COPROC[1]}; wait $pid';
 
 # What each one does before the crash, and after it.
-my %readers = (
-    pager   => [ idle_python('f = open("report", "rb"); f.read(100)', 'f.read()'), $wake ],
-    loop    => [ 'exec 3<>input',         'while read -u 3 line; do :; done' ],
-    sudo    => [ 'exec 3<>input',         q{setsid -w sh -c 'while read line; do :; done' <&3} ],
-    cat     => [ 'exec 3<>input',         'setsid -w cat <&3 | wc' ],
-    holder  => [ 'exec 9<lock; flock 9',  'touch state; exec 9<&-' ],
-    cron    => [ 'exec 9>blank; flock 9', 'touch state; exec 9>&-' ],
-    starter => [ 'exec 3>>fresh',         'exec 3>&-' ],
+my %survivors = (
+    pager   => [ idle_python('f = open("report", "rb"); f.read(100)', 'assert len(f.read()) > 10**6'), $wake ],
+    loop    => [ 'exec 3<>input',   'read -u 3 line' ],
+    cat     => [ 'exec 3<>input',   'setsid -w cat <&3 | grep -q old' ],
+    starter => [ 'exec 3>>fresh',   'exec 3>&-; test -e fresh' ],
+    logger  => [ 'exec 3>>log',     'echo late >&3' ],
     lister  => [ idle_python('import os; d = os.open(".", os.O_RDONLY)', 'os.listdir(d)'), $wake ],
 );
-my %writers = (
-    logger => [ 'exec 3>>log', 'echo late >&3' ],
-    editor => [ idle_python('f = open(".swap", "r+b", 0); f.write(b"x"); import os; os.fsync(f.fileno())', 'f.write(b"y")'), $wake ],
+my %holders = (
+    holder => [ 'exec 9<lock; flock 9',  'touch state; exec 9<&-' ],
+    cron   => [ 'exec 9>blank; flock 9', 'touch state; exec 9>&-' ],
 );
-my %programs = (%readers, %writers);
+
+# Their files are removed, so they lose their next write.
+my %writers = map { $_ => [ "exec 3>>$_\$\$; sync $_\$\$; rm $_\$\$", 'echo late >&3' ] } qw(spooler sorter);
+my %programs = (%survivors, %holders, %writers);
 
 sub stops { return scalar(() = $mount->log_text =~ /(?:\A|losses are accepted).*?a crash has stopped the mount/gs) }
 sub others_write { return $mount->login('echo line >>new') eq '' }
@@ -46,8 +47,10 @@ sub start {
     $shell->("exec setpriv --reuid $uid --regid $uid --clear-groups env PATH=/usr/bin:/bin bash");
     is($shell->($programs{$name}[0]), '', "the $name is idle");
     return sub {
-        $shell->($programs{$name}[1]);
-        is($shell->('rm -f input'), 'EIO', "the script of the $name cannot go on");
+        my $said = $shell->("$programs{$name}[1]; echo \$?");
+        is($said, '0', "the $name notices nothing") if $survivors{$name};
+        is($said, "EIO\n1", "the $name fails") if $writers{$name};
+        is($shell->('rm -f input'), 'EIO', "the script of the $name cannot go on") if $holders{$name};
     };
 }
 
@@ -63,28 +66,28 @@ sub with_mount {
     my ($name, $code) = @_;
     $mount = Cairn::Crashes->new(source => $cluster->endpoints . '/' . ++$count, options => 'allow_other');
     chmod 0755, $mount->{folder};
-    $mount->login('umask 0; chmod 777 .; seq 300000 >report; echo old | tee input lock log mapped >.swap; : >blank');
+    $mount->login('umask 0; chmod 777 .; seq 300000 >report; echo old | tee input lock log >mapped; : >blank');
     subtest $name => $code or diag $mount->log_text;
     $_->() for splice @shells;
     $mount->unmount;
 }
 
 with_mount 'a crash that loses no bytes', sub {
-    my %idle = map { $_ => start($_) } keys %readers;
+    my %idle = map { $_ => start($_) } keys %survivors, keys %holders;
     $mount->crash;
     stops_nobody(%idle);
     is(stops(), 0, 'the mount needs no operator');
 };
 
 with_mount 'a crash that takes a mapped page', sub {
-    local $programs{mapper} = [ idle_python('import mmap; f = open("mapped", "r+b"); m = mmap.mmap(f.fileno(), 0); m[0] = 65', 'm.flush()'), $wake ];
+    local $programs{mapper} = [ idle_python('import fcntl, mmap; f = open("mapped", "r+b"); fcntl.lockf(f, fcntl.LOCK_SH, 1); m = mmap.mmap(f.fileno(), 0); m[0] = 65', 'm.flush()'), $wake ];
     my %idle = map { $_ => start($_) } sort keys %programs;
     $mount->crash;
     ok(!others_write(), 'the mount is stopped before any program wakes up');
     is($mount->accept_losses, '', 'the losses are accepted');
     stops_nobody(%idle);
     is(stops(), 1, 'one acceptance was enough');
-    like($mount->log_text, qr/losses are accepted.*changes lost path=log /s, 'the log still names a file that loses a write');
+    like($mount->log_text, qr/losses are accepted.*changes lost path=spooler\d+ /s, 'the log still names a file that loses a write');
 };
 
 with_mount 'the first loss comes late', sub {
@@ -92,19 +95,11 @@ with_mount 'the first loss comes late', sub {
     $mount->crash;
     ok(others_write(), 'an idle writer stops nobody');
     is($mount->login('setpriv --reuid 65534 /proc/self/fd/5 mount --accept-losses . 5<' . bin('cairn')), '', 'an ordinary user accepts nothing');
-    delete($idle{logger})->();
-    is($mount->login('cat log; rm input'), "EIO\nEIO", 'a lost write stops the next step of an ssh script');
+    delete($idle{spooler})->();
+    is($mount->login('rm input'), 'EIO', 'a lost write stops the next step of an ssh script');
     $mount->accept_losses;
     stops_nobody(%idle);
     is(stops(), 1, 'the mount has stopped once');
-};
-
-with_mount 'a banned reader loses a write', sub {
-    local $programs{filter} = [ 'exec 3<>input', 'exec 4>>log; read -u 3 line; echo "$line" >&4' ];
-    my $filter = start('filter');
-    $mount->crash;
-    $filter->();
-    is($mount->login('cat log; rm input'), "EIO\nEIO", 'that stops the mount too');
 };
 
 with_mount 'an acceptance while the mount is not stopped', sub {
@@ -116,23 +111,23 @@ with_mount 'an acceptance while the mount is not stopped', sub {
 };
 
 with_mount 'a second crash after the acceptance', sub {
-    my $older = start('logger');
+    my $older = start('spooler');
     $mount->accept_losses;
     $mount->crash;
-    my $newer = start('logger');
+    my $newer = start('spooler');
     $mount->accept_losses;
     $mount->crash;
-    stops_nobody(logger => $older);
+    stops_nobody(spooler => $older);
     $newer->();
     ok(!others_write(), 'only a loss in the second crash stops the mount');
 };
 
 with_mount 'a second crash before the acceptance', sub {
-    my %idle = (older => start('logger'));
-    my $first = start('logger');
+    my %idle = (older => start('spooler'));
+    my $first = start('spooler');
     $mount->accept_losses;    # it covers no later crash
     $mount->crash;
-    $idle{newer} = start('editor');
+    $idle{newer} = start('sorter');
     $first->();
     $mount->crash;
     ok(!others_write(), 'the mount stays stopped');

@@ -59,7 +59,6 @@ void actor_replace_process(struct actor *actor)
 void actor_log_in(struct actor *actor)
 {
     if (actor->run->has_keepers && actor->machine) {
-        actor->process.session = actor->process.shell_session = ++actor->run->last_pid;
         actor_replace_process(actor);
     }
 }

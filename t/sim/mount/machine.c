@@ -167,6 +167,7 @@ static void take_over(struct machine *machine)
     }
     serve_unannounced(machine);
     recovery_finish(mount);
+    recovery_use_cluster(mount);
 }
 
 static void start_daemon(struct machine *machine, struct machine_daemon *daemon)
@@ -238,7 +239,6 @@ void machine_crash(struct machine *machine)
     vfs_lose_worker(machine->vfs);
     machine_note_crash(machine, &machine->daemon->mount);
     machine->crashes++;
-    machine->older_scripts = machine->scripts;
     machine->steps_left =
         random_one_in(random, CRASHES_AGAIN_EVERY) ? (uint32_t)random_between(random, 1, 100) : 0;
     machine->restart.run = restart_worker;
@@ -268,7 +268,7 @@ const char *machine_find_leak(const struct machine *machine)
                                  ledger_count(mount->ledger, LEDGER_TENURE) +
                                  ledger_count(mount->ledger, LEDGER_UNSTORED) +
                                  ledger_count(mount->ledger, LEDGER_UNLINK) +
-                                 ledger_count(mount->ledger, LEDGER_BAN) >
+                                 ledger_count(mount->ledger, LEDGER_LISTING) >
                              0) {
         return "a record in its ledger";
     }

@@ -44,13 +44,13 @@ struct machine {
     jmp_buf *crash;                /* while the worker's loop runs; else NULL */
     uint32_t steps_left;           /* until the worker crashes; 0: it does not */
     uint32_t crashes;
-    /* Scripts of `jobs` that are running, and those of them that began before the last crash. When
-     * the latter have ended, an operator accepts the losses. */
-    uint32_t scripts, older_scripts;
+    /* Scripts that are running. When they have ended, an operator accepts the losses. */
+    uint32_t scripts, scripts_with_old_file;
     /* crashes/stops.c */
     uint32_t accepted_crashes;
     bool had_unstored; /* at the worker's last reply or sleep */
-    bool has_lost;     /* bytes, through a crash that is not accepted */
+    bool has_lost;     /* anything but a lock, since the last acceptance */
+    bool has_lost_lock, is_stopped;
 };
 
 /* The machine whose daemon is running code now. */
@@ -73,10 +73,11 @@ void machine_wake(struct machine *machine);
 const char *machine_find_leak(const struct machine *machine);
 
 /* crashes/stops.c. Call these when the ledger has all unstored changes, when the worker dies, and
- * when the filter fails a write through this handle. */
+ * when a call through this handle fails, and after each reply. */
 void machine_note_unstored(struct machine *machine, const struct mount *mount);
 void machine_note_crash(struct machine *machine, const struct mount *mount);
-void machine_note_failed_write(struct machine *machine, uint64_t handle);
+void machine_note_failed_call(struct machine *machine, uint64_t handle, bool is_read);
+void machine_note_stop(struct machine *machine, struct mount *mount);
 /* Checks that a stop has a cause, and accepts the losses if the operator would. */
 void machine_operate(struct machine *machine, struct mount *mount);
 

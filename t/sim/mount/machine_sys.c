@@ -127,23 +127,6 @@ size_t process_list_children(pid_t pid, pid_t *children, size_t capacity)
     return 0;
 }
 
-pid_t process_session(pid_t thread)
-{
-    const struct vfs_process *leader = find_leader(thread);
-    return leader && leader->session != 0 ? leader->session : SESSION_HIDDEN;
-}
-
-pid_t process_find_in_session(pid_t session)
-{
-    const struct vfs *vfs = machine_current()->vfs;
-    for (const struct vfs_process *at = NULL; (at = vfs_next_leader(vfs, at)) != NULL;) {
-        if (at->session == session || at->shell_session == session) {
-            return at->pid;
-        }
-    }
-    return 0;
-}
-
 void process_describe(pid_t pid, char text[PROCESS_TEXT_BYTES])
 {
     snprintf(text, PROCESS_TEXT_BYTES, "program=%d", (int)pid);
@@ -271,12 +254,6 @@ bool sharers_has_open(pid_t process, dev_t device, const struct shown_numbers *s
 {
     const struct vfs_process *leader = find_leader(process);
     return leader && vfs_has_open(leader, shown);
-}
-
-/* No simulated program follows a file. */
-bool sharers_has_read_all(pid_t process, const struct shown_numbers *shown, uint64_t size)
-{
-    return false;
 }
 
 size_t sharers_find_all(dev_t device, const struct shown_numbers *shown, pid_t *pids,

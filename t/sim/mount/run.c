@@ -91,6 +91,7 @@ static void crash_workers(struct run *run, uint64_t like)
     run->writes_back = run->sole_workload == RUN_TREES;
     run->defers_unlinks = run->sole_workload == RUN_REMOVALS;
     run->has_chunks = run->rechunks = run->sole_workload == RUN_COUNTER;
+    run->has_scripts = run->writes_back || run->defers_unlinks || run->sole_workload == RUN_JOBS;
     run->hard_hosts = run->sole_workload == RUN_JOBS ? UINT32_MAX : 0;
     run->last_pid = 10000;
     if (__lsan_disable) {
@@ -331,9 +332,11 @@ static void take_step(struct actor *actor)
         }
     }
     const struct mount_workload *workload = workloads[chosen];
-    if (actor->machine) {
+    if (actor->machine && !(run->has_scripts && actor->machine->is_stopped)) {
+        actor->machine->scripts += run->has_scripts;
         workload->step(run->states[chosen], actor);
-    } else if (workload->client_step) {
+        actor->machine->scripts -= run->has_scripts;
+    } else if (!actor->machine && workload->client_step) {
         workload->client_step(run->states[chosen], actor);
     }
 }

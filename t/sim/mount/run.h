@@ -74,6 +74,7 @@ struct run {
     bool is_linux_6_1;    /* on all hosts */
     bool has_keepers;     /* the hosts mount with -o recover, and their workers crash */
     bool has_only_crashes;
+    bool has_scripts; /* no step begins on a stopped mount, and losses are accepted between steps */
     pid_t last_pid; /* for actor_replace_process */
     bool is_ending;
     struct schedule_event strike, heal, crash;
@@ -98,9 +99,9 @@ bool run_is_outage(int result);
 bool actor_expect(struct actor *actor, int result, const char *what);
 /* Lets a moment pass, and sometimes a long one, as a program does between two system calls. */
 void actor_pause(struct actor *actor);
-/* The actor goes on as another process, with the same session and working directory. */
+/* The actor goes on as another process, with the same working directory. */
 void actor_replace_process(struct actor *actor);
-/* The same in a new session. It does nothing without keepers. */
+/* The same if the workers crash, which ends the fencing of a former holder. */
 void actor_log_in(struct actor *actor);
 /* May wake an idle process on a host, and gives it the suggestion. */
 void actor_rouse(struct actor *actor, void *suggestion);

@@ -58,8 +58,6 @@ struct vfs_process {
     pid_t pid;
     struct vfs_process *leader; /* NULL: this thread */
     pid_t parent;               /* of a leader; 0: init */
-    pid_t session;              /* only with a keeper */
-    pid_t shell_session;        /* of a shell that waits for it, and is not modelled */
     uid_t uid;
     gid_t gid;
     bool is_exiting;        /* it is closing its descriptors, and still has its children */

@@ -111,12 +111,10 @@ static void delay_requests(const struct actor *actor, uint32_t delay_us)
 
 /* --- Right after them. These return false if the outcome is unknown. */
 
-/* A crash of the worker can take a delete. The file then stays, and its remover must be stopped. */
-static bool is_stopped(struct actor *actor)
+/* A crash of the worker can take a delete. The file then stays, and the mount must be stopped. */
+static bool is_stopped(const struct actor *actor)
 {
-    char path[VFS_NAME_BYTES];
-    snprintf(path, sizeof path, "/probe%d", actor->process.pid);
-    return actor->machine->crashes > 0 && run_is_outage(vfs_mkdir(&actor->process, path));
+    return actor->machine->is_stopped;
 }
 
 static bool look_for_files(struct actor *actor, const struct batch *batch, const char *path)

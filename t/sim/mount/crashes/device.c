@@ -27,7 +27,7 @@ struct message {
         struct fuse_getattr_in get;
         struct fuse_setattr_in set;
         struct fuse_open_in open;
-        struct fuse_write_in write; /* all other handles are in the same place */
+        struct fuse_write_in write; /* all other handles and offsets are in the same place */
         struct fuse_lk_in lock;
         struct fuse_rename_in rename;
     };
@@ -42,6 +42,36 @@ static bool opens(const struct fuse_req *request)
 {
     return request->opcode == VFS_OPEN || request->opcode == VFS_CREATE ||
            request->opcode == VFS_OPENDIR;
+}
+
+static bool reads(const struct fuse_req *request)
+{
+    return request->opcode == VFS_READ || request->opcode == VFS_READDIRPLUS;
+}
+
+static bool is_change(const struct fuse_req *request)
+{
+    switch (request->opcode) {
+    case VFS_OPEN:
+        return request->info.flags & O_TRUNC;
+    case VFS_SETATTR:
+        return request->flags & ~FUSE_SET_ATTR_CTIME;
+    case VFS_LOOKUP:
+    case VFS_FORGET:
+    case VFS_GETATTR:
+    case VFS_READLINK:
+    case VFS_OPENDIR:
+    case VFS_RELEASEDIR:
+    case VFS_FSYNCDIR:
+    case VFS_FLUSH:
+    case VFS_FSYNC:
+    case VFS_RELEASE:
+    case VFS_SETLK:
+    case VFS_FLOCK:
+        return false;
+    default:
+        return !reads(request);
+    }
 }
 
 static uint64_t *handle_in(struct message *message, const struct fuse_req *request)
@@ -87,8 +117,8 @@ static struct message encode(const struct fuse_req *request)
     } else if (request->opcode == VFS_GETATTR) {
         message.get.getattr_flags = handle ? FUSE_GETATTR_FH : 0;
     } else if (request->opcode == VFS_SETATTR) {
-        message.set.valid = handle ? FATTR_FH : 0;
-    } else if (request->opcode == VFS_WRITE) {
+        message.set.valid = (handle ? FATTR_FH : 0) | (is_change(request) ? FATTR_MODE : 0);
+    } else if (request->opcode == VFS_WRITE || reads(request)) {
         message.write.offset = (uint64_t)request->offset;
         message.write.size = (uint32_t)request->count;
     } else if (request->opcode == VFS_SETLK) {
@@ -163,11 +193,15 @@ ssize_t device_write(int fd, const struct iovec *parts, int count)
     if (request->handler == machine->vfs->mount) {
         check_unstored(machine->vfs);
         machine_note_unstored(machine, machine->vfs->mount);
-    } else if (request->opcode == VFS_WRITE) {
-        machine_note_failed_write(machine, request->kernel_handle);
-    } else if (request->opcode == VFS_LOOKUP && machine->vfs->worker <= request->first_worker + 2) {
+    } else if (machine->vfs->worker > request->first_worker + 2) {
+        machine->has_lost = true; /* it may be what crashes the workers */
+    } else if (request->opcode == VFS_LOOKUP) {
         vfs_fail(machine->vfs, "crash: a lookup fails, which would detach a nested mount");
     }
+    if (reply->error != 0 && request->has_info && !opens(request)) {
+        machine_note_failed_call(machine, request->kernel_handle, reads(request));
+    }
+    machine_note_stop(machine, machine->vfs->mount);
     vfs_answer(request, -reply->error);
     machine_may_crash(machine);
     return reply->len;
@@ -184,14 +218,6 @@ bool device_awaits_reply(int fd, uint64_t unique)
 
 /* --- The dispatcher */
 
-static bool is_change(const struct fuse_req *request)
-{
-    enum vfs_opcode opcode = request->opcode;
-    return opcode == VFS_OPEN ? request->info.flags & O_TRUNC
-                              : opcode != VFS_LOOKUP && opcode != VFS_GETATTR &&
-                                    opcode != VFS_READLINK && opcode != VFS_OPENDIR;
-}
-
 struct fuse_req *vfs_filter_request(struct vfs *vfs)
 {
     struct message message;
@@ -200,7 +226,8 @@ struct fuse_req *vfs_filter_request(struct vfs *vfs)
     }
     struct fuse_req *request = find_unanswered(vfs, message.header.unique);
     const uint64_t *handle = request ? handle_in(&message, request) : NULL;
-    bool is_old = handle && hashtab_find(&vfs->handles, request->kernel_handle) != vfs->mount;
+    bool is_old = handle && hashtab_find(&vfs->handles, request->kernel_handle) != vfs->mount &&
+                  *handle << 16 == request->kernel_handle << 16; /* no address is used twice */
     if (!request || is_old || (request->handler && is_change(request))) {
         vfs_fail(vfs, "crash: a handler gets %s",
                  !request ? "a request that has its reply"
@@ -233,10 +260,12 @@ void vfs_filter_reply(struct fuse_req *request, int error)
 
 void vfs_lose_worker(struct vfs *vfs)
 {
+    struct machine *machine = vfs->config.ctx;
     vfs->worker++;
     LIST_FOR_SAFE(link, &vfs->unanswered)
     {
         struct fuse_req *request = container_of(link, struct fuse_req, link);
+        machine->has_lost |= is_change(request);
         request->on_interrupt = NULL;
         request->entry = (struct fuse_entry_param){ 0 };
         if (request->opcode == VFS_FORGET) {

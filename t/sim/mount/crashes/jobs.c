@@ -1,6 +1,7 @@
-/* The workload `jobs`: shell scripts on hosts that mount with -o recover,hard. Each step is one
- * script, in a directory and a session of its own. Each command is another process, and no process
- * leads the session. Like a shell, a script ignores the result of close.
+/* The workload `jobs`: shell scripts on hosts whose workers crash. Each step is one script, in a
+ * directory of its own, and each command is another process. Like a shell, a script ignores the
+ * result of close. The operator starts no script on a stopped mount, and accepts its losses when
+ * the others have ended.
  *
  * The checks know nothing of the ledger. They are stated with each script. */
 #include <errno.h>
@@ -18,18 +19,15 @@ struct script {
     struct actor *actor;
     struct vfs_process *process;
     char directory[VFS_NAME_BYTES];
-    uint32_t crashes; /* of the host, before the script */
-    bool is_early;    /* it began before the losses of those were accepted */
-    int mode;         /* of its job's redirection */
+    int mode; /* of its job's redirection */
 };
 
-/* Where crashes are the only fault, a script that meets none must not fail. */
+/* Where crashes are the only fault, no call fails unless the mount is stopped. */
 static bool succeeds(const struct script *script, int result)
 {
     struct actor *actor = script->actor;
-    if (result < 0 && actor->run->has_only_crashes && !script->is_early &&
-        actor->machine->crashes == script->crashes) {
-        run_fail(actor->run, "crash: a bystander fails with %s in %s", strerrorname_np(-result),
+    if (result < 0 && actor->run->has_only_crashes && !actor->machine->is_stopped) {
+        run_fail(actor->run, "crash: %s without a stop in %s", strerrorname_np(-result),
                  script->directory);
     }
     return actor_expect(actor, result, "a command of a script");
@@ -72,19 +70,23 @@ static int cat(const struct script *script, const char *name, uint8_t *out)
     return result;
 }
 
-static void skip_name(void *ctx, const char *name)
+static void count_name(void *count, const char *name)
 {
+    *(int *)count += name[0] != '.';
 }
 
+/* Returns the number of names. */
 static int ls(const struct script *script)
 {
     struct vfs_file *file;
-    int result = vfs_open(script->process, script->directory, O_RDONLY | O_DIRECTORY, &file);
+    int count = 0,
+        result = vfs_open(script->process, script->directory, O_RDONLY | O_DIRECTORY, &file);
     if (result == 0) {
-        result = vfs_readdir(file, skip_name, NULL);
+        idle(script);
+        result = vfs_readdir(file, count_name, &count);
         vfs_close(file);
     }
-    return result;
+    return result < 0 ? result : count;
 }
 
 static void expect_new(const struct script *script, const uint8_t *bytes, int size,
@@ -97,21 +99,15 @@ static void expect_new(const struct script *script, const uint8_t *bytes, int si
 }
 
 /* `job >NAME`, `job >>NAME` or `job 1<>NAME`. Returns whether the job exits with 0. Some jobs ignore
- * failed writes, and some run in a session of their own. The operator does not wait for an early
- * script, so only its ban stops it. Its job checks the writes unless it `stays` in one session. */
-static bool redirect(const struct script *script, const char *name, bool stays)
+ * failed writes. */
+static bool redirect(const struct script *script, const char *name)
 {
-    struct random *random = &script->actor->random;
     struct vfs_file *file;
-    pid_t session = script->process->session;
-    bool is_careless = script->actor->run->has_only_crashes && (stays || !script->is_early) &&
-                       random_one_in(random, 3);
+    bool is_careless =
+        script->actor->run->has_only_crashes && random_one_in(&script->actor->random, 3);
     bool is_well = true;
     if (!succeeds(script, vfs_open(script->process, name, script->mode | O_CREAT, &file))) {
         return false;
-    }
-    if (random_one_in(random, 4)) {
-        script->process->session = ++script->actor->run->last_pid;
     }
     for (int at = 0; at < TEXT_BYTES; at += TEXT_BYTES / 2) {
         idle(script);
@@ -119,22 +115,16 @@ static bool redirect(const struct script *script, const char *name, bool stays)
     }
     idle(script);
     vfs_close(file);
-    script->process->session = session;
     return is_well;
 }
 
-/* `job >f && gzip f && rm src`: gzip gets the whole output, and rm works only if that is stored.
- * The same holds for `ssh localhost 'job >f'`, whose session is not related to the script's. */
+/* `job >f && gzip f && rm src`: gzip gets the whole output, and rm works only if that is stored. */
 static void use_output(const struct script *script)
 {
     uint8_t bytes[VFS_FILE_BYTES];
-    if (random_one_in(&script->actor->random, 2)) {
-        script->process->session = ++script->actor->run->last_pid;
-    }
-    if (!redirect(script, "f", script->process->session == script->process->shell_session)) {
+    if (!redirect(script, "f")) {
         return;
     }
-    script->process->session = script->process->shell_session;
     next_command(script);
     expect_new(script, bytes, cat(script, "f", bytes), "a script reads what has lost its bytes");
     if (succeeds(script, vfs_mkdir(script->process, "done"))) {
@@ -148,7 +138,7 @@ static void publish_output(const struct script *script)
 {
     uint8_t bytes[VFS_FILE_BYTES];
     const char *name = random_one_in(&script->actor->random, 2) ? "f" : "tmp";
-    if (!redirect(script, name, false)) {
+    if (!redirect(script, name)) {
         return;
     }
     idle(script);
@@ -181,7 +171,7 @@ static void follow_output(const struct script *script)
     if (random_one_in(&script->actor->random, 2)) {
         actor_write_file(script->actor, "out", O_WRONLY | O_CREAT, old_text, TEXT_BYTES);
     }
-    if (!redirect(script, "out", false)) {
+    if (!redirect(script, "out")) {
         return;
     }
     idle(script);
@@ -198,14 +188,14 @@ static void follow_output(const struct script *script)
         expect_new(script, bytes, ask_cluster(script, CAIRN_GET, "out", bytes),
                    "a listing hides a lost output");
     }
-    actor_log_in(script->actor); /* a refusal above has banned that session */
     if (change(script)) {
         expect_new(script, bytes, ask_cluster(script, CAIRN_GET, "out", bytes),
                    "a later session goes on after a lost output");
     }
 }
 
-/* `(flock 9; cat f; mkdir done) 9<f`: no command works once a crash has taken the lock. */
+/* `(flock 9; cat f; mkdir done) 9<f`: no command works once a crash has taken the lock, not even
+ * after the close. A `cat` that fails has stopped the mount. */
 static void hold_lock(const struct script *script)
 {
     const struct machine *machine = script->actor->machine;
@@ -214,42 +204,79 @@ static void hold_lock(const struct script *script)
     if (!succeeds(script, vfs_open(script->process, "f", O_RDONLY, &lock))) {
         return;
     }
-    uint32_t crashes = machine->crashes;
     idle(script);
     int error = vfs_flock(lock, random_one_in(&script->actor->random, 3) ? LOCK_SH : LOCK_EX);
+    uint32_t crashes = machine->crashes;
     idle(script);
-    if (machine->crashes != crashes && (error == 0 || script->actor->run->has_only_crashes) &&
-        (cat(script, "f", bytes) >= 0 || vfs_mkdir(script->process, "done") == 0)) {
+    bool is_former =
+        error == 0 ? machine->crashes != crashes : script->actor->run->has_only_crashes;
+    bool reads = random_one_in(&script->actor->random, 2);
+    if (is_former && ((reads && succeeds(script, cat(script, "f", bytes))) ||
+                      vfs_mkdir(script->process, "done") == 0)) {
         run_fail(script->actor->run, "crash: a former holder goes on in %s", script->directory);
     }
     vfs_close(lock);
+    if (is_former && vfs_mkdir(script->process, "later") == 0) {
+        run_fail(script->actor->run, "crash: a refused holder goes on in %s", script->directory);
+    }
 }
 
-/* `while read line; do ...; done <f && rm f`, or the same with `cat | gzip`: the file goes only if
- * all of it was read, also if the reader has a session of its own, as under sudo. A later session
- * has only the reader's exit status, because a failed read does not stop the mount. */
+/* Takes the file from its reader, in one of the ways that leave it the old bytes. */
+static void replace_input(const struct script *script)
+{
+    if (random_one_in(&script->actor->random, 2)) {
+        ask_cluster(script, CAIRN_PUT, "f", NULL);
+    } else {
+        succeeds(script, vfs_unlink(script->process, "f"));
+    }
+    idle(script);
+}
+
+/* `while read line; do ...; done <f && mkdir done`, or the same with `cat | gzip`: the script goes
+ * on only if it has read all of the version that it opened. The file may be replaced meanwhile. */
 static void consume_input(const struct script *script)
 {
+    struct machine *machine = script->actor->machine;
     uint8_t bytes[VFS_FILE_BYTES];
     struct vfs_file *file;
     if (!succeeds(script, vfs_open(script->process, "f", O_RDONLY, &file))) {
         return;
     }
-    if (random_one_in(&script->actor->random, 2)) {
-        script->process->session = ++script->actor->run->last_pid;
-    }
+    bool is_replaced = random_one_in(&script->actor->random, 2);
+    machine->scripts_with_old_file += is_replaced;
     idle(script);
+    if (is_replaced) {
+        replace_input(script);
+    }
     bool is_cat = random_one_in(&script->actor->random, 2);
     int size = is_cat ? vfs_fstat(file, &(struct stat){ 0 }) : 0;
     size = size < 0 ? size : actor_read_all(file, bytes);
     vfs_close(file);
-    script->process->session = script->process->shell_session;
-    next_command(script);
-    if (size >= 0 && random_one_in(&script->actor->random, 2)) {
-        actor_log_in(script->actor);
+    machine->scripts_with_old_file -= is_replaced;
+    if (succeeds(script, size) &&
+        (size != TEXT_BYTES || memcmp(bytes, old_text, TEXT_BYTES) != 0)) {
+        run_fail(script->actor->run, "crash: a reader gets other bytes in %s", script->directory);
     }
-    if (succeeds(script, vfs_unlink(script->process, "f")) && size != TEXT_BYTES) {
-        run_fail(script->actor->run, "crash: unread input is removed in %s", script->directory);
+    next_command(script);
+    if (succeeds(script, vfs_mkdir(script->process, "done")) && size != TEXT_BYTES) {
+        run_fail(script->actor->run, "crash: unread input is done with in %s", script->directory);
+    }
+}
+
+/* `ls`: it shows each name once. */
+static void list_names(const struct script *script)
+{
+    enum { NAMES = 4 };
+    for (char name[] = "a"; name[0] < 'a' + NAMES; name[0]++) {
+        if (!succeeds(script, vfs_mkdir(script->process, name))) {
+            return;
+        }
+    }
+    for (int i = 0; i < NAMES; i++) {
+        int count = ls(script);
+        if (succeeds(script, count) && count != NAMES + 1 && !script->actor->machine->is_stopped) {
+            run_fail(script->actor->run, "crash: %d names in %s", count, script->directory);
+        }
     }
 }
 
@@ -268,18 +295,15 @@ static void read_again(const struct script *script)
 
 static void jobs_step(void *state, struct actor *actor)
 {
-    static void (*const scripts[])(const struct script *) = { use_output,    publish_output,
-                                                              follow_output, hold_lock,
-                                                              consume_input, read_again };
+    static void (*const scripts[])(const struct script *) = {
+        use_output, publish_output, follow_output, hold_lock, consume_input, read_again, list_names
+    };
     static const int modes[] = { O_WRONLY | O_TRUNC, O_WRONLY | O_APPEND, O_RDWR };
-    struct machine *machine = actor->machine;
     if (!random_one_in(&actor->random, STEP_EVERY)) {
         return;
     }
-    struct script script = { actor, &actor->process, .crashes = machine->crashes,
-                             .is_early = machine->older_scripts > 0,
+    struct script script = { actor, &actor->process,
                              .mode = modes[random_below(&actor->random, 3)] };
-    machine->scripts++;
     actor_log_in(actor);
     snprintf(script.directory, sizeof script.directory, "/job%d", actor->process.pid);
     if (succeeds(&script, vfs_mkdir(script.process, script.directory)) &&
@@ -287,8 +311,6 @@ static void jobs_step(void *state, struct actor *actor)
         succeeds(&script, actor_write_file(actor, "f", O_WRONLY | O_CREAT, old_text, TEXT_BYTES))) {
         scripts[random_below(&actor->random, sizeof scripts / sizeof *scripts)](&script);
     }
-    machine->scripts--;
-    machine->older_scripts -= machine->crashes != script.crashes;
 }
 
 static void *jobs_prepare(struct actor *actor)
