@@ -353,6 +353,15 @@ groups:
           runbook: docs/reference/messages.md#notes-about-mounts
           entry: "is stopped after a crash"
 
+      - alert: CairnMountFencedHolders
+        expr: max by (job) (cairn_mounts_with_fenced_holders) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} mounts refuse programs that have lost a lock; see cairn health"
+          runbook: docs/reference/messages.md#notes-about-mounts
+          entry: "refuses the former holders"
+
       # One node at a time reports the schedules and the backups.
       - alert: CairnSnapshotScheduleLate
         expr: max by (job) (cairn_snapshot_schedules_late) > 0

@@ -574,6 +574,19 @@ tests:
         exp_samples:
           - { labels: '{alertname="CairnMountStopped"}', value: 1 }
 
+  - name: CairnMountFencedHolders
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_mounts_with_fenced_holders{instance="bad"}', values: 0 0 0 1x9 }
+      - { series: 'cairn_mounts_with_fenced_holders{instance="good"}', values: 0 1 0x9 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 7m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 8m
+        exp_samples:
+          - { labels: '{alertname="CairnMountFencedHolders"}', value: 1 }
+
   - name: CairnSnapshotScheduleLate
     interval: 1m
     input_series:

@@ -38,6 +38,7 @@ static struct reporter_facts facts_of(const struct mount_report *report, struct 
                                     .rescue_directory = tally.directory,
                                     .unstored_files = tally.unsaved,
                                     .rescued_files = tally.saved,
+                                    .fenced_holders = fence_count_lost(&report->mount->fence),
                                     .earlier_ms = report->earlier_us / 1000 };
     if (report->mount->ledger != NULL) {
         const struct ledger_totals *totals = ledger_totals(report->mount->ledger);

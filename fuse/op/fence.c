@@ -57,6 +57,7 @@ struct tenure {
     enum tenure_state state;
     size_t count;
     pid_t holders[HOLDERS_MAX];
+    bool is_logged;
     /* Of a file lock. */
     struct shown_numbers shown;
     struct holder_group groups[GROUPS_MAX];
@@ -489,7 +490,35 @@ enum write_verdict fence_judge_thread(struct mount *mount, pid_t thread, uint64_
     return fence_judge(mount, ancestry->pids, ancestry->count, deadline_us);
 }
 
+uint32_t fence_count_lost(const struct fence *fence)
+{
+    uint32_t count = 0;
+    LIST_FOR(link, &fence->others)
+    {
+        count += TENURE(link)->state == TENURE_LOST;
+    }
+    return count;
+}
+
 /* --- Time */
+
+/* Once for each lost tenure that outlasts a look, so that an operator finds its holders. */
+static void log_holder(struct tenure *tenure)
+{
+    if (tenure->state != TENURE_LOST || tenure->is_logged) {
+        return;
+    }
+    tenure->is_logged = true;
+    for (size_t i = 0; i < tenure->count; i++) {
+        if (process_exists(tenure->holders[i])) {
+            char who[PROCESS_TEXT_BYTES];
+            process_describe(tenure->holders[i], who);
+            host_log(LOG_ERR, "a program has lost a lock pid=%ld %s advice=\"restart it\"",
+                     (long)tenure->holders[i], who);
+            return;
+        }
+    }
+}
 
 /* A `cairn lock` that was killed still has its lock until the limit.
  *
@@ -533,6 +562,7 @@ void fence_tick(struct mount *mount, uint64_t now_us, bool (*sweep)(struct mount
         {
             watch_command(TENURE(link));
             watch_refused(TENURE(link));
+            log_holder(TENURE(link));
         }
     }
     if (fence->needs_sweep) {

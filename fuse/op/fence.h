@@ -96,6 +96,9 @@ enum write_verdict fence_judge(struct mount *mount, const pid_t *pids, size_t co
 /* The same for a thread that is waiting for a reply. */
 enum write_verdict fence_judge_thread(struct mount *mount, pid_t thread, uint64_t *deadline_us);
 
+/* The number of lost tenures that have not ended. */
+uint32_t fence_count_lost(const struct fence *fence);
+
 /* Calls `sweep` if a former holder may have unstored changes. It returns whether it must be called
  * again. */
 void fence_tick(struct mount *mount, uint64_t now_us, bool (*sweep)(struct mount *mount));

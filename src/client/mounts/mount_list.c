@@ -46,7 +46,7 @@ static int compare_versions(const void *left, const void *right)
 static bool needs_attention(const MountRecord *record)
 {
     return record->unstored_files || record->rescued_files || record->lost_files ||
-           record->is_stopped || mount_record_is_silent(record);
+           record->is_stopped || record->fenced_holders || mount_record_is_silent(record);
 }
 
 static int compare_shown(const void *left, const void *right)
@@ -112,6 +112,7 @@ static void write_mount(struct buf *out, const MountRecord *record)
     buf_printf(out, ",\"lost_files\":%" PRIu32, record->lost_files);
     buf_printf(out, ",\"lost_age_ms\":%" PRIu64, (uint64_t)record->lost_s * 1000);
     buf_printf(out, ",\"stopped\":%s", record->is_stopped ? "true" : "false");
+    buf_printf(out, ",\"fenced_holders\":%" PRIu32, record->fenced_holders);
     buf_printf(out, "}");
 }
 

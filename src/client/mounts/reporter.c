@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "base/level.h"
 #include "client/client_private.h"
 #include "client/core_private.h"
 #include "wire/mount_record.h"
@@ -79,6 +80,10 @@ static void pack(struct reporter *reporter, const struct reporter_facts *facts, 
     record.has_more_unfinished = facts->unfinished_count > MOUNT_UNFINISHED_MAX;
     record.n_unfinished = record.has_more_unfinished ? 0 : facts->unfinished_count;
     record.unfinished = (uint64_t *)(uintptr_t)facts->unfinished;
+    const struct core *core = reporter->cairn->core;
+    if (!has_ended && core->topology && core->topology->feature_level >= LEVEL_0_8) {
+        record.fenced_holders = facts->fenced_holders;
+    }
     record.has_ended = has_ended;
     request.report = &record;
     size_t size = cairn__v1__mounts_request__get_packed_size(&request);

@@ -15,6 +15,7 @@ struct reporter_facts {
     uint32_t unstored_files, unstored_s, rescued_files;
     uint32_t recoveries, lost_files, lost_s; /* a report overrides all with fewer recoveries */
     uint64_t earlier_ms;                     /* the mount's age when the reporter was opened */
+    uint32_t fenced_holders;
     bool is_stopped;
     const uint64_t *unfinished; /* the ids of the unfinished files that it still writes */
     size_t unfinished_count;

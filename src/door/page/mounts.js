@@ -17,6 +17,7 @@ const drawText = (text) => drawName(nameOfText(text));
 const needsAttention = (mount) =>
   mount.state !== 'mounted' ||
   mount.stopped ||
+  mount.fenced_holders > 0 ||
   mount.unstored_files + mount.rescued_files + mount.lost_files > 0;
 
 /** @param {MountReport} mount */
@@ -41,6 +42,12 @@ function drawTroubles(mount) {
       'Read its log, and run ',
       element('code', {}, 'cairn mount --accept-losses MOUNTPOINT'),
       ' on that host.',
+    );
+  }
+  if (mount.fenced_holders > 0) {
+    add(
+      `The former holders of ${counted(mount.fenced_holders, 'lock')} can change nothing.`,
+      'Look for “has lost a lock” in the mount’s log, and restart those programs.',
     );
   }
   if (mount.lost_files > 0) {

@@ -176,6 +176,7 @@ interface MountReport {
   rescued_files: number;
   lost_files: number;
   stopped: boolean;
+  fenced_holders: number;
   rescue_directory: string;
 }
 

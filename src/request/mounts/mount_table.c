@@ -252,6 +252,7 @@ static void tend_owner(struct mount_owner *owner, uint64_t now_us, struct mount_
             counts->rescued += record->rescued_files > 0;
             counts->silent += mount_record_is_silent(record);
             counts->stopped += record->is_stopped && is_reporting(record);
+            counts->fencing += record->fenced_holders > 0 && is_reporting(record);
         }
     }
 }

@@ -29,7 +29,7 @@ struct mount_table {
 
 /* Numbers of mounts. */
 struct mount_counts {
-    uint64_t unstored, rescued, silent, stopped;
+    uint64_t unstored, rescued, silent, stopped, fencing;
 };
 
 void mount_table_fini(struct mount_table *table);

@@ -140,6 +140,7 @@ void mounts_count(const struct requests *requests, struct counters *out)
     out->mounts_with_rescued_files = is_known ? mounts->counts.rescued : COUNTER_UNKNOWN;
     out->mounts_silent = is_known ? mounts->counts.silent : COUNTER_UNKNOWN;
     out->mounts_stopped = is_known ? mounts->counts.stopped : COUNTER_UNKNOWN;
+    out->mounts_with_fenced_holders = is_known ? mounts->counts.fencing : COUNTER_UNKNOWN;
 }
 
 /* --- Requests */

@@ -279,6 +279,7 @@ static void add_notes(json_t *notes, const json_t *mount)
     long long unstored = cluster_number(mount, "unstored_files");
     long long rescued = cluster_number(mount, "rescued_files");
     long long lost = cluster_number(mount, "lost_files");
+    long long fenced = cluster_number(mount, "fenced_holders");
     if (has(mount, "state", "silent")) {
         add_note(notes, mount,
                  mem_printf("the mount %s on %s has been silent for %s", point, host,
@@ -290,6 +291,12 @@ static void add_notes(json_t *notes, const json_t *mount)
                  mem_printf("the mount %s on %s has not stored %lld file%s", point, host, unstored,
                             unstored == 1 ? "" : "s"),
                  "read the cause in that mount's log");
+    }
+    if (fenced > 0 && has(mount, "state", "mounted")) {
+        add_note(notes, mount,
+                 mem_printf("the mount %s on %s refuses the former holders of %lld lock%s", point,
+                            host, fenced, fenced == 1 ? "" : "s"),
+                 "find them in that mount's log and restart them");
     }
     if (lost > 0 && cluster_number(mount, "lost_age_ms") < LOSS_NOTE_MS) {
         add_note(notes, mount,

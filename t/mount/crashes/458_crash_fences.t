@@ -73,10 +73,18 @@ subtest 'a former holder of flock' => sub {
         is(join('', $bystander->run('echo >free; cat state')), "0successor\n", 'a bystander goes on, because no bytes are lost');
         $mount->crash if $crashes == 1;
     }
+    my $health = sub { ($cluster->cairn('health'))[1] };
+    my $gauge  = sub { ($cluster->cairn(qw(-o json status)))[1] =~ /"mounts_with_fenced_holders":\s*(\d+)/ ? $1 : -1 };
+    my $root   = $mount->root;
+    ok(wait_until('the note', sub { $health->() =~ /\Q$root\E on .* refuses the former holders of 1 lock;/ }), 'cairn health names the mount');
+    ok(wait_until('the gauge', sub { $gauge->() == 1 }), 'a gauge counts it');
+    like($mount->log_text, qr/a program has lost a lock pid=\d+ program=\w*sh /, 'and the log names the holder');
     $holder->run('exec 9>&-');
     ok(wait_until('a read', sub { ($holder->run('flock lock cat state'))[0] == 0 }), 'it can close the lock file and lock again');
     like(($holder->run('rm state'))[1], $EIO, 'but its script cannot go on to change files');
     $_->run('cd /') for $holder, $bystander;
+    undef $holder;
+    ok(wait_until('the note to end', sub { $health->() !~ /former holders/ && $gauge->() == 0 }), 'the note ends when the holder exits');
     $mount->unmount;
 };
 
