@@ -95,7 +95,7 @@ with_mount 'a replacement that the stop has torn', sub {
     $rewriter->($_) for 'write(fd, b"refused")', 'close(fd)';
     wait_until('its copy', sub { $mount->log_text =~ /changes saved/ });
     $mount->crash;
-    is($mount->accept_losses . login('cat d/old'), 'old', 'it is not published, even after a crash and an acceptance');
+    is($mount->accept_losses . login('cat d/old; mv d/old report'), "old\nEIO", 'it is not published, even after a crash and an acceptance');
     $rewriter->();
 };
 
