@@ -527,9 +527,6 @@ static void log_holder(struct tenure *tenure)
  * that the cluster answers. Looks are counted, because the mount itself may have stood still. */
 static void watch_command(struct tenure *tenure)
 {
-    if (!tenure->is_command) {
-        return;
-    }
     uint64_t now_us = clock_boot_us();
     bool is_overdue = now_us >= tenure->limit.boot_us;
     bool could_report = now_us < tenure->mount->fence.limit.boot_us;
@@ -560,9 +557,8 @@ void fence_tick(struct mount *mount, uint64_t now_us, bool (*sweep)(struct mount
         fence->watched_us = now_us;
         LIST_FOR_SAFE(link, &fence->others)
         {
-            watch_command(TENURE(link));
-            watch_refused(TENURE(link));
             log_holder(TENURE(link));
+            (TENURE(link)->is_command ? watch_command : watch_refused)(TENURE(link));
         }
     }
     if (fence->needs_sweep) {
