@@ -71,6 +71,7 @@ struct data {
     /* description.c */
     struct list descriptions;
     uint32_t readers, writers; /* a reader that has taken a lock counts as a writer */
+    uint64_t recorded_hash;    /* of what their records have of it; 0: outdated (recovery/) */
     uint64_t shown_number;     /* the st_ino of an old version */
 
     struct truncation truncation;

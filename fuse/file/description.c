@@ -27,6 +27,7 @@
 #include "fuse/sys/sharers.h"
 #include "pages.h"
 #include "task.h"
+#include "unstored.h"
 
 enum { WRITTEN_RANGES_MAX = 1024 }; /* adding a range takes time in proportion to their number */
 
@@ -115,6 +116,7 @@ void description_move(struct description *description, struct data *data)
     data_ref(data);
     leave_data(description);
     join_data(description, data);
+    unstored_touch_description(description);
 }
 
 /* --- Changes */

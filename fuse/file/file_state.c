@@ -251,5 +251,5 @@ void description_handle(struct description *self, enum description_event event)
     self->custody = NEXT(custody_moves, event, self->custody);
     self->memory_use = NEXT(memory_moves, event, self->memory_use);
     check_description(self);
-    unstored_touch(self->data->mount, self->data->inode);
+    unstored_touch_description(self);
 }

@@ -424,7 +424,7 @@ void pages_note_filled(struct knode *knode, const struct data *data, uint64_t st
     {
         if (!KNODE_DESCRIPTION(link)->has_pages &&
             KNODE_DESCRIPTION(link)->access == OPEN_READ_WRITE) {
-            unstored_touch(data->mount, data->inode);
+            unstored_touch_description(KNODE_DESCRIPTION(link));
         }
         KNODE_DESCRIPTION(link)->has_pages = true;
         if (KNODE_DESCRIPTION(link)->new_pages != NULL) {

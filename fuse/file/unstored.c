@@ -20,6 +20,12 @@ void unstored_touch(struct mount *mount, const struct inode *inode)
     self->numbers[self->count++] = inode->number;
 }
 
+void unstored_touch_description(const struct description *description)
+{
+    description->data->recorded_hash = 0;
+    unstored_touch(description->data->mount, description->data->inode);
+}
+
 static void put(struct mount *mount, enum ledger_kind kind, struct inode *inode,
                 const struct unstored_record *record)
 {

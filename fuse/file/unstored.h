@@ -13,8 +13,10 @@ struct unstored_record {
     bool has_edits; /* changes that its readers can have seen, unlike appends */
 };
 
-/* The inode's changes, version or descriptions may differ from their records now. */
+/* The inode's changes or version may differ from their records now. */
 void unstored_touch(struct mount *mount, const struct inode *inode);
+/* The same for the state of a description. */
+void unstored_touch_description(const struct description *description);
 /* Brings the records of the changes up to date (recovery/handles.c). */
 void unstored_settle(struct mount *mount);
 

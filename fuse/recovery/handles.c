@@ -113,9 +113,22 @@ static void settle_description(struct mount *mount, struct description *descript
     description->recorded_hash = hash;
 }
 
+/* Any open touches its file, which may have thousands of descriptions. So the first one shows
+ * whether the data has changed for all. */
 static void settle_inode(struct mount *mount, const struct inode *inode)
 {
-    for (const struct data *data = NULL; (data = data_next(inode, data)) != NULL;) {
+    for (struct data *data = NULL; (data = data_next(inode, data)) != NULL;) {
+        if (list_is_empty(&data->descriptions)) {
+            continue;
+        }
+        struct handle_state state = state_of(DESCRIPTION(data->descriptions.next));
+        state.marks &= MARK_LOADED | MARK_LOCAL | MARK_STALE;
+        state.custody = CUSTODY_IDLE;
+        uint64_t hash = hash_state(&state);
+        if (hash == data->recorded_hash) {
+            continue;
+        }
+        data->recorded_hash = hash;
         LIST_FOR(link, &data->descriptions)
         {
             settle_description(mount, DESCRIPTION(link));

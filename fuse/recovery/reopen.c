@@ -225,7 +225,7 @@ static void reopen(void *arg, uint64_t handle, const void *body)
     if (!is_lost && !is_retired && data->was_loaded) {
         recovery->unloaded[recovery->unloaded_count++] = handle;
     }
-    unstored_touch(mount, knode->inode);
+    unstored_touch_description(description);
     data_close(data);
 }
 

@@ -197,7 +197,7 @@ static void update_member(struct member *member)
     if (member->tenure != NULL && ownership_is_confirmed(self)) {
         tenure_bind(member->tenure, description_kernel_handle(description));
     }
-    unstored_touch(self->mount, description->data->inode);
+    unstored_touch_description(description);
 }
 
 void ownership_join(struct ownership *self, struct description *description)
