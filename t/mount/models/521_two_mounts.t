@@ -213,11 +213,12 @@ sub is_left_out {
 # Returns true if a call may take effect in two steps: its open(2), and the rest. On one host, other
 # calls may come in between, as on a local disk. A new file exists, empty,
 # on its own host, and with O_EXCL on every host. An appender follows a file that any host renames
-# after the open.
+# after the open. A rewriter's fstat shows it another host's append, which it then overwrites.
 sub may_rest {
     my ($act, @acts) = @_;
     my ($name, $path) = @{ $act->{call} };
     return 1 if $name eq 'append' && grep { $_->{call}[0] eq 'rename' && $_->{call}[1] eq $path } @acts;
+    return 1 if $name eq 'replace' && grep { $_->{call}[0] eq 'append' && $_->{call}[1] eq $path } @acts;
     return $name eq 'exclusive' || $name ne 'read' && grep { $_ != $act && $_->{worker} >> 1 == $act->{worker} >> 1 && $_->{call}[1] eq $path } @acts;
 }
 
