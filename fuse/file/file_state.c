@@ -251,5 +251,7 @@ void description_handle(struct description *self, enum description_event event)
     self->custody = NEXT(custody_moves, event, self->custody);
     self->memory_use = NEXT(memory_moves, event, self->memory_use);
     check_description(self);
-    unstored_touch_description(self);
+    if (description_can_write(self) || self->has_locked || self->is_expelled) {
+        unstored_touch_description(self); /* no event changes the record of a plain reader */
+    }
 }
