@@ -17,6 +17,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "base/check.h"
 #include "base/mem.h"
 #include "host.h"
 #include "proc.h"
@@ -24,7 +25,10 @@
 enum {
     KNOWN_THREADS = 256,
     WRAP_US = 250 * 1000, /* pids take longer than this to wrap around */
-    LISTED_US = 1000,     /* per descriptor, so that had_number takes under 1% of the time */
+    FIRST_ENTRIES = 18,
+    SHORT_ENTRY_BYTES = 24, /* what getdents64 needs for a name of up to four bytes */
+    DEVICE_US = 20 * 1000,
+    LISTED_US = 1000, /* per descriptor, so that had_number takes under 1% of the time */
 };
 
 /* Signal 0 is not sent, and the kernel checks the thread before the permission. */
@@ -112,35 +116,60 @@ static bool search(pid_t process, descriptor_test test, void *arg)
     return is_found;
 }
 
-/* Another mount of the same keys shows the same inode numbers, so the device counts too. A process
- * does not see the mounts outside its root or its namespace, where its descriptor may come from. */
+/* Returns 0 if it is unknown. A process does not see the mounts outside its root or its namespace,
+ * where its descriptor may come from. A mount table is slow to read, so the last result is kept, but
+ * only for a moment, because Linux reuses the ids of mounts. */
+static dev_t find_device(pid_t thread, unsigned long long mount)
+{
+    static struct {
+        unsigned long long mount;
+        dev_t device;
+        uint64_t until_us;
+    } last;
+    uint64_t now_us = clock_now_us();
+    if (last.device == 0 || last.mount != mount || now_us >= last.until_us) {
+        dev_t device = proc_mount_device(0, NULL, mount);
+        last.device = device != 0 ? device : proc_mount_device(thread, NULL, mount);
+        last.mount = mount;
+        last.until_us = now_us + DEVICE_US;
+    }
+    return last.device;
+}
+
+/* Another mount of the same keys shows the same inode numbers, so the device counts too. */
 static bool is_of_file(pid_t thread, const char *fdinfo, dev_t device,
                        const struct shown_numbers *shown)
 {
     if (!shown_numbers_have(shown, proc_number(fdinfo, "\nino:", 10))) {
         return false;
     }
-    unsigned long long mount = proc_number(fdinfo, "mnt_id:", 10);
-    dev_t found = device != 0 ? proc_mount_device(0, NULL, mount) : 0;
-    found = found == 0 && device != 0 ? proc_mount_device(thread, NULL, mount) : found;
+    dev_t found = device != 0 ? find_device(thread, proc_number(fdinfo, "mnt_id:", 10)) : 0;
     return found == 0 || found == device;
 }
 
+/* The list is in ascending order. readdir would make the kernel list a thousand descriptors. */
 int sharers_find_writable(pid_t thread, int last_fd, dev_t device,
                           const struct shown_numbers *shown)
 {
-    char path[40], name[16], fdinfo[512];
+    _Alignas(struct dirent64) char entries[FIRST_ENTRIES * SHORT_ENTRY_BYTES];
+    char path[40], fdinfo[512];
     int found = -1;
+    CHECK(last_fd + 3 <= FIRST_ENTRIES); /* with "." and ".." */
     snprintf(path, sizeof path, "/proc/%ld/fdinfo", (long)thread);
-    int directory = open(path, O_PATH | O_CLOEXEC);
+    int directory = open(path, O_RDONLY | O_CLOEXEC);
     if (directory < 0) {
         return -1;
     }
-    for (int fd = 0; fd <= last_fd && found < 0; fd++) {
-        snprintf(name, sizeof name, "%d", fd);
-        proc_read_at(directory, name, fdinfo, sizeof fdinfo);
-        bool can_write = (proc_number(fdinfo, "flags:", 8) & O_ACCMODE) != O_RDONLY;
-        found = can_write && is_of_file(thread, fdinfo, device, shown) ? fd : -1;
+    ssize_t size = getdents64(directory, entries, sizeof entries);
+    for (ssize_t at = 0; at < size && found < 0;) {
+        const struct dirent64 *entry = (const void *)(entries + at);
+        int fd = (int)strtol(entry->d_name, NULL, 10);
+        at += entry->d_reclen;
+        if (entry->d_name[0] != '.' && fd <= last_fd) {
+            proc_read_at(directory, entry->d_name, fdinfo, sizeof fdinfo);
+            bool can_write = (proc_number(fdinfo, "flags:", 8) & O_ACCMODE) != O_RDONLY;
+            found = can_write && is_of_file(thread, fdinfo, device, shown) ? fd : -1;
+        }
     }
     close(directory);
     return found;
