@@ -538,6 +538,7 @@ static void run_scripts(struct run *run)
     run_alone(&run->actors[0], script_create_in_returning_directory);
     run_alone(&run->actors[0], script_lock_after_failed_rewrite);
     run_alone(&run->actors[0], script_new_mode_after_growth);
+    run_alone(&run->actors[0], script_lock_removed_log);
 }
 
 static void run_live(struct world *world)

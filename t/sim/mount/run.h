@@ -139,6 +139,7 @@ void script_create_in_returning_directory(struct fiber *fiber);
 void script_stat_returning_directory(struct fiber *fiber);
 void script_lock_after_failed_rewrite(struct fiber *fiber);
 void script_new_mode_after_growth(struct fiber *fiber);
+void script_lock_removed_log(struct fiber *fiber);
 
 /* --- spool.c: one more such script */
 

@@ -1075,3 +1075,31 @@ void script_new_mode_after_growth(struct fiber *fiber)
     }
     vfs_close(reader);
 }
+
+/* --- Host B shortens a log, which host A then removes, locks and appends to */
+
+static void shorten_source(struct fiber *fiber)
+{
+    struct round *round = &the_round;
+    CHECK(vfs_truncate(&round->renamer->process, round->source, 1) == 0);
+}
+
+void script_lock_removed_log(struct fiber *fiber)
+{
+    struct round *round = begin_script(fiber, false);
+    struct vfs_process *process = &round->director->process;
+    struct vfs_file *appender, *reader;
+    begin_round(round);
+    CHECK(vfs_open(process, round->source, O_WRONLY | O_APPEND, &appender) == 0);
+    CHECK(vfs_open(process, round->source, O_RDONLY, &reader) == 0);
+    start(round->renamer, shorten_source);
+    join(round, round->renamer);
+    /* Its lookup causes an invalidation, which makes the kernel ignore the smaller size. */
+    CHECK(vfs_unlink(process, round->source) == 0);
+    CHECK(vfs_flock(appender, LOCK_EX) == 0);
+    if (vfs_write(appender, "x", 1) != 1 || vfs_position(appender) != 2) {
+        run_fail(round->director->run, "a locked appender's position is beyond the end");
+    }
+    vfs_close(appender);
+    vfs_close(reader);
+}
