@@ -91,7 +91,8 @@ static void states_tick(struct states *states, uint64_t ticks)
 static void reset(struct checker *checker)
 {
     checker->states.count = 1;
-    checker->states.models[0] = (struct model){ .host_count = (int16_t)checker->driver->host_count };
+    checker->states.models[0] =
+        (struct model){ .host_count = (int16_t)checker->driver->host_count };
 }
 
 /* *likely: the outcome if nothing was stored in the background. */
@@ -251,8 +252,7 @@ static void draw_shape(struct checker *checker)
         [FILES_OPEN] = 24,  [FILES_STAT] = 6,       [FILES_CHMOD] = 3,  [FILES_RENAME] = 4,
         [FILES_UNLINK] = 2, [FILES_CAT] = 10,       [FILES_SLEEP] = 1,  [FILES_READ] = 90,
         [FILES_WRITE] = 90, [FILES_FTRUNCATE] = 15, [FILES_FSTAT] = 25, [FILES_FSYNC] = 10,
-        [FILES_LOCK] = 100, [FILES_CLOSE_DUP] = 5,  [FILES_CLOSE] = 40,
-        [FILES_TRUNCATE] = 2,
+        [FILES_LOCK] = 100, [FILES_CLOSE_DUP] = 5,  [FILES_CLOSE] = 40, [FILES_TRUNCATE] = 2,
     };
     static const int units[] = { 1, 700, 700, FILES_UNIT_BYTES_MAX };
     for (int call = 0; call < FILES_CALLS; call++) {

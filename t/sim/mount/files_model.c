@@ -303,7 +303,8 @@ static void publish(struct place at, int count, struct text next, enum model_new
         take_news(there, news, &next);
     }
     bool ends_with_append = at.copy->changes[count - 1].verb == CHANGE_APPEND;
-    at.file->is_log = news == NEWS_APPENDED || ((ends_with_append || news == NEWS_NONE) && either(at));
+    at.file->is_log =
+        news == NEWS_APPENDED || ((ends_with_append || news == NEWS_NONE) && either(at));
     at.file->stored = next;
     at.file->is_stored = true;
     at.copy->has_old_record = false;
@@ -328,7 +329,8 @@ static void refuse(struct place at, int first)
     for (int i = 0; i < first; i++) {
         at.model->descriptors[lost.changes[i].descriptor].view = VIEW_REFUSED;
     }
-    for (const struct model_change *it = lost.changes + first; it < lost.changes + lost.count; it++) {
+    for (const struct model_change *it = lost.changes + first; it < lost.changes + lost.count;
+         it++) {
         if (it->verb == CHANGE_APPEND && !is_removed) {
             at.copy->changes[at.copy->count++] = *it;
         } else if (it->verb != CHANGE_EMPTY || !is_removed) {
@@ -666,8 +668,9 @@ static bool empty_file(struct place at, struct model_descriptor *fd)
         fd->is_truncating = fd->has_truncated = true;
         fd->is_overtaken = false;
     }
-    return add_change(at, (struct model_change){ .verb = CHANGE_EMPTY,
-                                                 .descriptor = (int8_t)(fd ? number_of(at, fd) : -1) });
+    return add_change(at,
+                      (struct model_change){ .verb = CHANGE_EMPTY,
+                                             .descriptor = (int8_t)(fd ? number_of(at, fd) : -1) });
 }
 
 static void report_refusal(struct place at, struct model_descriptor *fd, struct model_outcome *out)
@@ -723,7 +726,9 @@ static bool call_change(struct place at, struct model_descriptor *fd, const stru
         }
     }
     struct model_change change = {
-        .verb = (int8_t)(is_append ? CHANGE_APPEND : is_write ? CHANGE_WRITE : CHANGE_RESIZE),
+        .verb = (int8_t)(is_append  ? CHANGE_APPEND
+                         : is_write ? CHANGE_WRITE
+                                    : CHANGE_RESIZE),
         .descriptor = (int8_t)step->descriptor,
         .offset = (uint8_t)(is_append ? 0 : step->offset),
         .count = (uint8_t)step->count,
@@ -741,7 +746,8 @@ static bool call_change(struct place at, struct model_descriptor *fd, const stru
         expect_text(out, working_copy(at), MODEL_ANY);
     }
     /* The write itself may find the conflict. */
-    if ((is_write && (fd->flags & O_DSYNC)) || change.is_mapped || (is_diverged(at) && either(at))) {
+    if ((is_write && (fd->flags & O_DSYNC)) || change.is_mapped ||
+        (is_diverged(at) && either(at))) {
         store(at);
         report_refusal(at, fd, out);
     }
@@ -777,7 +783,8 @@ static void bring_up_to_date(struct place at, struct model_descriptor *fd)
     {
         if (each->view == VIEW_OLD && !at.file->has_name) {
             bool is_last = text_equals(&each->text, &at.file->stored) && at.copy->count == 0;
-            each->view = (int8_t)(is_last && at.copy->news == NEWS_REMOVED ? VIEW_OLD : VIEW_UNKNOWN);
+            each->view =
+                (int8_t)(is_last && at.copy->news == NEWS_REMOVED ? VIEW_OLD : VIEW_UNKNOWN);
         } else if (each->view == VIEW_OLD && each != fd && is_back && either(at)) {
             follow_again(each);
         }
@@ -804,8 +811,9 @@ static bool call_lock(struct place at, struct model_descriptor *fd, const struct
         fd->lock = 0;
         return was_locked;
     }
-    if (lock == fd->lock || (step->is_fcntl && (find_sibling(at, step->descriptor) ||
-                                                access == (lock == LOCK_EX ? O_RDONLY : O_WRONLY)))) {
+    if (lock == fd->lock ||
+        (step->is_fcntl && (find_sibling(at, step->descriptor) ||
+                            access == (lock == LOCK_EX ? O_RDONLY : O_WRONLY)))) {
         return false;
     }
     may_store(at);

@@ -236,7 +236,8 @@ static int flags_of(const struct held_file *file)
 /* A leader's slots are its descriptors from 3 on. */
 enum { OUTPUT_FD = 1, FIRST_FD = 3 };
 
-int sharers_find_writable(pid_t thread, int last_fd, dev_t device, const struct shown_numbers *shown)
+int sharers_find_writable(pid_t thread, int last_fd, dev_t device,
+                          const struct shown_numbers *shown)
 {
     const struct vfs_process *leader = find_leader(thread);
     if (leader && OUTPUT_FD <= last_fd && vfs_file_is_writable(leader->output, shown)) {

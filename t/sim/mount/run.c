@@ -275,12 +275,11 @@ static void add_machine(struct run *run)
     snprintf(machine->name, sizeof machine->name, "host%c", 'A' + number);
     snprintf(machine->source, sizeof machine->source, "%s%s%s", world->endpoints,
              run->prefix[0] ? "/" : "", run->prefix);
-    snprintf(
-        machine->options, sizeof machine->options, "timeout=%ums,%s%s%s%s%s", run->timeout_ms,
-        run->is_scripted || random_one_in(&run->shape, run->checks_locks ? 3 : 8) ? "noac" : "ac",
-        run->writes_back ? ",writeback" : "",
-        run->defers_unlinks ? ",defer_unlink" : "", run->hard_hosts >> number & 1 ? ",hard" : "",
-        run->has_keepers ? ",recover" : "");
+    snprintf(machine->options, sizeof machine->options, "timeout=%ums,%s%s%s%s%s", run->timeout_ms,
+             run->is_scripted || random_one_in(&run->shape, run->checks_locks ? 3 : 8) ? "noac"
+                                                                                       : "ac",
+             run->writes_back ? ",writeback" : "", run->defers_unlinks ? ",defer_unlink" : "",
+             run->hard_hosts >> number & 1 ? ",hard" : "", run->has_keepers ? ",recover" : "");
     machine->is_soft = run->is_soft;
     machine->is_linux_6_1 = run->is_linux_6_1;
     machine->jiffy_us = jiffies_us[random_below(&run->shape, 3)];

@@ -419,7 +419,8 @@ bool stamps_check_pending(struct site *site)
         struct stamp *stamp = container_of(link, struct stamp, in_pending);
         const struct handle *handle = stamp->handle;
         enum site_rule rule = handle->descriptors > 0 ? RULE_AGE : RULE_KEPT;
-        uint64_t from_us = stamp->accepted_us > site->quiet_us ? stamp->accepted_us : site->quiet_us;
+        uint64_t from_us =
+            stamp->accepted_us > site->quiet_us ? stamp->accepted_us : site->quiet_us;
         if (stamp->is_stored || stamp->is_saved || stamp->is_replaced || stamp->is_over_quota ||
             life_has_ended(handle->life)) {
             list_remove(link);
