@@ -234,7 +234,7 @@ static struct files_step draw_step(struct checker *checker)
 static void offer(struct checker *checker, struct sequence *sequence, struct files_step step)
 {
     static const char letters[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789";
-    struct model_outcome likely;
+    struct model_outcome likely = { 0 };
     step.unit_bytes = checker->unit_bytes;
     step.is_fcntl = checker->is_fcntl;
     step.letter = letters[checker->writes]; /* each write has its own */
