@@ -29,12 +29,26 @@ srand $seed;
 note "SEED=$seed";
 my $cluster = start_cluster(nodes => 1);
 my $folder = tempdir(CLEANUP => 1);
+my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=30s');
+my ($top, $count);
+
+# Only without users does a delete remove the file's list of attributes.
+{
+    my (undef, @ids) = tell_story('echo 1 >a; x a 1', 'x a 2; rm a');
+    as('bob', 'undo', shift @ids);
+    is((attempt('undo', @ids))[0], 4, 'a list that another author has restored is a conflict');
+    like((attempt('undo', '--overwrite-conflicts', @ids))[2], qr/undo the file's key/, 'which cannot be overwritten');
+    cairn('undo', "$top/a", '--to', "$ids[-1]~");
+    is(xattr($mount->path("$top/a"), 'user.a'), 1, 'but the advice works');
+    end_round('');
+}
+$mount->unmount;
+
 cairn(qw(user add root --admin --keep-open --save), "$folder/root");
 $ENV{CAIRN_TOKEN_FILE} = "$folder/root";
 cairn(qw(user add ann --read t/ --write t/ --save), "$folder/ann");
 my @undoer = $seed % 2 ? ('--token-file', "$folder/ann") : ();
-my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => "timeout=30s,credentials=$folder/root");
-my ($top, $count);
+$mount = Cairn::Mount->new(source => $cluster->endpoints, options => "timeout=30s,credentials=$folder/root");
 
 sub side { return $mount->path("$top/" . pick(qw(in out))); }
 sub directory { return side() . pick(qw(/d /e /d/d)); }
@@ -173,10 +187,8 @@ for my $story (
 {
     my (undef, @ids) = tell_story('echo 1 >a; x a 1', 'x a 2; rm a');
     as('bob', 'undo', shift @ids);
-    is((attempt('undo', @ids))[0], 4, 'a list that another author has restored is a conflict');
-    like((attempt('undo', '--overwrite-conflicts', @ids))[2], qr/undo the file's key/, 'which cannot be overwritten');
-    cairn('undo', "$top/a", '--to', "$ids[-1]~");
-    is(xattr($mount->path("$top/a"), 'user.a'), 1, 'but the advice works');
+    undo(@ids);
+    is(xattr($mount->path("$top/a"), 'user.a'), 1, 'with users, a file returns with its list, whose change can be undone');
     end_round('');
 }
 
