@@ -69,6 +69,7 @@ for my $kept ('snapshot', 'rule') {
 
     my ($list) = prepare('echo text > a; setfattr -n user.a -v secret a');
     shell('rm a');
+    cairn('txn', { input => "delete $list\n" });    # frees the number, as the sweep does
     take($list, '');
     undo();
     is(shell('a a') . cairn('get', $list), 'secret', "$kept: a taken attribute list is left alone");
