@@ -69,7 +69,7 @@ my @cases = (
     [ 'a new value in SQL', $REWRITTEN, sub { sql("UPDATE t SET value = 'new' WHERE key = '$_[0]'") } ],
     [ 'an import', $REWRITTEN, sub { cairn('import', '-', { input => qq({"key":"$_[0]","value":"new","mode":"0600"}\n) }) } ],
     [ 'a program that copies the attributes', $REWRITTEN, sub { stamps($cluster, '', 'copy', $_[0]) } ],
-    [ 'a put and its undo', counters(7, 72), sub { cairn('put', $_[0], 'new'); cairn(qw(undo --last), $_[0]) } ],
+    [ 'a put and its undo', counters(7, 72) | UNFINISHED, sub { cairn('put', $_[0], 'new'); cairn(qw(undo --last), $_[0]) } ],
 );
 for my $number (keys @cases) {
     my ($name, $expected, $change) = @{ $cases[$number] };

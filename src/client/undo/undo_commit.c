@@ -12,6 +12,7 @@
 #include "base/reference.h"
 #include "client/files/names.h"
 #include "client/files/record_move.h"
+#include "client/files/record_stamp.h"
 #include "client/undo/undo_private.h"
 
 enum {
@@ -180,6 +181,9 @@ static struct cairn_request write_of(const struct undo_record *record,
     write.verb = record->plan->write == UNDO_SETATTR ? CAIRN_SETATTR : CAIRN_PUT;
     write.attributes = undo_attributes(record, &record->plan->restored->meta);
     write.id = id_to_keep(record);
+    if (write.verb == CAIRN_PUT) {
+        record_stamp_keep_mark(&write.attributes); /* half a file stays unfinished */
+    }
     if (record->plan->write == UNDO_SETATTR && !(write.attributes.mask & CAIRN_ATTR_EXPIRES) &&
         (record->current.meta.attributes.mask & CAIRN_ATTR_EXPIRES)) {
         write.attributes.mask |= CAIRN_ATTR_EXPIRES; /* 0 removes the expiry */
