@@ -382,8 +382,9 @@ static enum meta_change change_to_store(const struct data *data)
     if (data->changes.kind == DATA_APPENDED || data_is_blank(data)) {
         return META_APPENDED;
     }
-    bool is_rewrite = data->changes.kind == DATA_REPLACED || data_size(data) < data->base.size ||
-                      description_has_overwritten(data, data->base.size);
+    bool is_rewrite =
+        data->changes.kind == DATA_REPLACED || data_size(data) < data->base.size ||
+        (data_size(data) > data->base.size && description_has_overwritten(data, data->base.size));
     return is_rewrite ? META_REWRITTEN : META_EDITED;
 }
 

@@ -29,7 +29,8 @@ enum { SCRIPT_FD_MAX = 9, SHELL_FD_MAX = 15 };
 
 static bool is_making(const struct description *description)
 {
-    return description->is_maker && !description->is_flushed;
+    return description->is_maker && !description->is_flushed &&
+           description->writing != WRITING_POSTPONED;
 }
 
 /* O_EXCL stores the empty file before it has a description. */

@@ -14,7 +14,11 @@
  * O5  Writes through one description that leave no byte of the stored file are a rewrite, also
  *     without a truncation. Go's build cache and others write so, to let concurrent writers agree.
  *     Appends do not count, and neither do mapped pages, which have bytes that nobody has written.
- *     */
+ *     If they keep the size and meet no conflict, they are stored as an edit. That is how programs
+ *     update a counter or a status record, whose readers must not stay behind.
+ * O6  A slow rewrite does not continue in another client's rewrite, or the two would mix. That needs
+ *     a rule because an fstat, as by stdio, loads the other version before a commit can meet it.
+ */
 #include "description.h"
 
 #include <errno.h>
@@ -276,6 +280,24 @@ void description_refuse_editors(struct data *data)
         if (description_can_write(at) && !at->is_append && !at->has_locked &&
             at->writing != WRITING_POSTPONED && at->old_handle != 0) {
             description_handle(at, FD_CHANGES_DROPPED);
+        }
+    }
+}
+
+/* O6. One that has not begun truncates again at its first write, unless it can have read the file. */
+void description_overtake_rewrites(struct data *data)
+{
+    LIST_FOR(link, &data->descriptions)
+    {
+        struct description *at = DESCRIPTION(link);
+        if (at->writing != WRITING_REPLACEMENT || !at->is_maker || at->is_append ||
+            at->has_locked) {
+            continue;
+        }
+        if (!at->is_untouched) {
+            description_handle(at, FD_CHANGES_DROPPED);
+        } else if (!description_can_read(at)) {
+            description_handle(at, FD_TRUNCATION_POSTPONED);
         }
     }
 }

@@ -22,6 +22,7 @@ struct description {
     enum description_custody custody;
     enum description_memory_use memory_use;
     bool is_replacing; /* its truncation is not stored yet, so its writes fill a replacement */
+    bool is_untouched; /* it has truncated the file, and not changed it since */
     bool is_flushed;   /* since its last write, by a close that may have been the last */
     bool is_maker;     /* it has created or truncated the file, and not synced or unlocked it */
     bool is_stale;     /* its changes were dropped */
@@ -34,7 +35,7 @@ struct description {
     uint64_t opened_us;     /* monotonic */
     uint64_t pins_until_us; /* its latest write may pin the size until then (P10) */
     struct ranges written;  /* by its unstored edits, as far as they can make a rewrite */
-    struct locker *locker; /* belongs to ops/file_lock.c; NULL until its first lock request */
+    struct locker *locker;  /* belongs to ops/file_lock.c; NULL until its first lock request */
     /* pages.c, P7: the pages of its knode that are not of a former version; NULL: all. */
     struct ranges *new_pages;
     bool has_pages; /* pages.c, P11: its knode has got some since the open */
@@ -123,6 +124,8 @@ void description_note_dropped(struct data *data, bool with_appends);
 /* Another client has rewritten the file since a crash took its bytes. The writers from before then
  * get ESTALE, as their edits would have, unless they append, lock, or begin with a truncation. */
 void description_refuse_editors(struct data *data);
+/* The data is about to take other bytes, with which another client has rewritten the file. */
+void description_overtake_rewrites(struct data *data);
 bool description_has_appender(const struct data *data);
 /* Whether a description has made one of the unstored changes. */
 bool description_has_changer(const struct data *data);

@@ -212,8 +212,11 @@ static void move_description(struct description *self, enum description_event ev
         self->is_maker = event == FD_CREATED;
         break;
     case FD_TRUNCATED:
-        self->is_replacing = self->is_maker = true;
+        self->is_replacing = self->is_maker = self->is_untouched = true;
         self->is_stale = self->is_flushed = false;
+        break;
+    case FD_CHANGE_BEGUN:
+        self->is_untouched = false;
         break;
     case FD_TRUNCATION_POSTPONED:
     case FD_REPLACEMENT_ENDED:

@@ -162,8 +162,11 @@ void data_adopt(struct data *data)
         data_handle(data, ON_OVERWRITTEN);
         pages_note_foreign_version(data, task->is_extension ? seen_size(data) : 0);
     }
-    if (had_bytes && data->readers > 0 && data->writers == 0 && !task->is_extension &&
-        meta_change_since(&data->origin, meta) == META_REWRITTEN) {
+    bool is_rewritten = had_bytes && meta_change_since(&data->origin, meta) == META_REWRITTEN;
+    if (is_rewritten && !has_same_bytes && meta->size > 0) {
+        description_overtake_rewrites(data);
+    }
+    if (is_rewritten && data->readers > 0 && data->writers == 0 && !task->is_extension) {
         leave_readers(data);
     }
     buffer_move(&data->buffer, &task->other);

@@ -174,6 +174,7 @@ static void restore_state(struct description *description, const struct handle_r
     }
     if (marks & MARK_TRUNCATED) {
         description_handle(description, FD_TRUNCATED);
+        description_handle(description, FD_CHANGE_BEGUN); /* it may have written since */
     }
     if (marks & MARK_POSTPONED) {
         description_handle(description, FD_TRUNCATION_POSTPONED);

@@ -147,6 +147,29 @@ def overtaken_begins_again(m, n):
     return kept, get(n + "/f")
 
 
+def slow_rewrite(m, n, first_part):
+    """Its beginning is stored by the mount's timer. It then calls fstat, as stdio does."""
+    put(m + "/f", b"old")
+    fd = os.open(m + "/f", TRUNCATE)
+    if first_part:
+        os.write(fd, first_part)
+    while get(n + "/f") != first_part:
+        time.sleep(0.1)
+    put(n + "/f", b"a longer report")
+    os.fstat(fd)
+    written = attempt(os.write, fd, b"short")
+    attempt(os.close, fd)
+    return written, get(n + "/f")
+
+
+def slow_and_silent(m, n):
+    return slow_rewrite(m, n, b"")
+
+
+def slow_in_parts(m, n):
+    return slow_rewrite(m, n, b"one;")
+
+
 def rerun(m, n):
     put(m + "/f", b"old")
     writer = start_rewrite(m + "/f", b"first run")
@@ -300,6 +323,15 @@ def whole_old_file(m, n):
 def whole_large_file(m, n):
     old = os.urandom(9 * MIB)
     return both_write(m, n, old, b"1" * 9 * MIB, old[:5 * MIB] + b"2" * 4 * MIB)
+
+
+def counter(m, n):
+    put(m + "/f", b"0001")
+    reader = os.open(n + "/f", os.O_RDONLY)
+    before = os.pread(reader, 9, 0)
+    write_at(m + "/f", os.O_WRONLY, b"0002")
+    os.fstat(reader)
+    return before, os.pread(reader, 9, 0)
 
 
 def part_of_file(m, n):

@@ -283,8 +283,28 @@ static void drop_changes(struct place at, int count)
     copy->ticks = copy->count > 0 ? copy->ticks : 0;
 }
 
+/* Rule 7: a slow rewrite does not continue in another host's. It may have ended with a sync. */
+static void overtake_rewrites(struct place at)
+{
+    FOR_OPEN(at)
+    {
+        if (!each->has_truncated || each->is_truncating || (each->flags & O_APPEND) ||
+            each->has_locked || !(each->has_written || !can_read_and_write(each)) || !either(at)) {
+            continue;
+        }
+        if (each->has_written) {
+            each->view = VIEW_REFUSED;
+        } else {
+            each->is_overtaken = true;
+        }
+    }
+}
+
 static void take_stored_version(struct place at)
 {
+    if (at.copy->news == NEWS_REWRITTEN && text_size(&at.file->stored) > 0) {
+        overtake_rewrites(at);
+    }
     if (at.copy->news != NEWS_REMOVED) {
         at.copy->base = at.file->stored;
         at.copy->news = NEWS_NONE;
@@ -394,8 +414,12 @@ static enum model_news classify(struct place at, int count, const struct text *n
         bool is_log = count_verb(at, CHANGE_APPEND, 0, count) == count - 1;
         return is_log && either(at) ? NEWS_APPENDED : NEWS_REWRITTEN;
     }
-    if (text_size(next) < size || (size > 0 && covers(at, count, size) && are_plain_writes(at))) {
+    bool is_whole = size > 0 && covers(at, count, size) && are_plain_writes(at);
+    if (text_size(next) < size || (is_whole && text_size(next) > size)) {
         return NEWS_REWRITTEN;
+    }
+    if (is_whole && at.copy->news == NEWS_NONE) {
+        return NEWS_EDITED; /* readers follow an update in place */
     }
     if (text_begins_with(next, &at.file->stored, size) && either(at)) {
         return NEWS_APPENDED;
@@ -412,7 +436,7 @@ static void store_edits(struct place at, int count)
     /* Rule 7. Appended lines must not be erased, and neither may bytes of the base come back. */
     int size = text_size(&at.file->stored);
     bool may_win = copy->news != NEWS_APPENDED && covers(at, count, size);
-    bool must_win = copy->news == NEWS_REWRITTEN && are_plain_writes(at) &&
+    bool must_win = copy->news != NEWS_APPENDED && are_plain_writes(at) &&
                     covers(at, count, larger(size, text_size(&copy->base)));
     if (copy->news == NEWS_NONE) {
         publish(at, count, ours, classify(at, count, &ours));
@@ -666,7 +690,7 @@ static bool empty_file(struct place at, struct model_descriptor *fd)
     }
     if (fd) {
         fd->is_truncating = fd->has_truncated = true;
-        fd->is_overtaken = false;
+        fd->is_overtaken = fd->has_written = false;
     }
     return add_change(at,
                       (struct model_change){ .verb = CHANGE_EMPTY,
@@ -740,6 +764,7 @@ static bool call_change(struct place at, struct model_descriptor *fd, const stru
     if (!add_change(at, change)) {
         return false;
     }
+    fd->has_written = true;
     /* The position begins at the kernel's size, which only a lock is sure to correct. */
     if (is_append && is_current(at, fd) && !has_two_creators(at) &&
         (fd->lock || !at.model->may_have_old_size[at.host])) {

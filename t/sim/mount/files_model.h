@@ -72,6 +72,7 @@ struct model_descriptor {
     uint8_t sure_size;  /* with news: the size before them */
     bool has_locked;    /* ever */
     bool has_truncated; /* ever */
+    bool has_written;   /* since its last truncation */
     bool is_truncating; /* it has emptied the file, and that is not stored */
     bool is_overtaken;  /* that truncation has given way to another host's rewrite */
     bool owes_error;    /* its changes were refused, and no call has said so yet */
