@@ -27,6 +27,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "fuse/inode/meta.h"
 #include "fuse/keeper/ledger.h"
 #include "fuse/sys/sharers.h"
 #include "pages.h"
@@ -151,13 +152,21 @@ void description_end_truncation(struct data *data, bool is_refused)
     }
 }
 
-/* Whether its truncation was stored before its first write, and the file is still empty. */
+/* Whether its truncation was stored before its first write, and the working copy is still empty. An
+ * outdated copy would be loaded first, which only another client's appends or edits need (O6). */
 static bool begins_late(const struct description *description)
 {
     const struct data *data = description->data;
-    return description->writing == WRITING_REPLACEMENT && description->is_maker &&
-           !description->has_locked && data->changes.kind == DATA_CLEAN && data_is_ready(data) &&
-           data_size(data) == 0 && data->inode->meta.size == 0;
+    if (description->writing != WRITING_REPLACEMENT || !description->is_maker ||
+        description->has_locked || data->changes.kind != DATA_CLEAN || data_size(data) > 0) {
+        return false;
+    }
+    if (data_is_ready(data) && data->inode->meta.size == 0) {
+        return true;
+    }
+    enum meta_change change = meta_change_since(&data->origin, &data->inode->meta);
+    return description->is_untouched && !description_can_read(description) &&
+           (change == META_SAME || change == META_REWRITTEN);
 }
 
 /* Of two hosts' rewrites, one must stay whole. An appender's lines follow the other host's. */

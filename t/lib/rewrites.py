@@ -147,7 +147,7 @@ def overtaken_begins_again(m, n):
     return kept, get(n + "/f")
 
 
-def slow_rewrite(m, n, first_part):
+def slow_rewrite(m, n, first_part, look=os.fstat):
     """Its beginning is stored by the mount's timer. It then calls fstat, as stdio does."""
     put(m + "/f", b"old")
     fd = os.open(m + "/f", TRUNCATE)
@@ -156,7 +156,7 @@ def slow_rewrite(m, n, first_part):
     while get(n + "/f") != first_part:
         time.sleep(0.1)
     put(n + "/f", b"a longer report")
-    os.fstat(fd)
+    look(fd)
     written = attempt(os.write, fd, b"short")
     attempt(os.close, fd)
     return written, get(n + "/f")
@@ -164,6 +164,10 @@ def slow_rewrite(m, n, first_part):
 
 def slow_and_silent(m, n):
     return slow_rewrite(m, n, b"")
+
+
+def slow_and_read(m, n):
+    return slow_rewrite(m, n, b"", lambda fd: get(m + "/f"))
 
 
 def slow_in_parts(m, n):

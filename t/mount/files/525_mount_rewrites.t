@@ -24,6 +24,7 @@ my @cases    = (
     [ idle_and_moved        => 'also if the file is then renamed', $precious ],
     [ overtaken_begins_again => 'and begins again at a write', "(b'precious', b'late')" ],
     [ slow_and_silent       => 'so does one that was stored early', "(5, b'short')" ],
+    [ slow_and_read         => 'also if its host has read the other version', "(5, b'short')" ],
     [ slow_in_parts         => "a slow rewrite does not continue in another host's", "('ESTALE', b'a longer report')" ],
     [ idle_and_edited       => "it gets ESTALE after another host's edit", qq{("'ESTALE'", b'Old', b'Old')} ],
     [ idle_and_unchanged    => 'new names and attributes do not matter', "('None', b'', b'')" ],
