@@ -51,6 +51,7 @@ static void job_enter(struct fiber *fiber)
     }
     vfs_exit(&job->process);
     job->has_ended = true;
+    job->family->is_daemon |= job->process.pid == job->family->first_pid;
     fiber_wake_all(&job->waiters);
 }
 
@@ -91,6 +92,7 @@ struct job *job_start(struct host *host, struct area *area, job_main main)
     struct family *family = site_alloc(site, sizeof *family);
     *family = (struct family){ .area = area, .life = host->life, .began_us = site_now_us(site) };
     struct job *job = job_new(site, family, main, NULL);
+    family->first_pid = job->process.pid;
     vfs_attach(&job->process, host->life->vfs);
     return job;
 }

@@ -286,7 +286,6 @@ static bool use_lock_file(struct job *job)
         return false;
     }
     if (area->uses_flock && one_in(job, 8)) { /* a daemon, which outlives the process that locked */
-        job->family->is_daemon = true;
         job_detach(job_fork(job, use_files, NULL));
         return true;
     }

@@ -221,9 +221,10 @@ struct family {
     uint64_t began_us;
     uint64_t locked_us;  /* when it first asked for a lock; 0: it has not */
     struct owner *guard; /* whose locks protect its reads and writes, or NULL */
-    bool is_daemon;      /* the process that locked has left the work to an orphan */
-    bool uses_ofd;       /* F_OFD_SETLK in place of F_SETLK */
-    bool has_failed;     /* a call has failed since its last pause */
+    pid_t first_pid;
+    bool is_daemon;  /* its first process has exited, so the others are orphans */
+    bool uses_ofd;   /* F_OFD_SETLK in place of F_SETLK */
+    bool has_failed; /* a call has failed since its last pause */
 };
 
 /* A thread. */
