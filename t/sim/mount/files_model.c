@@ -345,6 +345,8 @@ static void refuse(struct place at, int first)
 {
     struct model_copy lost = *at.copy;
     bool is_removed = lost.news == NEWS_REMOVED;
+    struct text seen = working_copy(at);
+    at.model->may_have_old_size[at.host] |= text_size(&seen) > text_size(&at.file->stored);
     drop_changes(at, lost.count);
     for (int i = 0; i < first; i++) {
         at.model->descriptors[lost.changes[i].descriptor].view = VIEW_REFUSED;

@@ -82,7 +82,7 @@ struct model_descriptor {
 /* Zeroed but for the first member, it is an empty directory. */
 struct model {
     int16_t host_count;
-    bool may_have_old_size[FILES_HOSTS]; /* in its kernel: another host has shortened a file */
+    bool may_have_old_size[FILES_HOSTS]; /* in its kernel: a file has shrunk without its call */
     struct model_file files[MODEL_FILES];
     struct model_descriptor descriptors[FILES_DESCRIPTORS];
 };
