@@ -531,8 +531,12 @@ static void follow(struct locate *locate)
         .ancestors = locate->ancestors,
         .ancestor_count = locate->ancestor_count,
     };
-    int status =
-        cairn_submit(locate->mount->cairn, &request, followed, locate, &locate->request_id);
+    /* Only a primary serves notes. A mount that reads stale data assumes a put over a plain key. */
+    int status = may_be_successor(locate) ? CAIRN_NOT_FOUND : CAIRN_UNAVAILABLE;
+    if (locate->mount->outage.began_us == 0) {
+        status =
+            cairn_submit(locate->mount->cairn, &request, followed, locate, &locate->request_id);
+    }
     if (status != 0) {
         followed(locate, &(struct cairn_result){ .status = status });
     }

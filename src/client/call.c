@@ -949,7 +949,8 @@ static void operation_route(struct core *core, struct operation *operation)
         return;
     }
     if (core->reads_stale && operation->consistency == CAIRN_LINEARIZABLE &&
-        (operation->verb == CAIRN_GET || operation->verb == CAIRN_GET_META)) {
+        (operation->verb == CAIRN_GET || operation->verb == CAIRN_GET_META) &&
+        operation->space != CAIRN__V1__SPACE__NOTES) {
         operation->consistency = CAIRN_STALE;
     }
     if (core->keep && operation->number && !operation_passes_cache(core, operation)) {
