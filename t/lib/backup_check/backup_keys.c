@@ -119,6 +119,16 @@ static int collect(const struct cairn_entry *entry)
     return 0;
 }
 
+/* In a cluster with users, only a transaction's delete removes a list of attributes. */
+static int free_number(const struct cairn_request *delete)
+{
+    const struct cairn_transaction transaction = { .writes = delete, .write_count = 1 };
+    struct cairn_outcome outcome;
+    int status = cairn_transact(cairn, &transaction, &outcome);
+    cairn_outcome_free(&outcome);
+    return status;
+}
+
 static int wipe(void)
 {
     int status = scan_all(collect);
@@ -128,6 +138,9 @@ static int wipe(void)
         struct cairn_result *results = mem_zalloc((count + 1) * sizeof *results);
         (void)cairn_call_many(cairn, requests, count, results);
         for (size_t j = 0; j < count; j++) {
+            if (strstr(requests[j].key, ".cairn-xattrs/") != NULL) {
+                results[j].status = free_number(&requests[j]);
+            }
             status = status || results[j].status == CAIRN_NOT_FOUND ? status : results[j].status;
             cairn_result_free(&results[j]);
             mem_free((void *)requests[j].key);
