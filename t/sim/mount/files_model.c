@@ -334,6 +334,7 @@ static void publish(struct place at, int count, struct text next, enum model_new
     FOR_OPEN(at)
     {
         each->is_truncating &= count_verb(at, CHANGE_EMPTY, 0, at.copy->count) > 0;
+        each->has_cut_append &= at.copy->count > 0;
     }
 }
 
@@ -364,7 +365,8 @@ static void refuse(struct place at, int first)
     at.copy->has_lost_bytes = true;
     FOR_OPEN(at)
     {
-        bool may_lose = !(each->flags & O_APPEND) || is_removed || each->is_truncating;
+        bool may_lose =
+            !(each->flags & O_APPEND) || is_removed || each->is_truncating || each->has_cut_append;
         if (each->owes_error || (can_write(each) && may_lose)) {
             each->view = VIEW_REFUSED;
         } else if (each->view == VIEW_SHARED) {
@@ -683,9 +685,21 @@ static bool add_change(struct place at, struct model_change change)
     return has_room(at);
 }
 
+/* A local truncation may remove unstored lines. If it is refused, their writers have lost them. */
+static void cut_appends(struct place at)
+{
+    for (const struct model_change *it = at.copy->changes; it < at.copy->changes + at.copy->count;
+         it++) {
+        if (it->verb == CHANGE_APPEND) {
+            at.model->descriptors[it->descriptor].has_cut_append = true;
+        }
+    }
+}
+
 /* Rule 6: it removes all that any host has stored by now. `fd` is NULL for truncate(2). */
 static bool empty_file(struct place at, struct model_descriptor *fd)
 {
+    cut_appends(at);
     if (at.copy->news != NEWS_NONE) {
         drop_changes(at, at.copy->count);
         take_stored_version(at);
@@ -763,6 +777,9 @@ static bool call_change(struct place at, struct model_descriptor *fd, const stru
         .is_mapped = step->way == FILES_MMAP,
         .is_range_locked = step->is_fcntl && fd->lock,
     };
+    if (!is_write) {
+        cut_appends(at);
+    }
     if (!add_change(at, change)) {
         return false;
     }

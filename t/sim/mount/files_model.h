@@ -67,16 +67,17 @@ struct model_descriptor {
     struct text text;
     int32_t flags;
     int8_t view, file;
-    int8_t lock;        /* 0, LOCK_SH or LOCK_EX */
-    uint8_t news;       /* since its last open, fstat or lock */
-    uint8_t sure_size;  /* with news: the size before them */
-    bool has_locked;    /* ever */
-    bool has_truncated; /* ever */
-    bool has_written;   /* since its last truncation */
-    bool is_truncating; /* it has emptied the file, and that is not stored */
-    bool is_overtaken;  /* that truncation has given way to another host's rewrite */
-    bool owes_error;    /* its changes were refused, and no call has said so yet */
-    bool knows_removal; /* it has taken a lock since its file lost its name */
+    int8_t lock;         /* 0, LOCK_SH or LOCK_EX */
+    uint8_t news;        /* since its last open, fstat or lock */
+    uint8_t sure_size;   /* with news: the size before them */
+    bool has_locked;     /* ever */
+    bool has_truncated;  /* ever */
+    bool has_written;    /* since its last truncation */
+    bool is_truncating;  /* it has emptied the file, and that is not stored */
+    bool is_overtaken;   /* that truncation has given way to another host's rewrite */
+    bool has_cut_append; /* an unstored truncation has removed its unstored lines */
+    bool owes_error;     /* its changes were refused, and no call has said so yet */
+    bool knows_removal;  /* it has taken a lock since its file lost its name */
 };
 
 /* Zeroed but for the first member, it is an empty directory. */
