@@ -125,6 +125,7 @@ static void end_entry(struct backlog *self, struct entry *entry)
     self->progress_us = clock_now_us();
     if (--data->closes == 0) {
         count_bytes(data, 0);
+        data->retry_us = data->failures > 0 ? data->retry_us : 0; /* B3 forces only closed files */
     }
     if (data->closes == 0 && data_is_dirty(data)) {
         background_note_change(data); /* of another writer */
