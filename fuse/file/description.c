@@ -240,7 +240,7 @@ int description_write_error(const struct description *description)
 {
     bool is_expelled =
         description_lock_is_lost(description) || description->data->inode->writers.is_expelled;
-    return is_expelled ? EIO : description->is_stale ? ESTALE : 0;
+    return is_expelled ? EIO : description->is_stale || description->is_overtaken ? ESTALE : 0;
 }
 
 bool description_may_store(const struct description *description)
@@ -304,7 +304,7 @@ void description_overtake_rewrites(struct data *data)
             continue;
         }
         if (!at->is_untouched) {
-            description_handle(at, FD_CHANGES_DROPPED);
+            description_handle(at, FD_OVERTAKEN);
         } else if (!description_can_read(at)) {
             description_handle(at, FD_TRUNCATION_POSTPONED);
         }

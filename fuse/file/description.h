@@ -26,6 +26,7 @@ struct description {
     bool is_flushed;   /* since its last write, by a close that may have been the last */
     bool is_maker;     /* it has created or truncated the file, and not synced or unlocked it */
     bool is_stale;     /* its changes were dropped */
+    bool is_overtaken; /* another client has rewritten what it has stored of a rewrite (O6) */
     bool has_locked;   /* ever; it then counts as a writer, even if it cannot write */
     bool is_expelled;  /* it counts as having lost a lock (shm/) */
 

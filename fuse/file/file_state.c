@@ -213,7 +213,7 @@ static void move_description(struct description *self, enum description_event ev
         break;
     case FD_TRUNCATED:
         self->is_replacing = self->is_maker = self->is_untouched = true;
-        self->is_stale = self->is_flushed = false;
+        self->is_stale = self->is_overtaken = self->is_flushed = false;
         break;
     case FD_CHANGE_BEGUN:
         self->is_untouched = false;
@@ -225,6 +225,10 @@ static void move_description(struct description *self, enum description_event ev
     case FD_CHANGES_DROPPED:
     case FD_RESTARTED:
         self->is_stale = event == FD_CHANGES_DROPPED;
+        self->is_overtaken = false;
+        break;
+    case FD_OVERTAKEN:
+        self->is_overtaken = true;
         break;
     case FD_WRITTEN_BY_OPENER:
     case FD_WRITTEN_BY_OTHER:

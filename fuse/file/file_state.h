@@ -158,6 +158,7 @@ enum description_event {
     FD_GIVEN_UP, /* the opener may have no descriptor left */
     FD_FLUSHED,  /* by a close that may be the last */
     FD_FINISHED, /* by fsync, an unlock or RELEASE */
+    FD_OVERTAKEN,
     FD_CHANGES_DROPPED,
     FD_RESTARTED, /* it is about to truncate, so the dropped changes no longer matter */
     FD_LOCKED,

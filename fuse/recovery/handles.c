@@ -39,7 +39,8 @@ static unsigned marks_of(const struct description *description)
            (is_unchanged ? MARK_UNCHANGED : 0) | (use == MEMORY_EXEMPT ? MARK_EXEMPT : 0) |
            (use == MEMORY_LOCAL ? MARK_INDEX : 0) | (is_mapped ? MARK_MAPPED : 0) |
            (description->new_pages != NULL ? MARK_OLD_PAGES : 0) |
-           (description->is_stale || data->lost_error != 0 ? MARK_STALE : 0) |
+           (description->is_stale || description->is_overtaken || data->lost_error != 0 ? MARK_STALE
+                                                                                        : 0) |
            (description_has_truncated(description) ? MARK_TRUNCATED : 0) |
            (description->writing == WRITING_POSTPONED ? MARK_POSTPONED : 0) |
            (description->is_maker ? MARK_MAKER : 0) | (description->is_flushed ? MARK_FLUSHED : 0);

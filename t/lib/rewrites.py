@@ -158,7 +158,7 @@ def slow_rewrite(m, n, first_part, look=os.fstat):
     put(n + "/f", b"a longer report")
     look(fd)
     written = attempt(os.write, fd, b"short")
-    attempt(os.close, fd)
+    os.close(fd)  # it has no unstored bytes
     return written, get(n + "/f")
 
 

@@ -575,7 +575,12 @@ bool model_background(struct model *model, int event, struct model_choice *choic
     struct place at = move_to((struct place){ .model = model, .choice = choice },
                               &model->files[copy / FILES_HOSTS], copy % FILES_HOSTS);
     if (count == 0) {
-        return at.copy->count == 0 && at.copy->news != NEWS_NONE && catch_up(at);
+        bool is_behind = at.copy->count == 0 && at.copy->news != NEWS_NONE &&
+                         at.copy->news != NEWS_REMOVED && !is_in_conflict(at);
+        if (is_behind) {
+            take_stored_version(at);
+        }
+        return is_behind;
     }
     if (count > at.copy->count || !(is_due(at) || (is_diverged(at) && count == at.copy->count))) {
         return false;
