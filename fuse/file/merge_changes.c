@@ -288,10 +288,15 @@ static void decide(struct data *data, struct cairn_result *result, enum merge_fo
     enum merge_step step = merge_next_step(&facts);
     switch (step) {
     case MERGE_REPLACE:
+        data->meta = result->meta;
+        data->truncation.is_pending = false;
+        if (facts.kind !=
+            DATA_REPLACED) { /* the writes do not cover what is appended from now on */
+            data->truncation = (struct truncation){ .is_pending = true, .is_filled = true };
+            truncation_note_record(data);
+        }
         data->changes.kind = DATA_REPLACED;
         changes_cover_all(&data->changes);
-        data->truncation.is_pending = false;
-        data->meta = result->meta;
         commit_send(data);
         break;
     case MERGE_SEND:
