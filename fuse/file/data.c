@@ -267,7 +267,7 @@ void data_note_version(struct data *data)
     if (data->task == NULL) {
         data_follow_inode(data);
     }
-    if (!data_is_changed(data) && data->inode->meta.version != data->base_version) {
+    if (!data_has_own_bytes(data) && data->inode->meta.version != data->base_version) {
         data_handle(data, ON_OUTDATED);
     }
 }

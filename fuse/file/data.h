@@ -236,6 +236,13 @@ static inline bool data_is_changed(const struct data *data)
     return data != NULL && (data_is_local(data) || data_is_dirty(data));
 }
 
+/* The same for its bytes and its size. */
+static inline bool data_has_own_bytes(const struct data *data)
+{
+    return data != NULL &&
+           (data_is_local(data) || data_is_unstored(data) || data->changes.kind != DATA_CLEAN);
+}
+
 /* Whether there are changes that a newer version would be merged with, or would refuse. */
 static inline bool data_rests_on_base(const struct data *data)
 {

@@ -272,8 +272,8 @@ static void getattr_refreshed(struct op *op, int error)
         directory_found(self);
     } else if (self->description == NULL && file_is_kept_behind(inode)) {
         op_poll(op, getattr_refreshed);
-    } else if (truncation_is_behind(data) ||
-               (data != NULL && !data_is_ready(data) && has_readers(self, data))) {
+    } else if (truncation_is_behind(data) || (data != NULL && !data_is_ready(data) &&
+                                              (has_readers(self, data) || data_is_changed(data)))) {
         op_data(op, data, DATA_REFRESH, getattr_reply);
     } else {
         getattr_reply(op, 0);
@@ -303,8 +303,9 @@ void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
     bool needs_count =
         self->description == NULL && knode->inode->parent == self->op.mount->inodes.linked;
     /* A request with a description is for the size alone. */
-    bool is_known = data_is_changed(data) ? data_is_unstored(data) || self->description != NULL
-                                          : data != NULL && !needs_count && data_is_current(data);
+    bool is_known = data_has_own_bytes(data)
+                        ? data_is_unstored(data) || self->description != NULL
+                        : data != NULL && !needs_count && data_is_current(data);
     if (file_may_hide_other(data)) {
         op_data(&self->op, data, DATA_REFRESH, new_file_refreshed);
     } else if (is_known || file_is_unstored(knode->inode)) {

@@ -239,10 +239,8 @@ static void read_loaded(struct op *op, int error)
 static bool may_have_grown(const struct description *description, uint64_t offset, uint64_t end)
 {
     struct data *data = description->data;
-    bool has_own_bytes =
-        data_is_local(data) || data_is_unstored(data) || data->changes.kind != DATA_CLEAN;
-    return end > data_size(data) && description->caching != CACHING_KEPT && !has_own_bytes &&
-           !data_is_current(data) &&
+    return end > data_size(data) && description->caching != CACHING_KEPT &&
+           !data_has_own_bytes(data) && !data_is_current(data) &&
            (offset >= data_size(data) || clock_now_us() >= description->opened_us + OPEN_COVERS_US);
 }
 
