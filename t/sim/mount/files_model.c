@@ -540,6 +540,17 @@ static void may_store(struct place at)
     }
 }
 
+static bool has_other_writer(struct place at, const struct model_descriptor *fd)
+{
+    FOR_OPEN(at)
+    {
+        if (each != fd && can_write(each) && number_of(at, each) / 2 == number_of(at, fd) / 2) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Rule 2. A descriptor that has changed nothing may leave the store to those that have. A mere
  * reader must, or each cat would publish half of a rewrite. */
 static void store_for(struct place at, const struct model_descriptor *fd)
@@ -553,6 +564,7 @@ static void store_for(struct place at, const struct model_descriptor *fd)
         may_store(at);
         at.copy->ticks = at.copy->count > 0 ? DUE_TICKS : 0; /* or just after the call */
         other_host(at).copy->has_old_record = true; /* the file is no longer marked as unfinished */
+        at.copy->has_old_record |= has_other_writer(at, fd); /* then only its RELEASE clears that */
     }
 }
 
@@ -762,6 +774,7 @@ static bool call_change(struct place at, struct model_descriptor *fd, const stru
     if (fd->is_overtaken || (is_late && either(at))) {
         struct model_copy before = *at.copy;
         at.model->may_have_old_size[at.host] |= fd->is_overtaken;
+        at.copy->has_late_truncation |= fd->is_overtaken;
         if (!empty_file(at, fd)) {
             return false;
         }
@@ -791,7 +804,7 @@ static bool call_change(struct place at, struct model_descriptor *fd, const stru
     fd->has_written = true;
     /* The position begins at the kernel's size, which only a lock is sure to correct. */
     if (is_append && is_current(at, fd) && !has_two_creators(at) &&
-        (fd->lock || !at.model->may_have_old_size[at.host])) {
+        ((fd->lock && !at.copy->has_late_truncation) || !at.model->may_have_old_size[at.host])) {
         expect_text(out, working_copy(at), MODEL_ANY);
     }
     /* The write itself may find the conflict. */
@@ -873,6 +886,7 @@ static bool call_lock(struct place at, struct model_descriptor *fd, const struct
     }
     fd->lock = (int8_t)lock;
     fd->has_locked = true;
+    at.copy->has_late_truncation = false;
     change_record(at);
     bring_up_to_date(at, fd);
     return !(step->flags & LOCK_NB);
@@ -1051,6 +1065,7 @@ static bool call_rename(struct place at, int new_name, struct model_outcome *out
     }
     (at.file->is_stored ? may_store : store)(at);
     at.file->name = (int8_t)new_name;
+    at.model->may_have_old_size[!at.host] = true; /* its kernel may get a second inode */
     change_record(at);
     return !target || remove_name(move_to(at, target, at.host));
 }
