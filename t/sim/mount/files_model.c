@@ -255,7 +255,9 @@ static void take_news(struct place at, enum model_news news, const struct text *
 {
     bool may_follow = news == NEWS_REWRITTEN && has_open(at, writes_or_locks);
     at.copy->news = (uint8_t)larger(at.copy->news, news);
-    at.model->may_have_old_size[at.host] |= !next || text_size(next) < text_size(&at.file->stored);
+    bool shrinks = !next || text_size(next) < text_size(&at.file->stored);
+    at.model->may_have_old_size[at.host] |= shrinks;
+    at.copy->has_late_truncation |= shrinks;
     FOR_OPEN(at)
     {
         if (each->view == VIEW_SHARED && each->news == NEWS_NONE) {
@@ -318,6 +320,7 @@ static void publish(struct place at, int count, struct text next, enum model_new
     if (!at.file->is_stored && there.copy->count > 0) {
         drop_changes(there, 1); /* its CHANGE_CREATE */
         there.copy->is_second_creator = true;
+        at.file->mode = at.file->mode == 0644 ? 0644 : MODEL_ANY; /* one creator's chmod may go */
     }
     if (at.file->has_name && news != NEWS_NONE) {
         take_news(there, news, &next);

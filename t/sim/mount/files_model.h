@@ -41,7 +41,7 @@ struct model_copy {
     uint8_t news;  /* since `base` */
     bool has_lost_bytes;
     bool has_old_record; /* something else than the bytes has changed since this host's store */
-    bool has_late_truncation; /* by a write since the last lock; the kernel keeps its size */
+    bool has_late_truncation; /* since the last lock, by a write or another host */
     bool is_second_creator;   /* the other host has stored the file first; until the last close */
 };
 
