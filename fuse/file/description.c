@@ -266,6 +266,8 @@ void description_note_stored(struct data *data, enum data_change rest)
         if (rest == DATA_CLEAN || rest == DATA_APPENDED) {
             description_handle(DESCRIPTION(link),
                                rest == DATA_CLEAN ? FD_ALL_STORED : FD_EDITS_STORED);
+        } else if (rest != DATA_REPLACED && data->changes.appends.count == 0) {
+            description_handle(DESCRIPTION(link), FD_APPENDS_STORED);
         }
     }
 }

@@ -149,6 +149,7 @@ enum description_event {
     FD_EDITED,
     FD_REPLACEMENT_ENDED, /* the truncation is stored, or has given way */
     FD_EDITS_STORED,
+    FD_APPENDS_STORED,
     FD_ALL_STORED,
     /* Its descriptors, and its right to write */
     FD_WRITTEN_BY_OPENER,
