@@ -1053,6 +1053,7 @@ static void drop(struct data *data, const char *reason)
     description_note_dropped(data, true);
     if (data_is_unstored(data)) {
         data_refuse_creator(data, 0);
+        data->lost_error = reason != NULL ? ESTALE : 0; /* for writers that had no changes yet */
     } else {
         data_discard(data);
     }

@@ -338,6 +338,14 @@ def counter(m, n):
     return before, os.pread(reader, 9, 0)
 
 
+def refused_creator(m, n):
+    editor = os.open(m + "/f", os.O_WRONLY | os.O_CREAT)
+    appender = os.open(m + "/f", APPEND)
+    os.pwrite(editor, b"edit", 8)
+    put(n + "/f", b"first")
+    return attempt(os.close, editor), attempt(os.write, appender, b"line"), get(n + "/f")
+
+
 def part_of_file(m, n):
     return both_write(m, n, b"old", b"the first", b"second")
 

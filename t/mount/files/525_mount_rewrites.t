@@ -46,6 +46,7 @@ my @cases    = (
     [ whole_old_file   => 'so it does in a stored file', $later ],
     [ whole_large_file => 'also if it leaves some chunks as they were', $later ],
     [ counter          => 'readers follow writes that cover a file and keep its size', "(b'0001', b'0002')" ],
+    [ refused_creator  => 'all writers of a refused new file get the error', "('ESTALE', 'ESTALE', b'first')" ],
     [ part_of_file     => 'but not if a byte of the other version would stay', "([None, 'ESTALE'], False)" ],
     [ locked_rewrite_of_removed_file  => 'a locked inode stays a removed file', $replaced ],
     [ locked_rewrite_of_replaced_file => 'and does not become its successor', $replaced ],
