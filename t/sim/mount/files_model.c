@@ -157,11 +157,6 @@ static bool writes_or_locks(const struct model_descriptor *fd)
     return can_write(fd) || fd->has_locked;
 }
 
-static bool is_exclusive(const struct model_descriptor *fd)
-{
-    return fd->flags & O_EXCL;
-}
-
 static bool is_refused(const struct model_descriptor *fd)
 {
     return fd->view == VIEW_REFUSED;
@@ -450,6 +445,8 @@ static void store_edits(struct place at, int count)
     } else if (must_win || (may_win && either(at))) {
         publish(at, count, merged, NEWS_REWRITTEN);
     } else if (may_merge && either(at)) {
+        /* A lock does not say whether its resize came before or after an unlocked append. */
+        at.file->is_unknown |= has_range_lock(at) && count_verb(at, CHANGE_RESIZE, 0, count) > 0;
         publish(at, count, merged, classify(at, count, &merged));
     } else {
         refuse(at, 0);
@@ -1010,6 +1007,7 @@ static bool call_open(struct place at, const struct files_step *step, bool is_ne
     }
     if (step->flags & O_EXCL) {
         bool is_alone = !has_two_creators(at);
+        at.file->is_exclusive = true;
         store(at); /* rule 8 */
         fd->has_truncated = step->flags & O_TRUNC;
         return is_alone;
@@ -1101,7 +1099,7 @@ static bool call_by_name(struct place at, const struct files_step *step, struct 
         return true;
     case FILES_CHMOD:
         /* The mode of a file that O_EXCL has made is stored with its bytes. */
-        is_new = has_open(at, is_exclusive) || has_open(other_host(at), is_exclusive);
+        is_new = file->is_exclusive && (has_open(at, NULL) || has_open(other_host(at), NULL));
         file->mode = (int16_t)(is_new ? MODEL_ANY : step->flags);
         may_store(at);
         change_record(at);

@@ -51,9 +51,10 @@ struct model_file {
     int16_t mode;
     int8_t name;
     bool has_name;
-    bool is_stored;  /* else only its creator's host knows it */
-    bool is_unknown; /* the rules do not say what it contains */
-    bool is_log;     /* the last store was an append */
+    bool is_stored;    /* else only its creator's host knows it */
+    bool is_unknown;   /* the rules do not say what it contains */
+    bool is_exclusive; /* O_EXCL has made it */
+    bool is_log;       /* the last store was an append */
 };
 
 enum model_view {
