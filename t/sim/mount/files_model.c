@@ -339,7 +339,8 @@ static void publish(struct place at, int count, struct text next, enum model_new
 /* --- Storing: rules 6 and 7 */
 
 /* The changes from `first` on have lost a conflict, and a truncation has removed those before. Only
- * appends remain, if the file does. Any editor may get the error, and those that lose changes must. */
+ * appends remain, if the file does. Any editor may get the error, and those that lose changes must.
+ * A refused new file is gone for all its descriptors. */
 static void refuse(struct place at, int first)
 {
     struct model_copy lost = *at.copy;
@@ -365,7 +366,7 @@ static void refuse(struct place at, int first)
     {
         bool may_lose =
             !(each->flags & O_APPEND) || is_removed || each->is_truncating || each->has_cut_append;
-        if (each->owes_error || (can_write(each) && may_lose)) {
+        if (each->owes_error || (can_write(each) && may_lose) || lost.is_second_creator) {
             each->view = VIEW_REFUSED;
         } else if (each->view == VIEW_SHARED) {
             each->view = VIEW_UNKNOWN;
