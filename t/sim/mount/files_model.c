@@ -1025,7 +1025,9 @@ static bool call_open(struct place at, const struct files_step *step, bool is_ne
 static bool call_truncate(struct place at, const struct files_step *step)
 {
     struct model_change change = { CHANGE_RESIZE, -1, .offset = (uint8_t)step->offset };
-    if (!catch_up(at)) {
+    /* A conflict could arise within the call, which the kernel would then repeat. */
+    bool may_conflict = at.copy->count > 0 && other_host(at).copy->count > 0;
+    if (may_conflict || !catch_up(at)) {
         return false;
     }
     struct text now = working_copy(at);
