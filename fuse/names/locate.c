@@ -33,6 +33,7 @@
 #include "base/mem.h"
 #include "base/hash.h"
 #include "cache_private.h"
+#include "fuse/file/data.h"
 #include "fuse/inode/meta.h"
 #include "fuse/op/errors.h"
 
@@ -355,7 +356,7 @@ bool locate_must_verify(const struct inode *inode, const struct cairn_meta *meta
             return true;
         }
     }
-    return false;
+    return inode->data != NULL && data_is_loaded(inode->data); /* an open is about to return it */
 }
 
 bool locate_is_file(const struct mount *mount, const struct inode *inode,
