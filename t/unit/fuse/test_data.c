@@ -565,11 +565,15 @@ static void test_stored_writes_cover_nothing(void **state)
     write_through(writer, 0, "new");
     assert_int_equal(commit(world), 0);
     struct cairn_meta after = read_record(world, "k");
+    assert_int_equal(meta_change_since(&before, &after), META_EDITED); /* it keeps the size */
+    write_through(writer, 0, "newer");
+    assert_int_equal(commit(world), 0);
+    after = read_record(world, "k");
     assert_int_equal(meta_change_since(&before, &after), META_REWRITTEN);
     write_through(writer, 0, "N");
-    change_theirs(world, "k", "neW", META_EDITED);
+    change_theirs(world, "k", "neWer", META_EDITED);
     assert_int_equal(commit(world), ESTALE);
-    assert_stored(world, "k", "neW");
+    assert_stored(world, "k", "neWer");
 }
 
 /* --- The mark of an unfinished file */
