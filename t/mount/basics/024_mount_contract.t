@@ -291,7 +291,7 @@ for my $call (sort keys %claims) {
 lock = a + "lock"
 for name in "token", "g": put(a + name, "old")
 reader = os.open(af, O_RDONLY)
-put(bf, "new", 0)
+put(bf, "newer", 0)
 $claims{$call}[0]
 writer = begin(a + "g", O_WRONLY, "new")
 $claims{$call}[1]
