@@ -251,7 +251,7 @@ sub allowance {
         'heap: keeper'         => 64 * KIB,
         'heap: backup'         => 512 * KIB + 1000 * $reserved,
         'heap'                 => 6 * MIB,
-        'heap blocks'          => 150,    # a round has about 10,000 requests at each node
+        'heap blocks'          => 400,    # it varies by 300, and a round has 10,000 requests at each node
     );
     return $allowances{$name} // $allowances{ $name =~ s/:.*//r } // 0;
 }
