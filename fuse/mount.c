@@ -747,10 +747,11 @@ static void warn_of_old_kernel(bool is_background)
     }
 }
 
-/* Without this, a user who has mounted with sudo gets only "Permission denied". */
+/* Without this, a user who has mounted with sudo gets only "Permission denied". Scripts and mount(8)
+ * that run this program get no note, because cron would mail it. */
 static void warn_of_other_users(const struct daemon *daemon)
 {
-    if (!daemon->options.is_shared) {
+    if (!daemon->options.is_shared && (getenv(MOUNT_BY_COMMAND) != NULL || isatty(STDERR_FILENO))) {
         fprintf(stderr,
                 "cairn-fuse: note: only %s can use this mount (to admit other users, mount with "
                 "-o allow_other)\n",

@@ -9,6 +9,9 @@
 #define MOUNT_SOURCE_XATTR "system.cairn.source"   /* "HOST:PORT[,HOST:PORT…]/[PREFIX/]" */
 #define MOUNT_CLUSTER_XATTR "system.cairn.cluster" /* the cluster's id, in hexadecimal */
 
+/* `cairn mount` sets this environment variable for cairn-fuse. */
+#define MOUNT_BY_COMMAND "CAIRN_MOUNT_BY_COMMAND"
+
 enum { MOUNT_SOURCE_BYTES_MAX = 8192 };
 
 #endif

@@ -477,6 +477,7 @@ int ctl_mount(struct ctl *ctl)
         arguments[count++] = ctl->argv[i];
     }
     ctl_export_credentials(ctl);
+    setenv(MOUNT_BY_COMMAND, "1", 1);
     int exit_code = run_program(arguments);
     mem_free(source);
     free(arguments[0]);
