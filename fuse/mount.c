@@ -747,8 +747,8 @@ static void warn_of_old_kernel(bool is_background)
     }
 }
 
-/* Without this, a user who has mounted with sudo gets only "Permission denied". Scripts and mount(8)
- * that run this program get no note, because cron would mail it. */
+/* Otherwise a user who has mounted with sudo sees only "Permission denied". A script that runs this
+ * program directly gets no note, because cron would mail it. */
 static void warn_of_other_users(const struct daemon *daemon)
 {
     if (!daemon->options.is_shared && (getenv(MOUNT_BY_COMMAND) != NULL || isatty(STDERR_FILENO))) {
