@@ -290,8 +290,8 @@ static void decide(struct data *data, struct cairn_result *result, enum merge_fo
     case MERGE_REPLACE:
         data->meta = result->meta;
         data->truncation.is_pending = false;
-        if (facts.kind !=
-            DATA_REPLACED) { /* the writes do not cover what is appended from now on */
+        /* Covering writes do not cover what is appended from now on. */
+        if (facts.kind != DATA_REPLACED) {
             data->truncation = (struct truncation){ .is_pending = true, .is_filled = true };
             truncation_note_record(data);
         }
