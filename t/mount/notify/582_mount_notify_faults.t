@@ -126,7 +126,7 @@ subtest 'a killed mount' => sub {
     kill 'KILL', $mount->{pid}, $pid;
     is($mount->reap, 'signal 9', 'ends');
     ok(wait_until('the child to end', sub { state_of($child) eq 'Z' }), 'and so does its child');
-    wait_until('the worker to close the device', sub { !(() = glob "/proc/$pid/task/*/fd/*") });
+    wait_until("the worker's threads to end", sub { !grep { state_of(s{^/proc/}{}r) !~ /[ZX]/ } glob "/proc/$pid/task/*" });
     like(read_bytes($mount->path('d/changed')), qr/not connected/, 'calls fail at once');
 };
 
