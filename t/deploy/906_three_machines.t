@@ -160,7 +160,7 @@ is_refused('db4', 'sudo cairn join --set listen=0.0.0.0:7400 token', qr/already 
 as_root('db4', 'echo 127.0.1.1 db5 >>/etc/hosts');
 on_db1('cairn invite db5 >token; scp token db4:');
 is_refused('db4', 'sudo cairn join token', qr/cannot reach this node/, 'a name that only its own machine knows');
-like(on_db1('cairn status'), qr/\A(?!.*db5)/s, 'the cluster has not admitted it');
+like(on_db1('cairn status'), qr/\A(?!.*\bdb5\b)/s, 'the cluster has not admitted it');
 
 # --- Routine work
 
