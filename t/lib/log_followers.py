@@ -17,7 +17,10 @@ import threading
 import time
 
 ROTATIONS = 12
-EARLY, LATE = b"an early line", b"a later line."
+# A truncation can end a read at the end of a page, also on ext4. So a line has 32 bytes, and none
+# crosses that end. Writes still do, because each has three lines.
+EARLY, LATE = b"an early line".ljust(22), b"a later line".ljust(22)
+LINES_PER_WRITE = 3
 
 NODE = """
 const fs = require("fs"), log = fs.openSync(process.argv[1]), bytes = Buffer.alloc(65536);
@@ -132,8 +135,9 @@ def rotate(log, read_path, cut_path, names):
     def append():
         appender, number = os.open(log, os.O_WRONLY | os.O_APPEND), 2000
         while not is_done.wait(0.002):
-            os.write(appender, line_of(number, LATE if is_late.is_set() else EARLY))
-            number += 1
+            text = LATE if is_late.is_set() else EARLY
+            os.write(appender, b"".join(line_of(number + i, text) for i in range(LINES_PER_WRITE)))
+            number += LINES_PER_WRITE
         os.close(appender)
 
     appending = threading.Thread(target=append)
