@@ -42,6 +42,9 @@
  * P11 A mapping can load a page while a write that bypasses the pages is on its way, and would then
  *     write the old bytes back. So if the file may be mapped, such a write drops its own pages before
  *     it returns. Until they are gone, a page that is written back leaves the write's bytes alone.
+ * P12 The kernel cuts the pages only when the caller of a truncation runs again, but it passes other
+ *     replies with the new size on at once. A follower would rewind, and read the old bytes again.
+ *     So beside a reader, a truncation drops the pages, and GETATTR waits for that.
  *
  * The kernel ignores the reply that follows a raise by P6 or a drop by P8. A new mode or owner
  * therefore comes with a lookup, which shows the old size.
@@ -278,6 +281,11 @@ static bool is_being_resized(const struct inode *inode)
 {
     return inode->resizes > 0 ||
            (inode->resized_us != 0 && clock_now_us() < inode->resized_us + SIZE_UNSTABLE_US);
+}
+
+bool pages_outlast_cut(const struct knode *knode)
+{
+    return knode->is_cut && is_being_resized(knode->inode) && pages_have_reader(knode);
 }
 
 bool pages_await_unpin(const struct description *description)

@@ -71,6 +71,8 @@ void pages_note_padding(struct knode *knode, uint64_t size);
 bool pages_would_show_padding(const struct knode *knode, const struct data *data);
 /* Whether the size must be raised, or is being raised, before a reply may show it (P6). */
 bool pages_lag(const struct knode *knode, const struct data *data);
+/* Whether a reader may still find the bytes that a local truncation has removed (P12). */
+bool pages_outlast_cut(const struct knode *knode);
 /* Whether this size would make the kernel zero a part of a closed file's pages (P8). */
 bool pages_would_be_cut(const struct knode *knode, uint64_t size);
 /* Call it before a reply shows this size. Returns whether the kernel must not take it yet (P8). */

@@ -181,8 +181,10 @@ static void getattr_reply(struct op *op, int error)
         revisit_start(op->mount, self->knode);
         op_poll(op, getattr_reply);
     } else if (self->description != NULL ||
-               (self->knode->replayed.is_used && self->knode->inode->page_drops > 0)) {
-        /* An invalidation makes the kernel ignore this reply, so it must have raised the size. */
+               ((self->knode->replayed.is_used || pages_outlast_cut(self->knode)) &&
+                self->knode->inode->page_drops > 0)) {
+        /* An invalidation makes the kernel ignore this reply, so it must have raised the size, or
+         * have removed the pages that a truncation cuts (file/pages.c, P12). */
         op_await_pages(op, self->knode->inode, getattr_send);
     } else {
         getattr_end(self, !self->is_missing);

@@ -149,8 +149,9 @@ static void resize(struct op *op, int error)
     data_set_attributes(self->data, &self->set);
     twins_note_zeros(self->knode->twins, data_size(self->data), UINT64_MAX);
     pages_note_change(self->data, self->knode, true);
-    if (pages_would_show_padding(self->knode, self->data)) {
-        pages_drop(op->mount, self->knode); /* or a lookup shows the old size (file/pages.c, P6) */
+    /* With padding, a lookup would show the old size (file/pages.c, P6). */
+    if (pages_would_show_padding(self->knode, self->data) || pages_outlast_cut(self->knode)) {
+        pages_drop(op->mount, self->knode);
     }
     if (description != NULL) {
         description_note_change(description, DATA_EDITED);

@@ -11,6 +11,7 @@ use Cwd qw(abs_path);
 use File::Temp qw(tempdir);
 use IO::Handle;
 use JSON::PP qw(decode_json);
+use Time::HiRes qw(sleep);
 use Cairn::Cluster qw(run_command);
 use Cairn::Mount qw(read_bytes write_bytes);
 
@@ -75,6 +76,42 @@ sub compare_numbers {
     $rewrite->(4);
     my $is_noticed = (stat $here->path($log))[1] != $number;
     ok($is_noticed || readline($tail) eq "version 4\n", "$kind: a reader that is left behind can notice the new version");
+}
+
+# The kernel cuts its pages only when the truncating process runs again. A follower that saw the new
+# size before that, and still read the old pages, would repeat the whole log.
+sub compare_size_and_pages {
+    my ($kind, $here, $call, $cut) = @_;
+    my $path = $here->path('log' . ++$logs);
+    write_bytes($path, "an old line\n" x 1000);
+    read_bytes($path) for 1 .. 20;
+    open(my $reader,   '<',  $path) or die "open: $!";
+    open(my $appender, '>>', $path) or die "open: $!";
+    syswrite($appender, "a new line\n") && $appender->sync or die "append: $!";
+    my $first_line = sub {
+        sysseek($reader, 0, 0) or die "seek: $!";
+        sysread($reader, my $line, 12) // die "read: $!";
+        return $line;
+    };
+    $first_line->() for 1, 2;
+    open(my $cutter, '-|', $^X, qw(-MTime::HiRes=sleep -e), "$cut or die \$!", $path) or die "perl: $!";
+    $first_line->(), sleep 0.001 while -s $reader;
+    is($first_line->(), '', "$kind, $call: a reader that has seen the size 0 gets no old line");
+    close $cutter or die 'the truncation failed';
+}
+
+# An open drops the pages. The sleep lets the reader load them again.
+my %cuts = (
+    'truncate'          => 'truncate(shift, 0)',
+    'ftruncate'         => 'open(F, ">>", shift) && sleep(0.1) && truncate(F, 0)',
+    'ftruncate, O_RDWR' => 'open(F, "+<", shift) && sleep(0.1) && truncate(F, 0)',
+    'open with O_TRUNC' => 'open(F, ">", shift)',
+);
+for my $kind (sort keys %hosts) {
+    my @variables = ('SHIM_TRUNCATION_US=50000', $kind eq 'Linux 6.1' ? 'SHIM_NO_DIRECT_MMAP=1' : ());
+    my $slow = Cairn::Mount->new(source => $cluster->endpoints, launcher => [ 'env', "LD_PRELOAD=$shim", @variables ]);
+    compare_size_and_pages($kind, $slow, $_, $cuts{$_}) for sort keys %cuts;
+    is($slow->unmount, 0, 'umount');
 }
 
 for my $kind (sort keys %hosts) {
