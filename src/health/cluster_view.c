@@ -42,6 +42,13 @@ const json_t *cluster_node(const json_t *cluster, const char *name)
     return NULL;
 }
 
+bool cluster_node_lacks_room(const json_t *cluster, const char *name)
+{
+    const json_t *counters = json_object_get(cluster_node(cluster, name), "counters");
+    return cluster_number(counters, "disk_full") || cluster_number(counters, "store_full") ||
+           cluster_number(counters, "replicas_without_room");
+}
+
 static const char *name_of(const json_t *cluster, const char *node_id)
 {
     size_t i;

@@ -29,6 +29,8 @@ enum partition_state {
 void cluster_settle(json_t *cluster);
 /* The status report of a node, or NULL if it did not answer. */
 const json_t *cluster_node(const json_t *cluster, const char *name);
+/* Whether the node reports that it has no room for further replicas. */
+bool cluster_node_lacks_room(const json_t *cluster, const char *name);
 /* Whether a majority of the partition's replicas answered. */
 bool cluster_has_majority(const json_t *cluster, const json_t *partition);
 /* Whether some node has working links to all others, and so to those that did not answer. */

@@ -92,10 +92,7 @@ void cluster_report_blockers(const json_t *status, const char *except, struct bu
                        printed_command_for(cluster_text(status, "cluster_id"), "node remove").text,
                        name);
         }
-        const json_t *counters = json_object_get(cluster_node(status, name), "counters");
-        if (strcmp(name, except) != 0 &&
-            (cluster_number(counters, "disk_full") || cluster_number(counters, "store_full") ||
-             cluster_number(counters, "replicas_without_room"))) {
+        if (strcmp(name, except) != 0 && cluster_node_lacks_room(status, name)) {
             buf_printf(&text,
                        "the moves may be waiting for %s, which is full: see `cairn health`\n",
                        name);

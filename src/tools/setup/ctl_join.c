@@ -433,8 +433,7 @@ static bool has_control_replica(const json_t *cluster, const char *name)
 /* Returns whether it has warned. */
 static bool warn_if_without_room(const json_t *cluster, const char *name)
 {
-    const json_t *counters = json_object_get(cluster_node(cluster, name), "counters");
-    if (cluster_number(counters, "replicas_without_room") == 0) {
+    if (!cluster_node_lacks_room(cluster, name)) {
         return false;
     }
     ctl_warn("%s has no room for more replicas at present; `cairn health` says what to do", name);
