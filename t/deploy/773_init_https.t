@@ -110,7 +110,8 @@ ok(wait_until('the key', sub { curl('n1', "v1/kv/app/n1 $password") eq '0 hello 
 
 # --- A node that is too small for a replica
 
-must('printf "big/%d\t%060000d\n" {1..400} | cairn --timeout 60s mput');
+# Each of the two partitions gets about 15 MB. The store's reserve lets one of 6 MB in.
+must('printf "big/%d\t%060000d\n" {1..1000} | cairn --timeout 60s mput');
 must("cairn invite n4 --address 127.0.73.5:$port >n4.token");
 my $joiner = must('touch n4.out; cairn join --dir n4 --set map-bytes=4MiB <n4.token >n4.out 2>&1 & echo $!');
 my $has_warned = eval { wait_until('a warning', sub { read_page("$dir/n4.out") =~ /n4 has no room/ }, 90) };
