@@ -243,11 +243,13 @@ static void directory_found(struct attr *self)
     }
 }
 
+/* A writer that bypasses the pages for read can still have filled some, by a mapping or sendfile. */
 static bool has_readers(const struct attr *self, const struct data *data)
 {
     const struct description *owner = pages_owner(self->knode);
-    return data_is_held(data) ||
-           (owner != NULL && owner->data == data && owner->caching != CACHING_DIRECT);
+    return data_is_held(data) || (owner != NULL && owner->data == data &&
+                                  (owner->caching != CACHING_DIRECT ||
+                                   (description_can_read(owner) && owner->has_pages)));
 }
 
 static void getattr_refreshed(struct op *op, int error)

@@ -251,6 +251,14 @@ for my $call (sort keys %looks) {
     is(py(qq{fd = os.open(af, O_RDWR); read(fd); put(bf, "new", 0); $looks{$call}; print(read(fd))}),
         'new', "a writable descriptor sees another host's write after $call");
 }
+is(py(<<'END'), 'old new', 'so does its sendfile, which uses the pages');
+fd, (out, into) = os.open(af, O_RDWR), os.pipe()
+send = lambda: os.read(out, os.sendfile(into, fd, 0, 3)).decode()
+before = send()
+put(bf, "new", 0)
+os.fstat(fd)
+print(before, send())
+END
 
 # --- Locks
 is(py(<<'END'), 'new 0 put', 'a lock stops neither a write nor cairn put');
