@@ -360,7 +360,7 @@ static bool is_size_in_doubt(const struct description *description)
     const struct knode *knode = description->knode;
     return knode->is_unpinning ||
            (!description_can_write(description) &&
-            ((knode->is_cut && is_being_resized(knode->inode)) ||
+            (pages_outlast_cut(knode) ||
              (knode->drops > 0 && pages_may_exceed(knode, description->data))));
 }
 
